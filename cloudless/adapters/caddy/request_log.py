@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections import Counter
+from collections import Counter, defaultdict
 from contextlib import suppress
 from dataclasses import dataclass, field
 from http import HTTPStatus
@@ -13,6 +13,9 @@ from pathlib import Path
 from cloudless.core.network.proxy.request_log import REQUEST_LOG, REQUEST_LOG_MB
 
 _CHUNK_BYTES = 1 << 16
+_STATUS_MAX = 999
+PAGES_MAX = 2000
+"""The number of distinct pages and statuses that are kept for a route. The first ones serve as a sample."""
 
 
 @dataclass(slots=True)
@@ -33,6 +36,7 @@ class RequestLog:
         self._offset = 0
         self._has_polled = False
         self._counts = RequestCounts()
+        self._responses: defaultdict[str, Counter[tuple[str, int]]] = defaultdict(Counter)
 
     def poll(self) -> None:
         """Count the new lines. This call blocks."""
@@ -49,6 +53,11 @@ class RequestLog:
     def take_counts(self) -> RequestCounts:
         counts, self._counts = self._counts, RequestCounts()
         return counts
+
+    def take_responses(self) -> dict[str, Counter[tuple[str, int]]]:
+        """Return the number of responses since the previous call, by route ID and then by page and status."""
+        responses, self._responses = self._responses, defaultdict(Counter)
+        return responses
 
     def close(self) -> None:
         if self._descriptor is not None:
@@ -89,5 +98,12 @@ class RequestLog:
                 self._counts.requests[route_id] += count
                 if entry["status"] >= HTTPStatus.INTERNAL_SERVER_ERROR:
                     self._counts.errors[route_id] += count
+                responses, key = self._responses[route_id], (str(entry.get("page", "")), entry["status"])
+                if (
+                    isinstance(key[1], int)
+                    and 0 <= key[1] <= _STATUS_MAX
+                    and (key in responses or len(responses) < PAGES_MAX)
+                ):
+                    responses[key] += count
         except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
             self._counts.is_complete = False

@@ -16,6 +16,7 @@ from pathlib import Path
 from cloudless.core.tasks.resource_usage import Usage
 
 _PROC = Path("/proc")
+_CGROUPS = Path("/sys/fs/cgroup")
 _LISTEN = "0A"
 _SCANS_MAX = 20
 _READS_MAX = 100
@@ -47,6 +48,19 @@ def is_namespace_init(pid: int) -> bool:
     lines = (_PROC / str(pid) / "status").read_bytes().splitlines()
     nested_pids = next((line.split()[2:] for line in lines if line.startswith(b"NSpid:")), [])
     return nested_pids[-1:] == [b"1"]
+
+
+def is_paused(pid: int) -> bool:
+    """Return whether a process is stopped by a signal, or frozen as by `docker pause`."""
+    with suppress(OSError):
+        if (_PROC / str(pid) / "stat").read_bytes().rpartition(b")")[2].split()[:1] == [b"T"]:
+            return True
+        lines = os.fsdecode((_PROC / str(pid) / "cgroup").read_bytes()).splitlines()
+        paths = {line.split(":", 2)[1]: line.split(":", 2)[2].lstrip("/") for line in lines}
+        if "freezer" in paths and (state := _CGROUPS / "freezer" / paths["freezer"] / "freezer.state").exists():
+            return b"FROZEN" in state.read_bytes()
+        return b"frozen 1" in (_CGROUPS / paths.get("", "") / "cgroup.events").read_bytes()
+    return False
 
 
 def name_of(pid: int) -> str:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import closing, suppress
+from ipaddress import ip_address
 from typing import NamedTuple
 
 from cloudless.adapters.host.procfs import is_namespace_init
@@ -32,9 +33,9 @@ class PortFailure(NamedTuple):
 
 async def check_port(host: str, task: LocalTask, port: Port) -> PortFailure | None:
     """Connect to a declared port of a running task. Return None if the task accepts the connection."""
-    spec, host_port = task.desired.spec, task.ports.get(port.name, 0)
+    host_port = task.ports.get(port.name, 0)
     number = port.container_port or host_port
-    in_container = spec.executor is ExecutorKind.DOCKER and not spec.container.host_network
+    in_container = _has_own_network(task)
     listening, on_loopback = await asyncio.to_thread(_list_tcp_ports, task.pid if in_container else None)
     close_wait_s = CLOSE_WAIT_S if number in listening else UNCONFIRMED_CLOSE_WAIT_S
     if await _accepts_connection(host, host_port, close_wait_s if in_container else 0.0):
@@ -44,6 +45,25 @@ async def check_port(host: str, task: LocalTask, port: Port) -> PortFailure | No
     )
     elsewhere = number in on_loopback or (in_container and bool(listening or list_server_ports(on_loopback)))
     return PortFailure(message, hint, elsewhere and number not in listening)
+
+
+def list_open_ports(host: str, task: LocalTask) -> set[int]:
+    """Return the TCP ports in the task's network that visibly listen for connections to `host`. This call blocks."""
+    if _has_own_network(task):
+        return _list_tcp_ports(task.pid)[0]
+    listening, on_loopback = _list_tcp_ports(None)
+    return listening | on_loopback if ip_address(host).is_loopback else listening
+
+
+def is_visible(task: LocalTask) -> bool:
+    """Return whether the task's process is in /proc. An agent in a container cannot see other containers."""
+    with suppress(OSError):
+        return task.desired.spec.executor is not ExecutorKind.DOCKER or is_namespace_init(task.pid)
+    return False
+
+
+def _has_own_network(task: LocalTask) -> bool:
+    return task.desired.spec.executor is ExecutorKind.DOCKER and not task.desired.spec.container.host_network
 
 
 async def _accepts_connection(host: str, port: int, close_wait_s: float) -> bool:

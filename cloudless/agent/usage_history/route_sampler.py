@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from cloudless.adapters.caddy.request_log import RequestLog
 from cloudless.core.network.proxy.request_log import get_route_id, get_route_name
 from cloudless.core.network.proxy.served_routes import ServedRoute
+from cloudless.core.network.route_health.traffic import Responses
 from cloudless.core.tasks.resource_usage import UNKNOWN
 from cloudless.core.usage_history.series import ERRORS, REQUESTS, SeriesKey
 
@@ -16,6 +17,7 @@ class RouteSampler:
     def __init__(
         self, log: RequestLog, list_routes: Callable[[], Sequence[ServedRoute]], is_logging: Callable[[], bool]
     ) -> None:
+        self.on_responses: Callable[[Mapping[str, Responses]], None] = lambda responses: None
         self._log = log
         self._list_routes = list_routes
         self._is_logging = is_logging
@@ -25,6 +27,7 @@ class RouteSampler:
         if self._list_routes():
             self._has_gap |= not self._is_logging()
             await asyncio.to_thread(self._log.poll)
+            self.on_responses(self._log.take_responses())
 
     def sample(self, *, is_whole_minute: bool) -> dict[SeriesKey, float]:
         """Return the requests and errors that `poll` has counted since the previous sample."""

@@ -26,6 +26,7 @@ from cloudless.core.heartbeat_period import heartbeat_period_s
 from cloudless.core.identity.duplicate_agents import find_duplicate_identifier
 from cloudless.core.model import NodeInfo
 from cloudless.core.model.node_condition import CONDITIONS_LEVEL
+from cloudless.core.model.service_fault import SERVICE_FAULTS_LEVEL
 from cloudless.core.network.settings import LEVEL as NETWORK_LEVEL
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import feature_level_of
@@ -204,6 +205,8 @@ class AgentAdmission:
         """Return the node information without the parts that the cluster's feature level does not allow yet."""
         level = feature_level_of(self._replica.machine)
         network = info.network if has_reached(level, NETWORK_LEVEL) else None
+        if network is not None and not has_reached(level, SERVICE_FAULTS_LEVEL):
+            network = replace(network, service_faults=())
         return replace(
             info,
             network=network and truncate_network_status(network),

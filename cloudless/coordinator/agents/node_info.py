@@ -9,6 +9,7 @@ import dataclasses
 
 from cloudless.core import keys
 from cloudless.core.model import HeldVolume, NodeCondition, NodeInfo, NodeNetwork
+from cloudless.core.model.service_fault import FAULT_TASKS_MAX, SERVICE_FAULTS_MAX, ServiceFault
 from cloudless.core.volumes.names import NODE_TRASH_MAX, NODE_VOLUMES_MAX, is_valid_name
 from cloudless.errors import InvalidSpec, Problem
 
@@ -91,6 +92,20 @@ def truncate_network_status(network: NodeNetwork) -> NodeNetwork:
         port_faults={port[:LABEL_LENGTH_MAX]: error[:TEXT_LENGTH_MAX] for port, error in port_faults},
         firewall_cures=_drop_oversized(network.firewall_cures),
         addresses=_drop_oversized(network.addresses),
+        service_faults=tuple(map(_truncate_fault, network.service_faults[:SERVICE_FAULTS_MAX])),
+    )
+
+
+def _truncate_fault(fault: ServiceFault) -> ServiceFault:
+    return dataclasses.replace(
+        fault,
+        workload=fault.workload[:LABEL_LENGTH_MAX],
+        reason=fault.reason[:LABEL_LENGTH_MAX],
+        tasks=tuple(task_id[:LABEL_LENGTH_MAX] for task_id in fault.tasks[:FAULT_TASKS_MAX]),
+        route=fault.route[:TEXT_LENGTH_MAX],
+        port=fault.port[:LABEL_LENGTH_MAX],
+        message=fault.message[:LABEL_LENGTH_MAX],
+        hint=fault.hint[:LABEL_LENGTH_MAX],
     )
 
 

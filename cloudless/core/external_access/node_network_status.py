@@ -60,6 +60,7 @@ def redact_faults(network: NodeNetwork) -> NodeNetwork:
         names_fault=_HIDDEN if network.names_fault else "",
         proxy_fault=_HIDDEN if has_rejections else network.proxy_fault,
         port_faults=dict.fromkeys(network.port_faults, "the port is already in use on this node"),
+        service_faults=(),
     )
 
 

@@ -121,8 +121,9 @@ class Node:
     async def apply(self, *services, chosen=True, draining=False, **secrets):
         self.secrets = replace(self.secrets, **secrets)
         nodes = (MappedNode(id="n1", host=HOST, proxy=chosen, draining=draining),)
+        self.map = ServiceMap(nodes=nodes, services=services, **self.network_settings)
         for part in (self.names, self.proxy):
-            await part.apply(ServiceMap(nodes=nodes, services=services, **self.network_settings), self.secrets)
+            await part.apply(self.map, self.secrets)
 
     @property
     def pid(self):

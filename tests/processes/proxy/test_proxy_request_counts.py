@@ -50,7 +50,8 @@ async def test_requests_and_errors_are_counted_by_route_across_a_reload(node):
         ("shop/api", "app.test/api", ERRORS): 1,
     }
     lines = (node.home.path / REQUEST_LOG).read_text().splitlines()
-    assert {field for line in lines for field in json.loads(line)} == {"status", "route"}
+    assert {field for line in lines for field in json.loads(line)} == {"status", "route", "page"}
+    assert not any("private" in line for line in lines)
 
 
 async def serve(node, level="0.11"):

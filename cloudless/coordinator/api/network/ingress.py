@@ -12,6 +12,7 @@ from cloudless.coordinator.agents.secrets import DecryptSecret
 from cloudless.coordinator.api.network.port_probes import ProbePort, check_task_ports
 from cloudless.coordinator.api.state_access import StateAccess, paginate
 from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
+from cloudless.core.cluster_problem import CRITICAL
 from cloudless.core.discovery.addresses import is_ip
 from cloudless.core.external_access.node_network_status import NetworkNode, list_nodes
 from cloudless.core.external_access.route_checks import (
@@ -37,6 +38,7 @@ from cloudless.core.network.certificates.status import (
     find_certificate_status,
     list_certificate_statuses,
 )
+from cloudless.core.problems.routes.route_problems import find_route_problems
 from cloudless.core.state import View
 from cloudless.core.text.field_reader import quote
 from cloudless.core.text.urls import ANY_HOST, parse_route_host, split_url
@@ -90,6 +92,7 @@ class IngressHandlers:
             *self._check_logins(view, routes),
             *(check_target(view, host_path) for host_path in routes),
             *await check_task_ports(view, routes, self._try_port),
+            *_check_responses(view, routes, nodes, now_ms),
         ]
         return pb.ExplainRouteResponse(
             header=self._access.header(),
@@ -106,6 +109,16 @@ class IngressHandlers:
         for name in dict.fromkeys(host_path.route.basic_auth for host_path in routes if host_path.route.basic_auth):
             problems = find_login_problems(view, self._open_sealed, routes[0].workload.namespace, name)
             yield from (Check("login", Verdict.PROBLEM, f"secret {name}: {problem}") for problem in problems)
+
+
+def _check_responses(
+    view: View, routes: Sequence[HostPath], nodes: Sequence[NetworkNode], now_ms: int
+) -> Iterator[Check]:
+    urls = {build_url(route, nodes) for route in routes}
+    for problem in find_route_problems(view, (), now_ms, may_see):
+        if problem.kind == "route-failing" and not urls.isdisjoint(problem.routes):
+            verdict = Verdict.PROBLEM if problem.severity == CRITICAL else Verdict.WARNING
+            yield Check("requests", verdict, problem.message, problem.fix)
 
 
 def _parse_url(text: str) -> tuple[str, str]:

@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterator, Sequence
 from cloudless.core.model import Route, RouteTls
 from cloudless.core.network.proxy.caddy_config_snippets import Json, always, literal, page, redirect, subroute, when
 from cloudless.core.network.proxy.forwarding_headers import CLIENT_USED_HTTP, PORT_SUFFIXES
-from cloudless.core.network.proxy.request_log import log_route_id
+from cloudless.core.network.proxy.request_log import LOG_PAGE, log_route_id
 from cloudless.core.network.proxy.request_paths import REJECT_DOT_SEGMENTS, encode_non_ascii, match_prefix, strip_prefix
 from cloudless.core.network.proxy.reverse_proxy_handlers import change_headers, forward
 from cloudless.core.network.proxy.served_routes import ServedRoute
@@ -53,7 +53,7 @@ def build_routes(
     if names and ANY_HOST in hosts:
         # A name with a trailing dot is the same DNS name, so its requests must not reach the route for any host.
         built.append(when({"host": [f"{name}." for name in names]}, _NOT_FOUND))
-    return [*built, always(*handle_host(hosts.get(ANY_HOST, {})))]
+    return [*([LOG_PAGE] if logs_requests else []), *built, always(*handle_host(hosts.get(ANY_HOST, {})))]
 
 
 def exact_first(host: str) -> tuple[bool, str]:

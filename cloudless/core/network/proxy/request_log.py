@@ -1,20 +1,26 @@
 """Configure the access log from which the agent counts the requests of each route.
 
 Caddy's own metrics cannot distinguish the routes of one host, and a reload resets them. A line of this log contains
-only the status and the ID of the route, and nothing about the client or the URL.
+only the status, the ID of the route and, except for static assets, a 32-bit hash of the path and query.
 """
 
 from __future__ import annotations
 
 import hashlib
 
-from cloudless.core.network.proxy.caddy_config_snippets import HOME, OWN, Json
+from cloudless.core.model import Route
+from cloudless.core.network.proxy.caddy_config_snippets import HOME, OWN, Json, when
 from cloudless.core.network.proxy.served_routes import ServedRoute
 
 REQUEST_LOG = f"{OWN}/requests.log"
 REQUEST_LOG_MB = 8
 ACCESS_LOGGER = "http.log.access"
 _OMITTED_FIELDS = ("request", "bytes_read", "user_id", "duration", "size", "resp_headers")
+_ASSET_EXTENSIONS = "css js mjs map png jpg jpeg gif svg webp avif ico woff woff2 ttf otf mp4 webm txt".split()
+_IS_ASSET = {"path_regexp": {"pattern": rf"\.(?:{'|'.join(_ASSET_EXTENSIONS)})$"}}
+LOG_PAGE = when(
+    {"not": [_IS_ASSET]}, {"handler": "log_append", "key": "page", "value": "{http.request.orig_uri}", "early": True}
+)
 
 REQUEST_LOG_CONFIG: Json = {
     "include": [ACCESS_LOGGER],
@@ -28,7 +34,7 @@ REQUEST_LOG_CONFIG: Json = {
     "encoder": {
         "format": "filter",
         "wrap": {"format": "json", "message_key": "", "level_key": "", "time_key": "", "name_key": ""},
-        "fields": {name: {"filter": "delete"} for name in _OMITTED_FIELDS},
+        "fields": {name: {"filter": "delete"} for name in _OMITTED_FIELDS} | {"page": {"filter": "hash"}},
     },
 }
 
@@ -40,6 +46,12 @@ def get_route_name(served: ServedRoute) -> str:
 
 def get_route_id(served: ServedRoute) -> str:
     return hashlib.sha256(f"{served.owner} {get_route_name(served)}".encode()).hexdigest()[:16]
+
+
+def list_home_pages(route: Route) -> frozenset[str]:
+    """Return the hashes that Caddy logs for the route's first path, with and without a trailing slash."""
+    prefix = "".join(route.paths[:1]).rstrip("/")
+    return frozenset(hashlib.sha256(path.encode()).hexdigest()[:8] for path in (prefix or "/", f"{prefix}/"))
 
 
 def log_route_id(served: ServedRoute) -> Json:

@@ -1,0 +1,91 @@
+"""Pass the proxy's responses to a detector for each route, and run the probes that the detectors request."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter, defaultdict
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+
+from cloudless.adapters.http.page_probe import PageProbe
+from cloudless.core.model import Route
+from cloudless.core.network.proxy.in_flight_requests import find_busy_tasks
+from cloudless.core.network.proxy.request_log import get_route_id, get_route_name, list_home_pages
+from cloudless.core.network.proxy.served_routes import ServedRoute, list_upstreams
+from cloudless.core.network.route_health.detector import Outage, RouteDetector
+from cloudless.core.network.route_health.traffic import Responses
+from cloudless.core.network.service_map import MappedTask, ServiceMap
+from cloudless.errors import HostNotReady
+from cloudless.ports import Clock
+
+CONCURRENT_PROBES_MAX = 16
+
+
+class RouteWatcher:
+    """`restored` contains the outages of the previous agent by route ID, until the first update."""
+
+    def __init__(self, clock: Clock, list_busy_addresses: Callable[[], Awaitable[set[str]]]) -> None:
+        self.restored: dict[str, Outage] = {}
+        self.probes: dict[str, asyncio.Task[None]] = {}
+        self._clock = clock
+        self._list_busy_addresses = list_busy_addresses
+        self._busy_addresses: set[str] = set()
+        self._detectors: dict[str, RouteDetector] = {}
+        self._responses: defaultdict[str, Counter[tuple[str, int]]] = defaultdict(Counter)
+        self._threads = ThreadPoolExecutor(CONCURRENT_PROBES_MAX, "route-probe")
+
+    def map_outages(self) -> dict[str, Outage]:
+        return self.restored | {key: detector.outage for key, detector in self._detectors.items() if detector.outage}
+
+    def add_responses(self, responses: Mapping[str, Responses]) -> None:
+        for route_id in responses.keys() & self._detectors.keys():
+            self._responses[route_id].update(responses[route_id])
+
+    async def update(self, routes: Sequence[ServedRoute], services: ServiceMap, *, is_logging: bool) -> None:
+        """Without the request log, every route is probed periodically."""
+        forwarded = {get_route_id(served): served for served in routes if not served.route.redirect}
+        self._detectors = {key: self._detectors.get(key) or self._build(served) for key, served in forwarded.items()}
+        self.restored = {}
+        stalled = await self._find_stalled_addresses() if forwarded else set()
+        responses, self._responses = self._responses, defaultdict(Counter)
+        upstreams, now_s, now_ms = list_upstreams(services), self._clock.monotonic_s(), self._clock.wall_ms()
+        self.probes = {key: probe for key, probe in self.probes.items() if not probe.done()}
+        for key, served in forwarded.items():
+            detector, listed = self._detectors[key], upstreams.get(served.upstream, [])
+            tasks = {task.id: task for task in [task for task in listed if not task.doubtful] or listed}
+            detector.update(responses[key], tasks, now_s, now_ms)
+            if not is_logging or (stalled and find_busy_tasks(tasks.values(), stalled)):
+                detector.suspect()
+            if key not in self.probes and (targets := detector.select_probe_targets(now_s)):
+                probing = self._probe(detector, served.route, [tasks[task_id] for task_id in targets])
+                self.probes[key] = asyncio.create_task(probing, name="route-probe")
+
+    def close(self) -> None:
+        for probe in self.probes.values():
+            probe.cancel()
+        self._threads.shutdown(wait=False, cancel_futures=True)
+
+    def _build(self, served: ServedRoute) -> RouteDetector:
+        detector = RouteDetector(served.owner, get_route_name(served), list_home_pages(served.route))
+        if outage := self.restored.get(get_route_id(served)):
+            detector.restore(outage, self._clock.monotonic_s())
+        return detector
+
+    async def _find_stalled_addresses(self) -> set[str]:
+        """Return the upstreams that were busy at two consecutive updates. Caddy logs a request only when it ends."""
+        previous = self._busy_addresses
+        try:
+            self._busy_addresses = await self._list_busy_addresses()
+        except HostNotReady:
+            self._busy_addresses = set()
+        return previous & self._busy_addresses
+
+    async def _probe(self, detector: RouteDetector, route: Route, tasks: Sequence[MappedTask]) -> None:
+        loop, started_s = asyncio.get_running_loop(), self._clock.monotonic_s()
+        probes = {task.id: PageProbe(route, (task.host, task.find_route_port(route.port))) for task in tasks}
+        try:
+            results = await asyncio.gather(*(loop.run_in_executor(self._threads, p.run) for p in probes.values()))
+        finally:
+            for probe in probes.values():
+                probe.abort()
+        detector.record_probes(dict(zip(probes, results, strict=True)), started_s, self._clock.monotonic_s())

@@ -1,0 +1,229 @@
+"""Raise and clear the fault of one route on one proxy node.
+
+Failed or stalled requests start probes of the home page on each task. The probes confirm an outage on a quiet site,
+identify the failing replica and the cause, and detect a fix without any visitor. `Traffic` detects the failures that
+spare the home page. An idle route is not probed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
+from http import HTTPStatus
+from math import inf
+
+from cloudless.core.model.service_fault import (
+    APPLICATION_ERROR,
+    FAULT_TASKS_MAX,
+    NO_READY_TASK,
+    REFUSED,
+    TIMEOUT,
+    UNREACHABLE,
+    ServiceFault,
+)
+from cloudless.core.network.route_health.traffic import (
+    ABANDONED,
+    REPEATS_MIN,
+    SUSPICIOUS_SHARE,
+    SUSTAINED_S,
+    WINDOW_S,
+    Responses,
+    Traffic,
+    is_failure,
+)
+
+PROBE_PAUSE_S = 25.0
+"""The minimum time between probes while the home page works."""
+NO_TASK_S = 60.0
+RECOVERY_S = 15.0
+INTERMITTENT_SUCCESSES_MIN = 10
+UNUSED_PAGES_S = 600.0
+"""If nobody requests the failed pages for this long, the successes of other pages clear the fault."""
+UNUSED_ROUTE_S = 86_400.0
+"""A fault that probes cannot confirm expires after this time, because the node may no longer receive any traffic."""
+UPDATE_PERIOD_S = 60.0
+"""The minimum time between changes to the details of a fault."""
+
+
+@dataclass(frozen=True, slots=True)
+class ProbeResult:
+    """`reason` is empty if the task responded normally. `status` is 0 if there was no HTTP response."""
+
+    reason: str = ""
+    status: int = 0
+
+
+@dataclass(slots=True)
+class _FailingTask:
+    result: ProbeResult
+    since_s: float
+    last_s: float
+    probes: int = 0
+
+
+@dataclass(slots=True)
+class Outage:
+    """A reported fault and the evidence that clears it, which is `successes_min` successful requests for `pages`.
+
+    Probes count as such requests if `is_probed` is true. `task_ids` are the route's tasks at the last failure.
+    """
+
+    fault: ServiceFault
+    pages: tuple[str, ...] = ()
+    task_ids: tuple[str, ...] = ()
+    successes_min: int = 1
+    is_probed: bool = False
+
+
+class RouteDetector:
+    def __init__(self, workload: str, route: str, home: frozenset[str]) -> None:
+        self.outage: Outage | None = None
+        self._template = ServiceFault(workload=workload, route=route, reason="")
+        self._home = home
+        self._traffic = Traffic(home)
+        self._task_ids: tuple[str, ...] = ()
+        self._had_tasks = self._is_suspected = self._has_passed_probe = self._is_home_working = False
+        self._failing: dict[str, _FailingTask] = {}
+        self._unserved_since_s: float | None = None
+        self._probed_at_s = self._probe_failed_at_s = self._failed_at_s = self._updated_at_s = -inf
+        self._successes = 0
+        self._clock_offset_ms = 0.0
+
+    def restore(self, outage: Outage, now_s: float) -> None:
+        """Continue an outage that was reported before the agent restarted."""
+        self.outage, self._failed_at_s, self._updated_at_s = outage, now_s, now_s
+        for page in outage.pages:
+            self._traffic.record_success(page, now_s - SUSTAINED_S)
+
+    def suspect(self) -> None:
+        self._is_suspected = True
+
+    def update(self, responses: Responses, task_ids: Collection[str], now_s: float, now_ms: int) -> None:
+        """Process the responses since the previous call. `task_ids` are the tasks that now receive requests."""
+        self._clock_offset_ms = now_ms - now_s * 1000
+        if set(task_ids).isdisjoint(self._task_ids):
+            self._traffic.forget_failures()
+        self._task_ids = tuple(sorted(task_ids))
+        self._failing = {task_id: task for task_id, task in self._failing.items() if task_id in task_ids}
+        if not task_ids:
+            self._update_unserved(responses, now_s)
+            return
+        self._had_tasks, self._unserved_since_s = True, None
+        self._traffic.record(responses, now_s)
+        pages = {key: count for key, count in responses.items() if key[0]} or responses
+        self._is_suspected |= _is_suspicious(pages) or _is_suspicious(_select(responses, self._home))
+        if self.outage is not None:
+            self._update_recovery(self.outage, responses, now_s)
+        has_failures = any(is_failure(status) for _, status in responses)
+        if outage := self._find_probe_outage() or (self._find_traffic_outage() if has_failures else None):
+            self._report(outage, now_s)
+
+    def select_probe_targets(self, now_s: float) -> list[str]:
+        """Return the tasks to probe now. Failing tasks come first, and the others take turns."""
+        is_urgent = self._failing or (self.outage is not None and self.outage.is_probed)
+        if not self._task_ids or not (is_urgent or (self._is_suspected and now_s - self._probed_at_s >= PROBE_PAUSE_S)):
+            return []
+        start = int(now_s / PROBE_PAUSE_S) * FAULT_TASKS_MAX % len(self._task_ids)
+        failing = {*self._failing, *(self.outage.fault.tasks if self.outage else ())}
+        rotated = (*self._task_ids[start:], *self._task_ids[:start])
+        return sorted(rotated, key=lambda task_id: task_id not in failing)[:FAULT_TASKS_MAX]
+
+    def record_probes(self, results: Mapping[str, ProbeResult], started_s: float, now_s: float) -> None:
+        self._is_suspected, self._probed_at_s = False, now_s
+        self._is_home_working = any(_is_success(result.status) for result in results.values())
+        has_passed = any(not result.reason for result in results.values())
+        self._has_passed_probe |= has_passed
+        for task_id, result in results.items():
+            task = self._failing.pop(task_id, None) or _FailingTask(result, started_s, now_s)
+            if result.reason and (has_passed or self._affects_visitors(result, task.since_s)):
+                self._failing[task_id] = replace(task, result=result, last_s=now_s, probes=task.probes + 1)
+        if self._failing:
+            self._probe_failed_at_s, self._failed_at_s, self._successes = now_s, now_s, 0
+        elif self.outage is not None and self.outage.is_probed:
+            self._successes += 1
+
+    def _affects_visitors(self, result: ProbeResult, since_s: float) -> bool:
+        """An application may reject only the probe, or have no home page."""
+        if result.reason in (REFUSED, UNREACHABLE):
+            return True
+        if self._traffic.has_succeeded(self._home, since_s):
+            return False
+        return self._has_passed_probe or not self._traffic.works_without_home_page()
+
+    def _update_unserved(self, responses: Responses, now_s: float) -> None:
+        """The first start of a workload is not an outage. Coordinators ignore this fault after a deliberate stop."""
+        if self._unserved_since_s is None and (self.outage or (self._had_tasks and _is_suspicious(responses))):
+            self._unserved_since_s = now_s
+        if self._unserved_since_s is not None and now_s - self._unserved_since_s >= NO_TASK_S:
+            fault = self._build_fault(NO_READY_TASK, HTTPStatus.SERVICE_UNAVAILABLE.value, self._unserved_since_s)
+            self._report(Outage(fault), now_s)
+
+    def _update_recovery(self, outage: Outage, responses: Responses, now_s: float) -> None:
+        relevant = _select(responses, outage.pages)
+        if _is_suspicious(relevant):
+            self._failed_at_s, self._successes, outage.task_ids = now_s, 0, self._task_ids
+            return
+        calm_s = now_s - self._failed_at_s
+        self._successes += sum(count for (_, status), count in relevant.items() if not is_failure(status))
+        if calm_s >= UNUSED_PAGES_S:
+            self._successes += sum(n for (page, status), n in responses.items() if page and _is_success(status))
+        is_replaced = not outage.is_probed and set(outage.task_ids).isdisjoint(self._task_ids)
+        is_fixed = is_replaced or self._successes >= outage.successes_min or calm_s >= UNUSED_ROUTE_S
+        if outage.fault.reason == NO_READY_TASK or (is_fixed and calm_s >= RECOVERY_S):
+            self.outage = None
+            self._traffic.forget_failures()
+
+    def _find_probe_outage(self) -> Outage | None:
+        tasks = [task for _, task in sorted(self._failing.items())]
+        confirmed = [task for task in tasks if task.probes >= REPEATS_MIN and task.last_s - task.since_s >= SUSTAINED_S]
+        if not confirmed:
+            return None
+        fault = replace(
+            self._build_fault(confirmed[0].result.reason, confirmed[0].result.status, confirmed[0].since_s),
+            tasks=tuple(sorted(self._failing)),
+            partial=len(tasks) < min(len(self._task_ids), FAULT_TASKS_MAX),
+        )
+        return Outage(fault, tuple(sorted(self._home)), self._task_ids, REPEATS_MIN, is_probed=True)
+
+    def _find_traffic_outage(self) -> Outage | None:
+        # Probes that keep failing will soon provide a more precise cause.
+        if self.outage is not None or any(task.probes > 1 for task in self._failing.values()):
+            return None
+        is_home_working = self._is_home_working and self._probed_at_s - self._probe_failed_at_s > WINDOW_S
+        if (failure := self._traffic.find_failure(is_home_working=is_home_working)) is None:
+            return None
+        reason, status = (TIMEOUT, 0) if failure.status in ABANDONED else (APPLICATION_ERROR, failure.status)
+        is_intermittent = self._traffic.has_succeeded(failure.pages, failure.since_s)
+        return Outage(
+            replace(self._build_fault(reason, status, failure.since_s), partial=failure.partial),
+            tuple(sorted(failure.pages)),
+            self._task_ids,
+            INTERMITTENT_SUCCESSES_MIN if is_intermittent else 1,
+            is_probed=self._probe_failed_at_s >= failure.since_s,
+        )
+
+    def _build_fault(self, reason: str, status: int, since_s: float) -> ServiceFault:
+        since_ms = round(since_s * 1000 + self._clock_offset_ms)
+        return replace(self._template, reason=reason, status=status, since_ms=since_ms)
+
+    def _report(self, outage: Outage, now_s: float) -> None:
+        if self.outage is None:
+            self._failed_at_s, self._successes = now_s, 0
+        else:
+            outage.fault = replace(outage.fault, since_ms=self.outage.fault.since_ms)
+            if outage.fault == self.outage.fault or now_s - self._updated_at_s < UPDATE_PERIOD_S:
+                return
+        self.outage, self._updated_at_s = outage, now_s
+
+
+def _select(responses: Responses, pages: Collection[str]) -> Responses:
+    return {key: count for key, count in responses.items() if key[0] in pages}
+
+
+def _is_success(status: int) -> bool:
+    return 0 < status < HTTPStatus.BAD_REQUEST
+
+
+def _is_suspicious(responses: Responses) -> bool:
+    failures = sum(count for (_, status), count in responses.items() if is_failure(status))
+    return failures > SUSPICIOUS_SHARE * sum(responses.values())

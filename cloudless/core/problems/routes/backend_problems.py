@@ -1,0 +1,240 @@
+"""Explain why the routes or published ports of one workload fail. The result names the most specific cause."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from http import HTTPStatus
+from typing import Any
+
+from cloudless.core.cluster_problem import CRITICAL, ERROR, WARNING, ClusterProblem
+from cloudless.core.external_access.routes import HostPath, count_ready, routes_of
+from cloudless.core.model import RestartCondition, TaskState, WorkloadRecord
+from cloudless.core.model import service_fault as reasons
+from cloudless.core.model.node_condition import (
+    DOCKER_FIREWALL_MISSING,
+    NAME_SERVER_DOWN,
+    PRESSURES,
+    RUNTIME_FAILURES,
+    SHUTTING_DOWN,
+)
+from cloudless.core.model.service_fault import ServiceFault
+from cloudless.core.problem_actions import ProblemAction, build_action
+from cloudless.core.problems.catalog import build_problem, join_names
+from cloudless.core.problems.routes.dependencies import find_unavailable_dependencies
+from cloudless.core.problems.routes.route_facts import Report, RouteFacts, name_of, to_sentence
+
+START_GRACE_MS = 60_000
+"""How long a stopped workload may take to start before the 503 responses of its routes count as an outage."""
+_CONNECTION_FAILURES = (reasons.REFUSED, reasons.UNREACHABLE)
+_NAME_FAILURES = frozenset({NAME_SERVER_DOWN, "name-server-fault"})
+_HOST_FAILURES = RUNTIME_FAILURES | _NAME_FAILURES | {"node-offline", SHUTTING_DOWN, DOCKER_FIREWALL_MISSING}
+_STATUS_MEANINGS: dict[int, str] = {
+    HTTPStatus.BAD_GATEWAY: "the application or a server behind it drops the connection",
+    HTTPStatus.SERVICE_UNAVAILABLE: "the application is unavailable or overloaded",
+    HTTPStatus.GATEWAY_TIMEOUT: "the application or a server behind it times out",
+}
+
+
+class BackendAnalysis:
+    def __init__(self, facts: RouteFacts, record: WorkloadRecord) -> None:
+        self._facts = facts
+        self._record = record
+        self._name = name_of(record)
+        self._routes = [route for route in routes_of(record) if not route.route.redirect]
+        self._task_reports = facts.list_task_reports(record)
+        self._route_reports = [report for report in facts.list_route_reports(record) if self._is_current(report.fault)]
+
+    def find_problem(self) -> ClusterProblem | None:
+        if problem := self._find_exit() or self._find_pause():
+            return problem
+        closed = self._find_closed_port()
+        return closed if closed and closed.severity != WARNING else self._find_failing_requests() or closed
+
+    def _is_current(self, fault: ServiceFault) -> bool:
+        if not (routes := self._select_routes([fault])):
+            return False
+        if count_ready(self._facts.view, self._record, routes[0].route.port):
+            return fault.reason != reasons.NO_READY_TASK
+        return (
+            fault.reason != reasons.NO_READY_TASK or self._facts.now_ms >= self._record.updated_at_ms + START_GRACE_MS
+        )
+
+    def _select_routes(self, faults: Iterable[ServiceFault]) -> list[HostPath]:
+        names = {fault.route for fault in faults}
+        return [entry for entry in self._routes if "".join((*entry.route.hosts[:1], *entry.route.paths[:1])) in names]
+
+    def _find_exit(self) -> ClusterProblem | None:
+        record = self._record
+        if record.spec.restart_policy.condition is RestartCondition.ALWAYS:
+            return None
+        tasks = self._facts.list_tasks(record)
+        current = (task.observed for task in tasks if task.desired.task_generation == record.task_generation)
+        completed = [report for report in current if report and report.state is TaskState.COMPLETED]
+        if not completed or any(task.active for task in tasks):
+            return None
+        logs, restart = self._build_action("workload logs"), self._build_action("workload restart")
+        return self._report(
+            "route-failing",
+            f"{self._describe_entrances()} down: {self._name} has exited with code 0 and will not be restarted",
+            f"Run {logs} to see why, and {restart} to start it again. A server must run in the foreground, and should "
+            "have the restart policy `always`.",
+            reason="exited",
+            since_ms=max(report.finished_at_ms for report in completed),
+            actions=[logs, restart],
+            tasks=[report.task_id for report in completed],
+        )
+
+    def _find_pause(self) -> ClusterProblem | None:
+        if not (reports := [report for report in self._task_reports if report.fault.reason == reasons.PAUSED]):
+            return None
+        restart, nodes = self._build_action("workload restart"), sorted({report.node_id for report in reports})
+        return self._report(
+            "route-failing",
+            f"{self._describe_entrances()} not responding: {self._name} is paused on {join_names(nodes)}",
+            f"Resume the task on its node with `docker unpause` or `kill -CONT`, or run {restart}.",
+            actions=[restart],
+            **_summarize(reports),
+        )
+
+    def _find_closed_port(self) -> ClusterProblem | None:
+        routed = {entry.route.port for entry in self._routes}
+        failing = {entry.route.port for entry in self._select_routes(report.fault for report in self._route_reports)}
+        closed = [
+            report
+            for report in self._task_reports
+            if report.fault.port and (report.fault.reason != reasons.PORT_STARTING or report.fault.port in failing)
+        ]
+        if not closed:
+            return None
+        fault = min(
+            (fault for _, fault in closed), key=lambda f: (f.port not in routed, f.reason != reasons.PORT_CLOSED)
+        )
+        reports = [report for report in closed if report.fault.port == fault.port]
+        published = {port.name: port.published for port in self._record.spec.service.ports if port.published}
+        routes = [entry for entry in self._routes if entry.route.port == fault.port]
+        urls = self._facts.list_urls(routes)
+        target = join_names(urls) or f"its published port {published.get(fault.port, fault.port)}"
+        is_partial = len(reports) < len(self._facts.list_serving_tasks(self._record))
+        subject = self._name_tasks(report.fault for report in reports) if is_partial else self._name
+        severity = ERROR if is_partial and not failing else CRITICAL
+        logs, restart = self._build_action("workload logs"), self._build_action("workload restart")
+        if fault.reason == reasons.PORT_CLOSED:
+            fix, actions = (
+                f"The port was open earlier. Run {logs} to see why it closed, then {restart}.",
+                [logs, restart],
+            )
+        else:
+            fix, actions = f"{to_sentence(fault.hint)} Run {logs} to see whether the program has started.", [logs]
+            if not routes and {*routed, *published} - {report.fault.port for report in closed}:
+                severity, fix = WARNING, f"If the port is unused, stop publishing it. {fix}"
+        message = f"{subject} cannot serve {target}: {fault.message}"
+        return self._report(
+            "route-port-closed", message, fix, severity=severity, actions=actions, routes=urls, **_summarize(reports)
+        )
+
+    def _find_failing_requests(self) -> ClusterProblem | None:
+        reports = sorted(self._route_reports, key=lambda report: (report.fault.partial, not report.fault.tasks))
+        if not reports:
+            return None
+        fault, summary = reports[0].fault, _summarize(reports)
+        proxies = sorted({report.node_id for report in reports if report.fault.reason == fault.reason})
+        tasks = self._facts.list_serving_tasks(self._record)
+        hosts = sorted({task.desired.node_id for task in [task for task in tasks if task.id in fault.tasks] or tasks})
+        urls = self._facts.list_urls(self._select_routes(report.fault for report in reports))
+        is_retried = fault.partial and fault.reason in _CONNECTION_FAILURES
+        effect = "are retried on other replicas" if is_retried else _describe_effect(fault)
+        cause = self._describe_cause(fault, join_names(proxies), join_names(hosts))
+        fix, actions = self._suggest_fix(fault, urls[0])
+        if fault.reason == reasons.NO_READY_TASK:
+            summary["since_ms"] = max(summary["since_ms"], self._record.updated_at_ms)
+        problem = self._report(
+            "route-failing",
+            f"{'some ' * fault.partial}requests to {join_names(urls)} {effect}: {cause}",
+            fix,
+            severity=ERROR if is_retried else CRITICAL,
+            causes=self._list_node_causes(fault, proxies, hosts),
+            actions=actions,
+            routes=urls,
+            **summary | {"nodes": [*proxies, *hosts]},
+        )
+        return problem if fault.reason in _CONNECTION_FAILURES else self._add_dependency(problem)
+
+    def _describe_cause(self, fault: ServiceFault, proxies: str, hosts: str) -> str:
+        subject = self._name_tasks([fault]) if fault.partial and fault.tasks else self._name
+        meaning = _STATUS_MEANINGS.get(fault.status, "an application error")
+        return {
+            reasons.NO_READY_TASK: f"{self._name} has no ready task",
+            reasons.REFUSED: f"connections from the proxy on {proxies} to {subject} on {hosts} are refused",
+            reasons.UNREACHABLE: f"the proxy on {proxies} cannot reach {subject} on {hosts}",
+            reasons.TIMEOUT: f"{subject} accepts connections but does not respond",
+            reasons.INVALID_RESPONSE: f"{subject} closes connections without a valid HTTP response",
+        }.get(fault.reason, f"{subject} returns errors ({meaning})")
+
+    def _suggest_fix(self, fault: ServiceFault, url: str) -> tuple[str, list[ProblemAction]]:
+        if fault.reason in _CONNECTION_FAILURES:
+            explain = build_action("ingress explain", self._record.namespace, url, arguments=url)
+            return f"Run {explain} to test the port, and check the firewalls between the nodes.", [explain]
+        if fault.reason == reasons.NO_READY_TASK:
+            explain = self._build_action("workload explain")
+            return f"Run {explain} to see why.", [explain]
+        logs, restart = self._build_action("workload logs"), self._build_action("workload restart")
+        if fault.reason == reasons.TIMEOUT:
+            return f"Run {logs} to find the cause. If the application hangs, run {restart}.", [logs, restart]
+        protocol = " Check the route's `port` and `protocol`." * (fault.reason == reasons.INVALID_RESPONSE)
+        return f"Run {logs} to find the cause.{protocol}", [logs]
+
+    def _list_node_causes(self, fault: ServiceFault, proxies: list[str], hosts: list[str]) -> list[str]:
+        kinds = {"firewall-blocks", "nftables-fault"} if fault.reason in _CONNECTION_FAILURES else PRESSURES
+        causes = [problem for problem in self._facts.list_problems(hosts) if problem.kind in _HOST_FAILURES | kinds]
+        if not fault.tasks:  # no probe blames a task
+            causes += [p for p in self._facts.list_problems(proxies) if p.kind in _NAME_FAILURES | {"proxy-fault"}]
+        return [cause.id for cause in causes]
+
+    def _add_dependency(self, problem: ClusterProblem) -> ClusterProblem:
+        dependency = next(find_unavailable_dependencies(self._facts, self._record, problem.since_ms), None)
+        if dependency is None:
+            return problem
+        link = "its dependency" if dependency.is_declared else "a possible cause is that"
+        first_step = f"First run {dependency.action}." if dependency.action else f"First check {dependency.name}."
+        return replace(
+            problem,
+            message=f"{problem.message}; {link} {dependency.name} {dependency.state}",
+            fix=f"{first_step} {problem.fix}",
+            causes=(*problem.causes, *([dependency.problem.id] if dependency.problem else [])),
+            actions=(*filter(None, [dependency.action]), *problem.actions),
+        )
+
+    def _report(self, kind: str, message: str, fix: str, causes: Sequence[str] = (), **fields: Any) -> ClusterProblem:
+        own = [problem.id for problem in self._facts.list_problems([self._name]) if problem.severity == CRITICAL]
+        fields.setdefault("routes", self._facts.list_urls(self._routes))
+        return build_problem(kind, self._name, message, fix, causes=[*own, *causes], workloads=[self._name], **fields)
+
+    def _describe_entrances(self) -> str:
+        ports = [f"published port {port.published}" for port in self._record.spec.service.ports if port.published]
+        names = self._facts.list_urls(self._routes) or ports
+        return f"{join_names(names)} {'are' if len(names) > 1 else 'is'}"
+
+    def _name_tasks(self, faults: Iterable[ServiceFault]) -> str:
+        tasks = sorted({task_id for fault in faults for task_id in fault.tasks})
+        return f"{self._name} (task{'s' * (len(tasks) > 1)} {join_names(tasks)})"
+
+    def _build_action(self, subcommand: str) -> ProblemAction:
+        return build_action(subcommand, self._record.namespace, self._record.name)
+
+
+def _describe_effect(fault: ServiceFault) -> str:
+    if fault.reason == reasons.TIMEOUT:
+        return "time out"
+    if fault.reason == reasons.UNREACHABLE:
+        return "fail"
+    return f"fail with status {fault.status or HTTPStatus.BAD_GATEWAY.value}"
+
+
+def _summarize(reports: Sequence[Report]) -> dict[str, Any]:
+    return {
+        "reason": reports[0].fault.reason,
+        "since_ms": min(report.fault.since_ms for report in reports),
+        "tasks": [task_id for report in reports for task_id in report.fault.tasks],
+        "nodes": [report.node_id for report in reports],
+    }

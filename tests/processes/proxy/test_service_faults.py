@@ -1,0 +1,157 @@
+"""Detect failing routes behind a real Caddy, and closed ports of real sockets. Only the clock is simulated."""
+
+import asyncio
+import os
+import signal
+import socket
+import subprocess
+from contextlib import closing
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+from aiohttp import web
+
+from cloudless.adapters.caddy.admin_client import list_busy_addresses
+from cloudless.adapters.caddy.request_log import RequestLog
+from cloudless.adapters.http.page_probe import PageProbe
+from cloudless.agent.network.service_faults.fault_file import FILE_NAME, load_faults, save_faults
+from cloudless.agent.network.service_faults.route_watcher import RouteWatcher
+from cloudless.agent.network.service_faults.task_watcher import TaskWatcher
+from cloudless.core.model import Desired, ExecutorKind, Port, RouteProtocol, TaskState
+from cloudless.core.network.proxy.request_log import list_home_pages
+from cloudless.core.network.route_health.detector import ProbeResult
+from cloudless.core.network.route_health.traffic import ABANDONED
+from cloudless.core.network.service_map import ServiceMap
+from cloudless.core.tasks.state_machine_types import LocalTask
+from tests.processes.proxy.rig import HOST, route, service
+from tests.waiting import until
+
+pytestmark = pytest.mark.integration
+ROUTE = route("app.test", allow_http=True)
+
+
+class Clock:
+    now_s = 0
+
+    def monotonic_s(self):
+        return self.now_s
+
+    def wall_ms(self):
+        return self.now_s * 1000
+
+
+async def serve(node, respond=None):
+    node.proxy.set_feature_level("0.12")
+    node._answer = respond or node._answer
+    await node.apply(service("web", [await node.start_task()], ROUTE))
+    await node.until_served()
+
+
+async def test_the_log_identifies_pages_assets_and_abandoned_requests(node):
+    await serve(node)
+    with closing(RequestLog(node.home.path)) as log:
+        log.poll()
+        for path in ("/", "/app.css?v=1"):
+            await node.send_raw(path, "app.test")
+        log.poll()
+        (responses,) = log.take_responses().values()
+        assert responses.keys() == {(*list_home_pages(ROUTE), 200), ("", 200)}
+        request = asyncio.create_task(node.send_raw("/slow", "app.test"))
+        await until(lambda: node.bodies["/slow"])
+        request.cancel()
+        logged = []
+        await until(lambda: log.poll() or logged.extend(log.take_responses().values()) or logged)
+        assert {status for _, status in logged[0]} <= ABANDONED
+
+
+@pytest.mark.parametrize("is_logging", [True, False])
+async def test_one_failed_visit_is_confirmed_kept_across_a_restart_and_cleared(node, tmp_path, is_logging):
+    status, clock = 200, Clock()
+
+    async def respond(request):
+        return web.Response(status=status)
+
+    async def watch(watcher, updates):
+        for _ in range(updates):
+            clock.now_s += 5
+            log.poll()
+            watcher.add_responses(log.take_responses() if is_logging else {})
+            await watcher.update(node.proxy.list_routes(), node.map, is_logging=is_logging)
+            await asyncio.gather(*watcher.probes.values())
+        return [outage.fault for outage in watcher.map_outages().values()]
+
+    await serve(node, respond)
+    first, second = (RouteWatcher(clock, partial(list_busy_addresses, node.home)) for _ in range(2))
+    with closing(RequestLog(node.home.path)) as log, closing(first), closing(second):
+        assert not await watch(first, 2)
+        status = 500
+        await node.send_raw("/cart", "app.test")
+        (fault,) = await watch(first, 13)
+        assert (fault.workload, fault.reason, fault.status) == ("shop/web", "application-error", 500)
+        save_faults(tmp_path, first.map_outages(), [])
+        second.restored, _ = load_faults(tmp_path)
+        for _ in range(15):
+            assert await watch(second, 1) == [fault]
+        status = 200
+        assert not await watch(second, 5)
+
+
+async def test_a_probe_names_the_cause(node):
+    async def probe(port, *paths, timeout_s=60, **options):
+        return await asyncio.to_thread(PageProbe(route("app.test", *paths, **options), (HOST, port), timeout_s).run)
+
+    port = await node.start_task()
+    assert await probe(port, "/crash") == ProbeResult("invalid-response")
+    assert await probe(port, "/crash", strip_path=True) == ProbeResult("", 200)
+    assert await probe(port, protocol=RouteProtocol.HTTPS) == ProbeResult("invalid-response")
+    assert await probe(port, "/slow", timeout_s=0.1) == ProbeResult("timeout")
+    with socket.socket() as closed:
+        closed.bind((HOST, 0))
+        assert await probe(closed.getsockname()[1]) == ProbeResult("connection-refused")
+
+
+@pytest.mark.parametrize(("location", "status"), [("/login", 500), ("/", 302), ("//other.test/a", 302), ("//[", 302)])
+async def test_a_probe_follows_redirects_only_within_the_route(node, location, status):
+    async def respond(request):
+        return web.Response(status=302 if request.path == "/" else 500, headers={"Location": location})
+
+    node._answer = respond
+    assert (await asyncio.to_thread(PageProbe(ROUTE, (HOST, await node.start_task())).run)).status == status
+
+
+async def test_a_slow_start_a_closed_port_and_a_pause_are_distinguished():
+    async def watch(seconds, *, is_backup_freezing=False):
+        for _ in range(seconds // 5):
+            clock.now_s += 5
+            await watcher.update([task], services, is_backup_freezing=is_backup_freezing)
+        return [fault.reason for fault in watcher.list_faults()]
+
+    watcher = TaskWatcher(HOST, clock := Clock())
+    services = ServiceMap(services=(service("web", [], ROUTE),))
+    spec = SimpleNamespace(executor=ExecutorKind.PROCESS, ports=(Port(name="http"),), readiness_probe=None)
+    desired = SimpleNamespace(id="t1", namespace="shop", workload="web", run=0, desired=Desired.RUNNING, spec=spec)
+    with socket.socket() as server, subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
+        server.bind((HOST, 0))
+        ports = {"http": server.getsockname()[1]}
+        task = LocalTask(desired=desired, state=TaskState.RUNNING, pid=process.pid, ports=ports)
+        assert [await watch(seconds) for seconds in (10, 280, 20)] == [[], ["starting"], ["never-opened"]]
+        server.listen()
+        assert await watch(20) == []
+        try:
+            process.send_signal(signal.SIGSTOP)
+            os.waitpid(process.pid, os.WUNTRACED)
+            assert await watch(60, is_backup_freezing=True) == []
+            assert await watch(40) == ["paused"]
+        finally:
+            process.send_signal(signal.SIGCONT)
+        server.shutdown(socket.SHUT_RDWR)
+        assert await watch(40) == ["closed"]
+
+
+@pytest.mark.parametrize(
+    "content", [b"", b"[]", b"\xff", b'{"routes": {"a": 1}}', b'{"routes": {}, "tasks": ["////"]}']
+)
+def test_a_damaged_file_is_ignored(tmp_path, content):
+    (tmp_path / FILE_NAME).write_bytes(content)
+    assert load_faults(tmp_path) == ({}, [])

@@ -1,0 +1,162 @@
+"""Simulate the visitors of a site, and check when its route is reported and cleared."""
+
+from collections import Counter
+from itertools import count, cycle
+from random import Random
+
+import pytest
+
+from cloudless.core.network.route_health.detector import ProbeResult, RouteDetector
+
+PAGES = ["/", "/a", "/b"]
+
+
+class Site:
+    """`respond` returns the status for a page and a task. The page "" is a static asset, and the status 0 a hang."""
+
+    def __init__(self, *tasks):
+        self.tasks = list(tasks or ["t1"])
+        self.respond = lambda page, task: 200
+        self.detector = RouteDetector("shop/web", "shop.test", frozenset("/"))
+        self.random = Random(1)
+        self.now_s = self.probes = 0
+        self.reports = [None]
+
+    @property
+    def fault(self):
+        return self.reports[-1]
+
+    def fail(self, *pages, status=500):
+        self.respond = lambda page, task: status if page in pages else 200
+
+    def run(self, seconds, pages=(), every_s=1.0):
+        pages, due = cycle(pages), 1.0
+        for _ in range(seconds // 5):
+            self.now_s += 5
+            responses = Counter()
+            while due >= 1 and (page := next(pages, None)) is not None:
+                due -= 1
+                responses[page, self.respond(page, self.random.choice(self.tasks)) if self.tasks else 503] += 1
+            due += 5 / every_s
+            self.detector.update(responses, self.tasks, self.now_s, self.now_s * 1000)
+            if targets := self.detector.select_probe_targets(self.now_s):
+                self.detector.record_probes({task: self.probe(task) for task in targets}, self.now_s, self.now_s)
+            if (fault := self.detector.outage and self.detector.outage.fault) != self.fault:
+                self.reports.append(fault)
+
+    def probe(self, task):
+        self.probes += 1
+        status = self.respond("/", task)
+        return ProbeResult({0: "timeout", 500: "application-error"}.get(status, ""), status)
+
+
+def working_site(*tasks):
+    site = Site(*tasks)
+    site.run(60, PAGES)
+    assert site.probes == 0
+    return site
+
+
+@pytest.mark.parametrize("build", [Site, working_site])
+@pytest.mark.parametrize("every_s", [0.01, 3, 3600])
+@pytest.mark.parametrize(("status", "reason"), [(500, "application-error"), (0, "timeout")])
+def test_an_outage_is_reported_once_outlasts_silence_and_ends_without_visitors(build, every_s, status, reason):
+    site = build()
+    site.fail(*PAGES, status=status)
+    start_ms = (site.now_s + 5) * 1000
+    site.run(45, ["/", *[""] * 30], every_s)
+    assert (site.fault.reason, site.fault.status, site.fault.since_ms) == (reason, status, start_ms)
+    site.run(7200)
+    assert len(site.reports) == 2
+    site.fail()
+    site.run(25)
+    assert site.fault is None
+
+
+def test_a_bad_replica_is_named():
+    site = working_site("t1", "t2")
+    site.respond = lambda page, task: 500 if task == "t2" else 200
+    site.run(600, PAGES)
+    assert [(fault.tasks, fault.partial) for fault in site.reports[1:]] == [(("t2",), True)]
+
+
+@pytest.mark.parametrize("status", [500, 0])
+@pytest.mark.parametrize("visited", [PAGES, ["/a"]])
+def test_pages_behind_a_working_home_page_are_reported_until_they_work(status, visited):
+    site = working_site()
+    site.fail("/a", "/b", status=status)
+    site.run(60, visited, 3)
+    site.run(3600)
+    assert site.fault.status == status
+    site.fail()
+    site.run(10, ["/a"], 60)
+    assert site.fault is None
+
+
+def test_a_deployment_clears_a_fault_that_probes_cannot_check():
+    site = Site()
+    site.fail("/app")
+    site.run(60, ["/app"])
+    assert site.fault
+    site.tasks = ["t2"]
+    site.run(20)
+    assert site.fault is None
+
+
+@pytest.mark.parametrize("every_s", [0.1, 2])
+def test_intermittent_errors_do_not_flap(every_s):
+    site = working_site()
+    site.respond = lambda page, task: site.random.choice([200, 500])
+    site.run(75, PAGES, every_s)
+    assert site.fault
+    site.run(1800, PAGES, every_s)
+    assert all(site.reports[1:])
+
+
+@pytest.mark.parametrize("every_s", [0.1, 1, 20])
+def test_one_percent_of_errors_is_ignored(every_s):
+    site = working_site("t1", "t2")
+    site.respond = lambda page, task: 500 if site.random.random() < 0.01 else 200
+    site.run(7200, PAGES, every_s)
+    assert site.reports == [None]
+
+
+@pytest.mark.parametrize("build", [Site, working_site])
+@pytest.mark.parametrize("status", [404, 500, 0])
+def test_a_scanner_is_ignored(build, status):
+    site = build()
+    site.respond = lambda page, task: 200 if page in PAGES else status
+    site.run(300, (f"/guess{number}" for number in count()), 0.05)
+    assert site.reports == [None]
+
+
+@pytest.mark.parametrize(("visited", "every_s"), [(["/new"], 1), (["/new", "/"], 0.2), (["/a", "/"], 2)])
+def test_one_failing_url_is_ignored(visited, every_s):
+    site = working_site()
+    site.fail(visited[0])
+    site.run(900, visited, every_s)
+    assert site.reports == [None]
+
+
+def test_an_api_without_a_home_page_is_ignored():
+    site = Site()
+    site.fail("/")
+    site.run(900, ["/a"] * 50 + ["/"])
+    assert site.reports == [None]
+
+
+def test_a_brief_outage_is_ignored():
+    site = working_site()
+    site.fail(*PAGES)
+    site.run(25, PAGES, 0.1)
+    site.fail()
+    site.run(60, PAGES, 0.1)
+    assert site.reports == [None]
+
+
+def test_a_route_without_tasks_is_reported_unless_it_is_new():
+    site = Site()
+    for tasks, reason in (([], None), (["t1"], None), ([], "no-ready-task"), (["t2"], None)):
+        site.tasks = tasks
+        site.run(70, PAGES)
+        assert (site.fault and site.fault.reason) == reason

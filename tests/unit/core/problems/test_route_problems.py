@@ -1,0 +1,189 @@
+"""Derive the problems of routes and certificates from the stored state."""
+
+from dataclasses import replace
+
+import pytest
+
+from cloudless.core import keys
+from cloudless.core.external_access.node_network_status import redact_faults
+from cloudless.core.model import (
+    CertificateChain,
+    CertificateOrder,
+    IssuedCertificate,
+    NetworkRecord,
+    NodeNetwork,
+    OwnCertificate,
+    Port,
+    RestartCondition,
+    RestartPolicy,
+    Route,
+    RouteTls,
+    SecretVersion,
+    ServicePort,
+    ServiceSpec,
+    StartAfter,
+    TaskState,
+)
+from cloudless.core.model.service_fault import ServiceFault
+from cloudless.core.network.certificates.certificate_catalog import INTERNAL, key_of
+from cloudless.core.network.certificates.issuance import DAY_MS
+from cloudless.core.problems.routes.route_problems import find_route_problems
+from tests.unit.core.problems.shop import HOSTS, NOW_MS, Shop
+
+HOST = "shop.test"
+LISTENING = NodeNetwork(http_port=80, https_port=443)
+
+
+def build_site(tls=RouteTls.NONE, **spec):
+    shop = Shop()
+    for host in HOSTS:
+        shop.update_node(host, network=LISTENING)
+    service = ServiceSpec(
+        routes=(Route(hosts=(HOST,), port="http", tls=tls),), ports=(ServicePort(name="debug", published=9229),)
+    )
+    shop.add("web", on="h3", service=service, ports=(Port(name="http"), Port(name="debug")), **spec)
+    shop.report("web", TaskState.RUNNING, host="192.0.2.3", ports={"http": 20000, "debug": 20001})
+    return shop
+
+
+def report(shop, node_id, reason, name="web", **fields):
+    fault = ServiceFault(workload=f"shop/{name}", reason=reason, since_ms=NOW_MS, tasks=(shop.task(name).id,), **fields)
+    shop.update_node(node_id, network=replace(LISTENING, service_faults=(fault,)))
+
+
+def scale_to_zero(shop, name):
+    record = shop.view.workloads["shop", name].record
+    shop.cluster.put(keys.workload("shop", name), replace(record, spec=replace(record.spec, replicas=0)))
+
+
+def find(shop, namespace="shop"):
+    others = [problem for problem in shop.problems().values() if not problem.routes]
+    problems = find_route_problems(shop.view, others, shop.now_ms, namespace.__eq__)
+    assert len(problems) <= 1
+    return next(iter(problems), None)
+
+
+def test_a_failing_route_is_visible_only_in_its_namespace_and_until_it_is_stopped():
+    shop = build_site()
+    assert not find(shop)
+    report(shop, "h1", "application-error", route=HOST, status=500)
+    problem = find(shop)
+    assert (problem.id, problem.severity, problem.since_ms) == ("route-failing/shop/web", "critical", NOW_MS)
+    assert "http://shop.test fail with status 500" in problem.message
+    assert not find(shop, "other")
+    assert not redact_faults(shop.view.nodes["h1"].info.network).service_faults
+    scale_to_zero(shop, "web")
+    assert not find(shop)
+
+
+def test_an_unreachable_backend_names_both_nodes():
+    shop = build_site()
+    report(shop, "h1", "unreachable", route=HOST)
+    assert "the proxy on h1 cannot reach shop/web on h3" in find(shop).message
+    shop.cut_power("h3")
+    assert "node-offline/h3" in find(shop).causes
+
+
+@pytest.mark.parametrize(
+    ("disable", "text", "causes"),
+    [
+        (lambda shop: scale_to_zero(shop, "db"), "is stopped", ()),
+        (lambda shop: report(shop, "h1", "paused", "db"), "is paused", ()),
+        (lambda shop: shop.cut_power("h1"), "has no ready replica", ("workload-waiting/shop/db",)),
+    ],
+)
+def test_an_unavailable_database_is_named(disable, text, causes):
+    shop = build_site(after=(StartAfter(workload="db"),))
+    report(shop, "h2", "application-error", route=HOST, status=500)
+    disable(shop)
+    assert find(shop).message.endswith(f"its dependency shop/db {text}")
+    assert find(shop).causes == causes
+
+
+def test_a_service_that_was_stopped_long_ago_is_not_blamed():
+    shop = build_site()
+    scale_to_zero(shop, "db")
+    report(shop, "h2", "application-error", route=HOST, status=500)
+    assert "shop/db" not in find(shop).message
+
+
+@pytest.mark.parametrize(
+    ("port", "reason", "severity"),
+    [("http", "never-opened", "critical"), ("debug", "never-opened", "warning"), ("debug", "closed", "critical")],
+)
+def test_a_closed_port_is_reported_without_traffic(port, reason, severity):
+    shop = build_site()
+    report(shop, "h3", reason, port=port, message="only on 8000")
+    assert (find(shop).kind, find(shop).severity) == ("route-port-closed", severity)
+    assert "only on 8000" in find(shop).message
+
+
+def test_a_slow_start_is_reported_only_if_visitors_fail():
+    shop = build_site()
+    report(shop, "h3", "starting", port="http")
+    assert not find(shop)
+    report(shop, "h1", "connection-refused", route=HOST)
+    assert find(shop).kind == "route-port-closed"
+
+
+def test_a_server_that_exits_successfully_is_an_outage():
+    shop = build_site(restart_policy=RestartPolicy(condition=RestartCondition.NEVER))
+    shop.report("web", TaskState.COMPLETED, exit_code=0)
+    assert find(shop).reason == "exited"
+
+
+def test_routes_need_one_working_proxy():
+    shop = build_site()
+    shop.cut_power("h1")
+    shop.update_node("h2", network=NodeNetwork(proxy_fault="port 80 is in use"))
+    assert not find(shop)
+    shop.set_condition("h3", "proxy-down", "its process is not responding")
+    assert set(find(shop).causes) == {"node-offline/h1", "proxy-fault/h2", "proxy-down/h3"}
+    shop.cluster.put(keys.NETWORK, NetworkRecord(proxy_labels={"edge": "true"}))
+    assert find(shop).reason == "no-proxy-node"
+
+
+def build_chain(days_left, host=HOST):
+    end_ms = NOW_MS + days_left * DAY_MS
+    return CertificateChain(pem="", hosts=(host,), not_before_ms=end_ms - 90 * DAY_MS, not_after_ms=end_ms)
+
+
+@pytest.mark.parametrize(
+    ("chain", "kind"),
+    [
+        (build_chain(60), None),
+        (build_chain(5), "certificate-expiring"),
+        (build_chain(-1), "certificate-expired"),
+        (build_chain(91), "certificate-missing"),
+        (build_chain(60, "other.test"), "certificate-missing"),
+    ],
+)
+def test_custom_certificates(chain, kind):
+    shop = build_site(RouteTls.OWN)
+    record = OwnCertificate(
+        namespace="shop", name="own", chain=chain, key=SecretVersion(number=1, sealed=b"", sealed_with="")
+    )
+    shop.cluster.put(key_of(record), record)
+    assert (find(shop) and find(shop).kind) == kind
+
+
+@pytest.mark.parametrize(
+    ("chain", "order", "kind"),
+    [
+        (None, {"attempts": 1}, None),
+        (None, {"attempts": 1, "error": "no response"}, None),
+        (None, {"attempts": 3, "error": "no response"}, "certificate-missing"),
+        (None, {"refusals": 1, "error": "caa"}, "certificate-missing"),
+        (build_chain(29), {"attempts": 1}, None),
+        (build_chain(5), {"attempts": 1}, "certificate-expiring"),
+        (build_chain(29), {"refusals": 1, "error": "caa"}, "certificate-failing"),
+        (build_chain(-1), {"refusals": 1, "error": "caa"}, "certificate-expired"),
+    ],
+)
+def test_ordered_certificates(chain, order, kind):
+    shop = build_site(RouteTls.INTERNAL)
+    record = IssuedCertificate(host=HOST, chain=chain, order=CertificateOrder(directory=INTERNAL, **order))
+    shop.cluster.put(key_of(record), record)
+    problem = find(shop)
+    assert (problem and problem.kind) == kind
+    assert not problem or order.get("error", "") in problem.message
