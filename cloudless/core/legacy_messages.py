@@ -11,7 +11,6 @@ import re
 MARKERS = {
     "awaiting-workload": "are waiting until workload",
     "backup-limit": "`cloudless backup enable ",
-    "container-paused": "the container is paused",
     "digest-missing": "the registry does not have the digest",
     "image-not-updated": "the image is not updated",
     "increment-failed": "the incremental transfer failed",
@@ -22,7 +21,6 @@ MARKERS = {
     "port-reserved": "is reserved by cloudless",
     "source-unreachable": "no direct connection to node",
     "stopped-by-user": "stopped by a user",
-    "stopped-externally": "was stopped through Docker",
     "stops-first": "the old task stops first because",
     "target-data-missing": "the repositories of target",
     "waiting-for-writer": "to stop because it is",

@@ -81,7 +81,7 @@ class ReasonCode(StrEnum):
         code, _, subject = reason_code.partition("/")
         return subject if code == self else None
 
-    def matches(self, message: str, reason_code: str = "") -> bool:
+    def matches(self, message: str, reason_code: str) -> bool:
         return self.find_subject(message, reason_code) is not None
 
     def select(self, messages: Iterable[str], reason_codes: Mapping[str, str]) -> dict[str, str]:

@@ -71,7 +71,3 @@ def find_holder(report: TaskObserved | None) -> Holder | None:
     subject = ReasonCode.DATABASE_IN_USE.find_subject(report.message, report.reason_code) if report else None
     match = _HOLDER.fullmatch(subject) if subject else None
     return Holder(match[1], match[3], int(match[2])) if match else None
-
-
-def parse_block(message: str) -> str | None:
-    return ReasonCode.DATABASE_IN_USE.find_subject(message, "")

@@ -26,6 +26,9 @@ const ACTIONS = new Map(Object.entries({
   "compose-logs": logs,
   "ingress-list": projectTab("View routes", "routes"),
   "ingress-explain": projectTab("View routes", "routes"),
+  "certificate-renew": projectTab("View certificates", "routes"),
+  "image-update":
+    dialog("Update image", "POST /v1/deployed-images/{namespace}/update", "images/update_dialog.js#openImageUpdate"),
   "volume-list": projectTab("View volumes", "volumes"),
   "volume-get": volumePage,
   "volume-adopt": volumePage,

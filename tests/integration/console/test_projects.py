@@ -6,6 +6,7 @@ import pytest
 
 from tests.docker_engine import IMAGE
 from tests.integration.cluster import manifest_of
+from tests.integration.console.dialog_steps import click, submit, wait_for_text
 from tests.integration.console_page import go
 
 pytestmark = pytest.mark.integration
@@ -30,6 +31,12 @@ def test_a_bound_user_sees_the_services_problems_routes_and_events_of_their_proj
 
     page.wait_for_selector("[data-project=shop] .state.bad >> text=down")
     assert page.locator(".project h2").all_inner_texts() == ["shop"]
+    click(page, "Silence: workload-unplaced/shop/giant")
+    submit(page, "Silence", {"Reason": "a larger host is ordered"})
+    wait_for_text(page, "a larger host is ordered")
+    click(page, "Unsilence: workload-unplaced/shop/giant")
+    submit(page, "Unsilence")
+    page.wait_for_selector(".silence", state="detached")
     page.locator("[data-problem='workload-unplaced/shop/giant']").get_by_role("link", name="Open service").click()
     page.wait_for_selector(".unplaced")
     page.locator(".heading").get_by_role("link", name="shop").click()

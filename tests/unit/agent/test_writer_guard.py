@@ -125,6 +125,7 @@ async def test_a_second_server_is_blocked_until_the_first_has_ended(second):
         await asyncio.sleep(LONG_S)
         assert node.started == {"first"}
         assert find_holder(node.runner.tasks["second"]) == Holder("pgdata", "pg", 0)
+        assert node.runner.tasks["second"].reason_code == "database-in-use/pgdata/0/pg"
         assert "PostgreSQL" in node.message("second")
         assert (node.runner.tasks["second"].restarts, node.message("first")) == (0, "")
         await node.stop("first")

@@ -8,8 +8,6 @@ from cloudless.core.volumes.write_conflicts import Holder, describe_block
 
 RELEASED_MESSAGES = {
     ReasonCode.OUT_OF_MEMORY: ("ran out of memory", "the task was killed because it ran out of memory (limit 24 MB)"),
-    ReasonCode.CONTAINER_PAUSED: ("the container is paused", "the container is paused; run `docker unpause web`"),
-    ReasonCode.STOPPED_EXTERNALLY: ("was stopped through Docker", "the container was stopped through Docker"),
     ReasonCode.PORT_RESERVED: ("is reserved by cloudless", "port 8080/tcp is reserved by cloudless (the API port)"),
     ReasonCode.MEMBER_REMOVAL_BLOCKED: ("is not removed", "is not removed: too few voters"),
     ReasonCode.STOPPED_BY_USER: ("stopped by a user", "stopped by a user"),

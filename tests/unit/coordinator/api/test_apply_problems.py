@@ -133,6 +133,15 @@ def test_problems_keep_their_workload_over_grpc_and_http():
     ]
 
 
+def test_reason_codes_and_lines_are_sent_over_grpc_and_http():
+    error = Conflict("x", problems=[Problem("", "x", reason_code="invalid-key/a", line=3)]).with_reason("port-reserved")
+    detail = ErrorDetail()
+    Status.FromString(to_status(error, "c1").trailing_metadata[0][1]).details[0].Unpack(detail)
+    document = describe_error(to_error(detail), "c1", 1)
+    assert document["reasonCode"] == "port-reserved"
+    assert document["problems"] == [{"field": "", "message": "x", "reasonCode": "invalid-key/a", "line": 3}]
+
+
 def test_many_problems_fit_in_the_metadata_of_a_grpc_status():
     problems = [Problem("spec.x", "is taken", f"{'n' * 63}/{'w' * 63}")] * 500
     status = to_status(Conflict("é" * 5000, hint="é" * 5000, problems=problems), "c1")

@@ -268,3 +268,12 @@ async def test_a_release_that_was_rolled_back_gets_another_attempt(tmp_path):
         for _ in range(2):
             await shop.up(service("worker", 2, "fail", **JOB))
         assert (shop.started.count("worker"), map_versions(shop)) == (5, {"worker": 1})
+
+
+@virtually
+async def test_the_plan_of_a_rollback_says_that_its_target_has_failed(tmp_path):
+    async with run_shop(tmp_path, "0.12") as shop:
+        await shop.up(service("web"))
+        await shop.up(service("web", 2, "crash"))
+        plan = await shop.roll_back(number=2, dry_run=True)
+        assert plan.notes[0].startswith("release 2 failed when it was deployed")

@@ -342,3 +342,31 @@ async def test_slow_image_upload_does_not_delay_the_other_volumes(tmp_path):
                 lambda: sum(len(other.snapshots) for other in list_repositories(rig.view)) == 6, within_s=60
             )
             assert not rig.repository.backup.finished_at_ms
+
+
+@pytest.mark.parametrize("is_upgraded", [False, True])
+@virtually
+async def test_the_start_and_the_code_of_a_failure_are_stored_only_after_the_upgrade(tmp_path, is_upgraded):
+    async with backup_rig(tmp_path) as rig:
+        await rig.protect()
+        await rig.upgrade("0.12" if is_upgraded else "0.11")
+        rig.faults["open"] = errors.TargetUnreachable("the cause").with_reason("target-data-missing")
+        await rig.call("RunVolumeBackup", volume="data")
+        await rig.settle()
+        first = rig.repository.backup
+        await rig.settle(300)
+        assert rig.repository.backup.failures > first.failures == 1
+        expected = (first.finished_at_ms, "target-data-missing") if is_upgraded else (0, "")
+        assert (rig.problems["failed"].since_ms, rig.repository.backup.reason_code) == expected
+
+
+@virtually
+async def test_a_failure_after_a_restore_mentions_the_earlier_backups(tmp_path):
+    async with backup_rig(tmp_path) as rig:
+        await rig.protect()
+        rig.faults["open"] = errors.TargetUnreachable("the cause")
+        await rig.put_volume(id="restored")
+        await rig.settle()
+        problem = rig.problems["failed"]
+        assert "It was made before the volume was restored" in problem.fix
+        assert [(action.kind, action.name) for action in problem.actions] == [("backup-run", "data")]
