@@ -20,17 +20,14 @@ _OURS = r"\b(?:cloudless_(?:coordinator|agent)|raft)_\w+"
 EMPTY = {
     'cloudless_coordinator_member_healthy{role="learner"}': "nobody joins",
     "cloudless_coordinator_route_certificate_expiry_timestamp_seconds": "there is no route",
-    'cloudless_coordinator_problems{severity!="warning", '
-    'kind!~"(workload|tasks|node|coordinator|no|etcd|volume-standby)-.*|'
-    'backup-(failing|damaged|overdue)"}': "no node has a condition",
-    "cloudless_coordinator_volume_standby_lag_seconds": "no volume is protected",
-    "cloudless_coordinator_volume_standby_ready": "no volume is protected",
 }
 HOLDS_AT_FIRST = {
     "CloudlessBackupOld": "the first backup is due ten minutes after a cluster began",
     "CloudlessTasksUnplaced": "the test asks for more than there is",
     "CloudlessCrashLoop": "the test runs what ends at once",
     "CloudlessWorkloadUnwell": "both",
+    "CloudlessOutage": "these workloads have no ready replica",
+    "CloudlessWarningPersists": "the test host can have warnings",
 }
 # The annotation asks when leadership changed, and it did not: nothing is what it should say.
 QUIET = ("sum(changes(cloudless_coordinator_is_leader[30s])) > 0",)

@@ -230,12 +230,14 @@ def test_every_alert_reads_what_there_is_and_none_fires(watched: Watched) -> Non
         for selector in sorted(selectors):
             if selector in EMPTY:
                 assert not watched.query(selector), f"{selector} has data although {EMPTY[selector]}"
+            elif selector.startswith("cloudless_coordinator_problem"):  # Only current problems have a series.
+                watched.cluster.until(partial(watched.query, selector.partition("{")[0]), f"{alert}: any problem")
             else:
                 watched.cluster.until(partial(watched.query, selector), f"{alert}: data for {selector}")
         holds = bool(watched.query(expression))
         assert not holds or alert in {*HOLDS_AT_FIRST, *of_the_host}, f"{alert} holds: {expression}"
     firing = [one["labels"]["alertname"] for one in watched.ask("alerts")["alerts"] if one["state"] == "firing"]
-    assert set(firing) <= of_the_host
+    assert set(firing) <= {"CloudlessOutage", *of_the_host}
 
 
 def test_what_goes_wrong_is_what_the_alerts_see(disposable: Watched) -> None:

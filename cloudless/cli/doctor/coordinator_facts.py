@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 from cloudless.cli.doctor.certificates import gather_certificates
 from cloudless.cli.doctor.network_facts import list_workload_ports, read_networks
 from cloudless.cli.doctor.port_conflicts import find_port_conflicts
-from cloudless.cli.doctor.problem_facts import count_omitted_problems, read_problems
+from cloudless.cli.doctor.problem_facts import count_omitted_problems, is_list_complete, read_problems
 from cloudless.cli.doctor.volume_facts import gather_volumes
 from cloudless.client.operations.cluster.members import list_members
 from cloudless.client.operations.cluster.state_comparison import compare_digests
@@ -86,13 +86,15 @@ def gather_cluster(
     nodes = _list_nodes(coordinators, query_timeout_s, credentials)
     serving = [coordinator.address for coordinator in coordinators if coordinator.health]
     shortfalls = ((node.id, find_memory_limit_problem(node.info.unable)) for node in nodes)
+    is_complete = is_list_complete(coordinators, statuses)
     cluster = ClusterFacts(
         coordinators=_add_member_health(_add_member_reachability(coordinators), query_timeout_s, credentials),
         problems=read_problems(statuses, nodes),
         problems_omitted=count_omitted_problems(statuses),
+        problems_complete=is_complete,
         elections=-1 if events is None else _count_elections(events, coordinators),
         elections_within_s=EVENTS_WITHIN_S,
-        certificates=gather_certificates(coordinators, query_timeout_s, credentials),
+        certificates=() if is_complete else gather_certificates(coordinators, query_timeout_s, credentials),
         namesakes=_find_duplicate_nodes(events or ()),
         nodes_unlimited=tuple((node_id, reason) for node_id, reason in shortfalls if reason),
         agents=tuple((node.id, node.info.version) for node in nodes),

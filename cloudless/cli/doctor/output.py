@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
 from typing import Any
 
 import click
@@ -13,8 +14,10 @@ from cloudless.cli.output.formats import is_color_enabled, show_plain
 from cloudless.cli.output.terminal import echo_lines
 from cloudless.core.cluster_problem import CRITICAL, ERROR
 from cloudless.core.diagnosis import Finding, Severity, has_trouble
+from cloudless.core.text.control_characters import escape_controls
 
 _COLORS = {"trouble": "red", CRITICAL: "red", ERROR: "red", "warning": "yellow", "note": "cyan"}
+_LABELS = (CRITICAL, "trouble", ERROR, "warning", "note")
 _WIDTH = max(map(len, _COLORS)) + 1
 
 
@@ -26,8 +29,8 @@ def show_findings(options: Options, findings: Sequence[Finding], sources: Sequen
         if findings:
             echo_lines("\n".join(f"finding/{finding.code}" for finding in findings))
         return
-    for finding in findings:
-        _print_finding(options, finding)
+    for group in _group_findings(findings):
+        _print_group(options, group)
     click.echo(f"checked {', '.join(sources)}: {summarize_findings(findings)}", err=True)
     if not has_trouble(tuple(findings)) and any(_get_severity_label(f) in (CRITICAL, ERROR) for f in findings):
         click.echo("these problems cause exit code 1 only with --strict", err=True)
@@ -41,14 +44,46 @@ def _get_severity_label(finding: Finding) -> str:
     return finding.severity.value
 
 
-def _print_finding(options: Options, finding: Finding) -> None:
-    severity = _get_severity_label(finding)
+def _group_findings(findings: Sequence[Finding]) -> list[list[Finding]]:
+    """Group the findings as `cloudless status` groups their problems. Each group starts with its root cause."""
+    groups: dict[str | int, list[Finding]] = {}
+    for index, finding in enumerate(findings):
+        groups.setdefault((finding.problem and finding.problem.group) or index, []).append(finding)
+    ordered = (sorted(group, key=lambda finding: finding.problem_id != root) for root, group in groups.items())
+    return sorted(ordered, key=lambda group: (_is_silenced(group[0]), _LABELS.index(_get_group_label(group))))
+
+
+def _is_silenced(finding: Finding) -> bool:
+    return bool(finding.problem and finding.problem.silenced_until_ms)
+
+
+def _get_group_label(group: Sequence[Finding]) -> str:
+    return min(map(_get_severity_label, group), key=_LABELS.index)
+
+
+def _print_group(options: Options, group: Sequence[Finding]) -> None:
+    root, *consequences = group
+    severity, indent = _get_group_label(group), " " * _WIDTH
     head = f"{severity:<{_WIDTH}}"
     label_text = click.style(head, fg=_COLORS[severity], bold=True) if is_color_enabled(options) else head
-    click.echo(f"{label_text}{finding.says}  [{finding.code}]")
-    for label, text in (*(("seen", text) for text in finding.evidence), ("fix", finding.cure)):
-        click.echo(f"{'':<{_WIDTH}}{label}: {text}")
+    click.echo(f"{label_text}{root.says}  [{root.code}]")
+    for line in _list_details(root):
+        click.echo(indent + line)
+    for finding in consequences:
+        click.echo(f"{indent}also: {finding.says}  [{finding.code}]")
+        for line in _list_details(finding):
+            if line not in _list_details(root):
+                click.echo(f"{indent}      {line}")
     click.echo()
+
+
+def _list_details(finding: Finding) -> Iterator[str]:
+    if (problem := finding.problem) and problem.silenced_until_ms:
+        until = datetime.fromtimestamp(problem.silenced_until_ms / 1000, UTC)
+        user = f" by {problem.silenced_by}" if problem.silenced_by else ""
+        yield escape_controls(f"silenced{user} until {until:%Y-%m-%d %H:%M} UTC: {problem.silence_reason}")
+    yield from (f"seen: {text}" for text in finding.evidence)
+    yield f"fix: {finding.cure}"
 
 
 def summarize_findings(findings: Sequence[Finding]) -> str:

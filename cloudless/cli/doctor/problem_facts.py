@@ -6,12 +6,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from cloudless.core.cluster_problem import ClusterProblem
+from cloudless.core.diagnosis import CoordinatorFacts
 from cloudless.core.model import NodeInfo, NodeStatus, Reachability
 from cloudless.core.problems.catalog import build_problem
 from cloudless.core.problems.node_contents import NodeContents
 from cloudless.core.problems.node_problems import find_node_problems
 from cloudless.core.state import Node
-from cloudless.core.versions import parse_version
+from cloudless.core.versions import has_reached, level_of, parse_version
 from cloudless.rpc.codec import from_message
 from cloudless.rpc.v1 import node_pb2
 from cloudless.rpc.v1.cluster_pb2 import GetStatusResponse
@@ -34,6 +35,15 @@ def count_omitted_problems(statuses: Iterable[GetStatusResponse]) -> int:
     """Return the number of problems that exceed the size limit of the list that `read_problems` returns."""
     status = _select_status(statuses)
     return status.cluster_problems_omitted if status is not None else 0
+
+
+def is_list_complete(coordinators: Iterable[CoordinatorFacts], statuses: Sequence[GetStatusResponse]) -> bool:
+    """Return whether every responding coordinator checks itself and contributes to the list of problems."""
+    return not count_omitted_problems(statuses) and all(
+        coordinator.health in ("ok", "degraded") and has_reached(level_of(coordinator.version), "0.12")
+        for coordinator in coordinators
+        if not coordinator.error
+    )
 
 
 def _select_status(statuses: Iterable[GetStatusResponse]) -> GetStatusResponse | None:

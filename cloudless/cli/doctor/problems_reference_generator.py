@@ -20,15 +20,8 @@ Coordinators compute one list of everything that is currently wrong in the clust
 cloudless status
 ```
 
-```text
-health    degraded
-problems  error     node h1 is offline (for 40s)
-                    fix: Start the host and its agent, and check its network. Node h1 holds the only copy of …
-          critical  shop/db is waiting for h1, which holds its volume db-data (for 40s)
-                    fix: Bring node h1 back. If its disk is permanently lost, run …
-```
-
-Root causes are listed before their consequences, and warnings are listed last. A problem disappears as soon as its
+[Read and silence problems](../guides/problems.md) explains the order and the grouping.
+A problem disappears as soon as its
 cause is gone. The following views show the same list or a part of it:
 
 | View | Problems shown |
@@ -38,6 +31,7 @@ cause is gone. The following views show the same list or a part of it:
 | `node list`, `node get`, `node describe` | The problems of the nodes. |
 | `workload explain`, `compose ps` | The problems that affect the workload or the project, and their causes. |
 | The metric `cloudless_coordinator_problems` | The number of problems by kind and severity. |
+| The metric `cloudless_coordinator_problem_active` | One series per problem, for the [alerts](../runbooks/README.md). |
 
 Tables and the console show the first 20 problems. With `-o wide` or `-o json`, you get the first 200.
 
@@ -48,7 +42,7 @@ backups. The workloads, tasks and volumes of other namespaces are not named.
 
 | Severity | Meaning |
 |---|---|
-| `critical` | The cluster rejects changes, or a workload has no ready replica. |
+| `critical` | Requests to a route fail, a workload has no ready replica, or the cluster rejects changes. |
 | `error` | Something is failing, but the cluster and the affected workloads still work. |
 | `warning` | Something needs attention before it causes a failure. |
 
@@ -67,8 +61,13 @@ affect the health.
 | `kind`, `severity` | The kinds are listed below. Match these fields in scripts, because messages can change. |
 | `sinceMs` | The time at which the problem started. |
 | `message`, `fix` | What is wrong, and the steps to take. The safest step comes first. |
+| `group` | The ID of the root cause under which the problem is shown. |
+| `headline`, `groupSeverity` | For a root cause: the summary and the highest severity of its group. |
+| `silencedUntilMs`, `silencedBy`, `silenceReason` | The problem's silence, if it has one. |
+| `reason` | A stable code for the cause, if the kind can have several. |
+| `actions` | The commands in `fix` that a client can offer as buttons, each with its `kind` and target. |
 | `causes` | The IDs of the problems that cause this problem. |
-| `coordinators`, `nodes`, `workloads`, `tasks`, `volumes` | The affected objects, up to 50 of each type. |
+| `coordinators`, `nodes`, `workloads`, `tasks`, `volumes`, `routes` | The affected objects, up to 50 of each type. |
 
 If the cluster state does not record when a problem started, each coordinator reports when it first detected the
 problem. These times differ by up to five seconds, and are reset when the coordinator restarts.

@@ -34,7 +34,8 @@ has one of three severities:
 
 Some problems that `cloudless status` rates as `critical` or `error`, such as a failing workload or an offline node,
 count as warnings for the exit code and in the JSON output. The text output shows them with the same severity as
-`cloudless status`.
+`cloudless status`. It also lists consequences under their cause, and silenced problems last. A silence does not change
+the exit code.
 
 With `--preflight`, the command checks the settings, ports, host names, etcd binary and disk for a new coordinator or
 agent. It also checks that the existing coordinators are healthy, and that the version, clock and ID of the new node
@@ -59,7 +60,7 @@ To raise the quota, change the setting on all coordinators and restart them one 
 
 Each entry shows the message, the ID and severity of the finding, and the fix. Uppercase words such as NAME and COUNT
 are placeholders that the doctor replaces with actual values. A finding that comes from a cluster problem shows that
-problem's message and fix instead, and `-o json` includes the problem's ID as `problemId`.
+problem's message instead, and `-o json` includes the problem's ID as `problemId`.
 
 """
 _PLACEHOLDER = re.compile(r"\{(\w+)\}")

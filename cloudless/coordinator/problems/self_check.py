@@ -22,7 +22,7 @@ from cloudless.core.problems.coordinator_checks import (
 )
 from cloudless.ports import Clock
 
-CHECK_PERIOD_S = 5.0
+CHECK_PERIOD_S = 2.0
 
 
 @dataclass(slots=True, kw_only=True)

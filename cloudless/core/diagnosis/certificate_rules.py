@@ -1,4 +1,4 @@
-"""Diagnostic rules for the TLS certificates of routes."""
+"""Diagnostic rules for the TLS certificates of routes, which coordinators before 0.12 do not list as problems."""
 
 from __future__ import annotations
 

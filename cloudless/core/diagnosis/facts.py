@@ -202,6 +202,7 @@ class ClusterFacts:
 
     - `problems` is the list of problems that the most up-to-date coordinator reports.
     - `problems_omitted` is the number of further problems that the coordinator did not send.
+    - `problems_complete` means that the list makes `problem_rules.FALLBACK_FINDINGS` unnecessary.
     - `elections` is the number of recent leader elections, or -1 if it is unknown. Elections that replaced a leader
       that has left the cluster are not counted.
     - `namesakes` lists the node IDs with which a second agent recently tried to connect, each with its event message.
@@ -214,6 +215,7 @@ class ClusterFacts:
     coordinators: tuple[CoordinatorFacts, ...] = ()
     problems: tuple[ClusterProblem, ...] = ()
     problems_omitted: int = 0
+    problems_complete: bool = False
     elections: int = -1
     elections_within_s: float = 0.0
     certificates: tuple[CertificateFacts, ...] = ()

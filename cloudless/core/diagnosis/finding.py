@@ -10,6 +10,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
+from cloudless.core.cluster_problem import ClusterProblem
+
 
 class Severity(Enum):
     """The severity of a finding.
@@ -47,8 +49,7 @@ class Finding:
     """A problem that the doctor detected.
 
     `subject` is the affected object, `says` is the message, `evidence` lists the observations, and `cure` is the fix.
-    `problem_id` identifies the cluster problem that the finding reports, if the coordinators also list it.
-    `problem_severity` is the severity with which `cluster status` shows that problem.
+    `problem` is the cluster problem that the finding reports, if the coordinators list one.
     """
 
     code: str
@@ -57,5 +58,12 @@ class Finding:
     says: str
     evidence: tuple[str, ...]
     cure: str
-    problem_id: str = ""
-    problem_severity: str = ""
+    problem: ClusterProblem | None = None
+
+    @property
+    def problem_id(self) -> str:
+        return self.problem.id if self.problem else ""
+
+    @property
+    def problem_severity(self) -> str:
+        return self.problem.severity if self.problem else ""

@@ -206,8 +206,7 @@ _STATE = (
     FindingTemplate("node-warning", _W, "node {subject} reports a warning: {reason}", "{hint}",
         "The node has a condition that does not affect its tasks yet, such as a disk that is almost full."),
     FindingTemplate("problem-reported", _W, "a coordinator reports a problem: {reason}", "{hint}",
-        "The doctor's own checks did not confirm the problem. For example, the coordinators cannot reach each other, "
-        "but this host can reach all of them."),
+        "The problem has no more specific finding, or the doctor's own checks did not confirm it."),
     FindingTemplate("problems-omitted", _N, "the cluster has more problems than the doctor lists ({count} omitted)",
         "fix the listed problems first, because they include the root causes, and run the doctor again"),
     FindingTemplate("node-unreached", _W, "coordinators cannot connect to node {subject}",

@@ -31,7 +31,7 @@ from cloudless.core.diagnosis.network_rules import (
     check_port_conflicts,
     check_public_addresses,
 )
-from cloudless.core.diagnosis.problem_rules import merge_problems
+from cloudless.core.diagnosis.problem_rules import FALLBACK_FINDINGS, merge_problems
 from cloudless.core.diagnosis.storage_rules import check_disks, check_store_space
 from cloudless.core.diagnosis.volume_rules import check_volume_copies
 
@@ -70,6 +70,8 @@ def diagnose(facts: Facts) -> tuple[Finding, ...]:
         for rule in _CLUSTER_RULES:
             findings += rule(facts.cluster)
         findings += _check_open_file_limits(facts.cluster)
+        if facts.cluster.problems_complete:
+            findings = [finding for finding in findings if finding.code not in FALLBACK_FINDINGS]
         findings = merge_problems(facts.cluster.problems, findings)
         if facts.cluster.problems_omitted:
             findings.append(create_finding("problems-omitted", count=facts.cluster.problems_omitted))

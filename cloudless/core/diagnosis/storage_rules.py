@@ -11,21 +11,11 @@ from collections.abc import Iterator
 from cloudless.core.diagnosis.facts import ClusterFacts, CoordinatorFacts, DiskFacts, StoreFacts
 from cloudless.core.diagnosis.finding import Finding
 from cloudless.core.diagnosis.finding_catalog import create_finding
+from cloudless.core.problems.coordinator_checks import FORECAST_MAX_H, INODES_LOW, NEAR_QUOTA, classify_free_space
 from cloudless.core.unit_formatting import duration, size
 
-NEAR_QUOTA = 0.7
 FRAGMENTED = 0.5
 FRAGMENTED_MIN_BYTES = 64 << 20
-FORECAST_MAX_H = 72.0
-DISK_FULL = 0.03
-DISK_FULL_BYTES = 512 << 20
-DISK_LOW = 0.10
-DISK_LOW_BYTES = 5 << 30
-"""A disk is low on space only if it is below both the percentage and the byte threshold.
-
-A percentage alone is misleading for large disks, and a byte count alone is misleading for small disks.
-"""
-INODES_LOW = 0.05
 FSYNC_SLOW_MS = 25.0
 FSYNC_STALL_MS = 250.0
 """The fsync thresholds are half of the heartbeat interval and half of the election timeout of the default profile.
@@ -79,7 +69,7 @@ def _check_member_space(subject: str, store: StoreFacts) -> Iterator[Finding]:
     )
     if usage_ratio >= NEAR_QUOTA:
         yield create_finding("near-quota", subject, evidence, percent=round(100 * usage_ratio))
-    elif store.size_bytes >= FRAGMENTED_MIN_BYTES and store.in_use_bytes < FRAGMENTED * store.size_bytes:
+    if store.size_bytes >= FRAGMENTED_MIN_BYTES and store.in_use_bytes < FRAGMENTED * store.size_bytes:
         yield create_finding(
             "fragmented", subject, evidence, size=size(store.size_bytes), used=size(store.in_use_bytes)
         )
@@ -112,17 +102,10 @@ def check_disk(subject: str, disk: DiskFacts) -> Iterator[Finding]:
     """Check the free space, free inodes and write latency of a disk."""
     if disk.writable is False:
         yield create_finding("read-only", subject, path=disk.path)
-    if disk.total_bytes > 0:
-        free_ratio = disk.free_bytes / disk.total_bytes
-        placeholders = {
-            "free": size(disk.free_bytes),
-            "total": size(disk.total_bytes),
-            "path": disk.path or "that disk",
-        }
-        if free_ratio < DISK_FULL and disk.free_bytes < DISK_FULL_BYTES:
-            yield create_finding("disk-full", subject, f"{100 * free_ratio:.1f} % free", **placeholders)
-        elif free_ratio < DISK_LOW and disk.free_bytes < DISK_LOW_BYTES:
-            yield create_finding("disk-low", subject, f"{100 * free_ratio:.1f} % free", **placeholders)
+    if disk.total_bytes > 0 and (code := classify_free_space(disk.free_bytes, disk.total_bytes)):
+        evidence = f"{100 * disk.free_bytes / disk.total_bytes:.1f} % free"
+        sizes = {"free": size(disk.free_bytes), "total": size(disk.total_bytes)}
+        yield create_finding(code, subject, evidence, path=disk.path or "that disk", **sizes)
     if disk.total_inodes > 0 and disk.free_inodes < INODES_LOW * disk.total_inodes:
         yield create_finding(
             "inodes-low", subject, free=disk.free_inodes, total=disk.total_inodes, path=disk.path or "that disk"

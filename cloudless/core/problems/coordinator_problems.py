@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from cloudless.core.cluster_problem import ClusterProblem
+from cloudless.core.membership.membership_queries import count_peak_voters
 from cloudless.core.membership.quorum import quorum_of
 from cloudless.core.model import AuthorityPhase
 from cloudless.core.model.node_condition import CLOCK_SKEW, DISK_PRESSURE, INODE_PRESSURE
@@ -85,7 +86,7 @@ def find_coordinator_problems(
             causes=() if observed.has_quorum else (f"coordinator-down/{name}" for name in observed.down),
             coordinators=[coordinator_id],
         )
-    yield from _find_quorum_problems(observed)
+    yield from _find_quorum_problems(view, observed)
     yield from _find_store_problems(view, observed)
 
 
@@ -124,7 +125,7 @@ def _find_loss_time_ms(view: View, coordinator_id: str) -> int:
     return latest.at_ms if latest is not None and latest.kind == "CoordinatorLost" else 0
 
 
-def _find_quorum_problems(observed: Observations) -> Iterator[ClusterProblem]:
+def _find_quorum_problems(view: View, observed: Observations) -> Iterator[ClusterProblem]:
     voters = len(observed.voters)
     if not observed.leader_id and observed.has_quorum:
         yield build_problem(
@@ -146,7 +147,7 @@ def _find_quorum_problems(observed: Observations) -> Iterator[ClusterProblem]:
             causes=(f"coordinator-down/{name}" for name in observed.down),
             coordinators=missing,
         )
-    if voters in (1, 2):
+    if voters in (1, 2) and count_peak_voters(view, voters) > 1:
         yield build_problem(
             "few-voters",
             "",

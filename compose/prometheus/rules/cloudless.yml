@@ -1,5 +1,8 @@
 # Alerting rules for cloudless. A `critical` alert needs immediate attention, and a `warning` should be handled the same
 # day. Each alert has a runbook in docs/runbooks. The test cases in tests/unit/monitoring show when each alert fires.
+#
+# Where `cloudless status` has a rule, the alert reads its result from the problem metrics. The exceptions are the alerts
+# that must fire without a working coordinator, and those that need a label or a threshold that the problem lacks.
 groups:
   # Leader election. Coordinators are scraped seconds apart, so a leader change may briefly look like two leaders or no
   # leader.
@@ -77,11 +80,13 @@ groups:
           description: "Learner {{ $labels.member }} joined at least ten minutes ago and is still not ready to become a voter."
           runbook_url: docs/runbooks/CloudlessLearnerStuck.md
       - alert: CloudlessEtcdRestarting
-        expr: increase(cloudless_coordinator_etcd_restarts_total[15m]) > 2
+        expr: |
+          label_replace(cloudless_coordinator_problem_active{kind="etcd-restarting"}, "coordinator", "$1", "subject", "(.*)")
+            and on (instance, coordinator) cloudless_coordinator_info
         labels: {severity: warning}
         annotations:
           summary: "etcd on {{ $labels.instance }} is crashing repeatedly"
-          description: "Coordinator {{ $labels.instance }} restarted its etcd member {{ printf \"%.0f\" $value }} times within 15 minutes."
+          description: "The etcd member of coordinator {{ $labels.subject }} has crashed at least three times within 15 minutes."
           runbook_url: docs/runbooks/CloudlessEtcdRestarting.md
 
   # Each coordinator's in-memory copy of the cluster state.
@@ -130,14 +135,12 @@ groups:
           runbook_url: docs/runbooks/CloudlessCommitsSlow.md
       - alert: CloudlessStoreFilling
         expr: |
-          cloudless_coordinator_etcd_db_in_use_bytes / cloudless_coordinator_etcd_quota_bytes > 0.7
-          or
-          cloudless_coordinator_quota_left_seconds >= 0 and cloudless_coordinator_quota_left_seconds < 86400
+          max without (kind, severity) (cloudless_coordinator_problems{kind="etcd-filling"}) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The etcd database on {{ $labels.instance }} is approaching its quota"
-          description: "The etcd database is more than 70% full, or it will be full within a day at the current growth rate. Writes from users are rejected when it is 90% full."
+          description: "The etcd database is more than 70% full, or it will be full within three days at the current growth rate. Writes from users are rejected when it is 90% full."
           runbook_url: docs/runbooks/CloudlessStoreFilling.md
       - alert: CloudlessWritesRefused
         expr: |
@@ -166,15 +169,16 @@ groups:
           runbook_url: docs/runbooks/CloudlessCertificateExpiring.md
       - alert: CloudlessAuthorityExpiring
         expr: |
-          min((cloudless_coordinator_certificate_expiry_timestamp_seconds{certificate="authority"} > 0) - time()) < 2592000
+          max(cloudless_coordinator_problems{kind="authority-expiring"}) > 0
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "A certificate authority of the cluster is about to expire"
-          description: "A certificate authority expires in {{ $value | humanizeDuration }}. The leader should already have rotated it."
+          description: "A certificate authority expires within 30 days. The leader should already have rotated it."
           runbook_url: docs/runbooks/CloudlessAuthorityExpiring.md
       - alert: CloudlessRouteCertificateAtRisk
-        expr: max(cloudless_coordinator_route_certificates_at_risk) > 0
+        expr: |
+          max(sum by (instance) (cloudless_coordinator_problems{kind=~"certificate-.*"})) > 0
         for: 1h
         labels: {severity: warning}
         annotations:
@@ -191,8 +195,7 @@ groups:
           runbook_url: docs/runbooks/CloudlessRouteCertificateExpiring.md
       - alert: CloudlessBackupOld
         expr: |
-          max(cloudless_coordinator_backup_age_seconds) > 3 * max(cloudless_coordinator_backup_interval_seconds)
-            and max(cloudless_coordinator_backup_interval_seconds) > 0
+          max(cloudless_coordinator_problems{kind="backup-overdue"}) > 0
           or
           max(cloudless_coordinator_backup_age_seconds) < 0 and max(cloudless_coordinator_backup_interval_seconds) > 0
         for: 20m
@@ -202,7 +205,8 @@ groups:
           description: "The latest backup is more than three backup intervals old, or no backup has ever been created."
           runbook_url: docs/runbooks/CloudlessBackupOld.md
       - alert: CloudlessBackupFailing
-        expr: max(cloudless_coordinator_backup_failures_in_a_row) >= 2 or max(cloudless_coordinator_backup_damaged) > 0
+        expr: |
+          max(cloudless_coordinator_problems{kind=~"backup-(failing|damaged)"}) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -227,12 +231,15 @@ groups:
           description: "The disk that holds the data directory of {{ $labels.instance }} has less than 10% and less than 20 GB of free space. When the disk is full, a coordinator's etcd member exits and a node cannot start tasks."
           runbook_url: docs/runbooks/CloudlessDiskFilling.md
 
-  # Nodes and their agents. Node counts come from the leader.
+  # Nodes and their agents. Alerts on agent metrics also fire while no coordinator is running.
   - name: cloudless-nodes
     rules:
       - alert: CloudlessNodesOffline
         expr: |
-          max(cloudless_coordinator_nodes{phase="OFFLINE"} and on (instance) cloudless_coordinator_is_leader == 1) > 0
+          max(
+            cloudless_coordinator_problems{kind="node-offline"}
+            unless on (instance) cloudless_coordinator_state_staleness_seconds > 5
+          ) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -247,28 +254,21 @@ groups:
           summary: "{{ $labels.instance }} cannot reach any coordinator"
           description: "Agent {{ $labels.instance }} has had no contact with any coordinator for {{ $value | humanizeDuration }}. Its tasks keep running."
           runbook_url: docs/runbooks/CloudlessAgentCutOff.md
-      # The excluded kinds have their own alerts.
-      - alert: CloudlessProblemPersists
-        expr: |
-          max by (kind) (cloudless_coordinator_problems{severity!="warning", kind!~"(workload|tasks|node|coordinator|no|etcd|volume-standby)-.*|backup-(failing|damaged|overdue)"}) > 0
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "The cluster has {{ $value }} problems of the kind {{ $labels.kind }}"
-          description: "A problem of the kind {{ $labels.kind }} has lasted for five minutes. Run `cloudless status` to see the affected objects and the fix."
-          runbook_url: docs/runbooks/CloudlessProblemPersists.md
       - alert: CloudlessStandbyNotReady
         expr: |
-          max by (namespace, volume) (cloudless_coordinator_volume_standby_lag_seconds)
-            and max by (namespace, volume) (cloudless_coordinator_volume_standby_ready) == 0
+          max by (namespace, volume) (label_replace(label_replace(
+            cloudless_coordinator_problem_active{kind=~"volume-(standby-.*|primary-down)"},
+            "namespace", "$1", "subject", "([^/]+)/.*"), "volume", "$1", "subject", "[^/]+/(.*)"
+          ))
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The standby of volume {{ $labels.namespace }}/{{ $labels.volume }} is not ready"
-          description: "The standby is {{ $value }} seconds behind, where -1 means that it is incomplete. Run `cloudless status` to see the cause."
+          description: "The standby has been incomplete, lagging or unusable for ten minutes. Run `cloudless status` to see the cause."
           runbook_url: docs/runbooks/CloudlessStandbyNotReady.md
       - alert: CloudlessVolumeFailedOver
-        expr: max(cloudless_coordinator_volume_failovers_unacknowledged) > 0
+        expr: |
+          max(cloudless_coordinator_problems{kind="volume-failed-over"}) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -317,32 +317,76 @@ groups:
           runbook_url: docs/runbooks/CloudlessTasksUnplaced.md
       - alert: CloudlessWorkloadUnwell
         expr: |
-          max by (namespace, workload) (max_over_time(cloudless_coordinator_workload_replicas_unwell[5m])) > 0
+          max by (namespace, workload) (label_replace(label_replace(
+            max_over_time(cloudless_coordinator_problem_active{kind=~"workload-.*", severity!="warning"}[5m]),
+            "namespace", "$1", "subject", "([^/]+)/.*"), "workload", "$1", "subject", "[^/]+/(.*)"
+          ))
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.namespace }}/{{ $labels.workload }} has {{ $value }} unhealthy replicas"
-          description: "{{ $value }} replicas of {{ $labels.namespace }}/{{ $labels.workload }} have been failing, not ready or unschedulable for ten minutes."
+          summary: "{{ $labels.namespace }}/{{ $labels.workload }} has unhealthy replicas"
+          description: "Replicas of {{ $labels.namespace }}/{{ $labels.workload }} have been failing, not ready or unschedulable for ten minutes."
           runbook_url: docs/runbooks/CloudlessWorkloadUnwell.md
       - alert: CloudlessRolloutStuck
         expr: |
           max(cloudless_coordinator_rollout_stalled_seconds) > 900
           or
-          max(cloudless_coordinator_rollouts{phase="FAILED"}) > 0
+          max(cloudless_coordinator_problems{kind=~"(rollout|release)-failed", severity!="warning"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "A rollout is not making progress"
-          description: "A rollout has made no progress for 15 minutes, or it has failed and there is no working version to roll back to."
+          description: "A rollout has made no progress for 15 minutes, or a rollout or release has failed and was not rolled back."
           runbook_url: docs/runbooks/CloudlessRolloutStuck.md
       - alert: CloudlessCrashLoop
-        expr: max(max_over_time(cloudless_coordinator_tasks_crash_looping[5m])) > 0
+        expr: |
+          max(sum by (instance) (cloudless_coordinator_problems{kind=~"workload-(crash-looping|restarting)"})) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} tasks are crashing repeatedly"
-          description: "{{ $value }} tasks have been restarted at least three times and are waiting for their next restart."
+          summary: "{{ $value }} workloads are crashing repeatedly"
+          description: "Tasks of {{ $value }} workloads have crashed three times in a row or within an hour. Run `cloudless status` to see the cause."
           runbook_url: docs/runbooks/CloudlessCrashLoop.md
+
+  # Every other problem. The excluded kinds have their own alerts. A coordinator with stale state is ignored.
+  - name: cloudless-problems
+    rules:
+      - alert: CloudlessOutage
+        expr: |
+          max by (kind) (
+            cloudless_coordinator_problems{severity="critical", kind!~"no-(quorum|leader)|etcd-full"}
+            unless on (instance) cloudless_coordinator_state_staleness_seconds > 5
+          ) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster has {{ $value }} critical problems of the kind {{ $labels.kind }}"
+          description: "A problem of the kind {{ $labels.kind }} has lasted for two minutes. Run `cloudless status` to see the affected objects and the fix."
+          runbook_url: docs/runbooks/CloudlessOutage.md
+      - alert: CloudlessProblemPersists
+        expr: |
+          max by (kind) (
+            cloudless_coordinator_problems{severity!="warning", kind!~"(workload|certificate|volume-standby)-.*|no-(quorum|leader)|etcd-full|node-offline|tasks-unplaced|coordinator-(down|unhealthy)|(rollout|release)-failed|backup-(failing|damaged|overdue)"}
+            unless on (instance) cloudless_coordinator_state_staleness_seconds > 5
+          ) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster has {{ $value }} problems of the kind {{ $labels.kind }}"
+          description: "A problem of the kind {{ $labels.kind }} has lasted for five minutes. Run `cloudless status` to see the affected objects and the fix."
+          runbook_url: docs/runbooks/CloudlessProblemPersists.md
+      - alert: CloudlessWarningPersists
+        expr: |
+          max by (kind) (
+            cloudless_coordinator_problems{severity="warning", kind!~"(certificate|volume-standby)-.*|etcd-(filling|restarting)|authority-expiring|volume-failed-over"}
+            unless on (instance) cloudless_coordinator_state_staleness_seconds > 5
+          ) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster has {{ $value }} warnings of the kind {{ $labels.kind }}"
+          description: "A problem of the kind {{ $labels.kind }} has lasted for an hour. Run `cloudless status` to see the affected objects and the fix."
+          runbook_url: docs/runbooks/CloudlessWarningPersists.md
 
   # Most of the alerts above cannot fire for a process that Prometheus cannot scrape.
   - name: cloudless-targets

@@ -83,7 +83,42 @@ def expiry(series: str, at_s: int) -> dict[str, str]:
     return {series: f"{at_s}x500"}
 
 
+def problem(kind: str, severity: str = "error", subject: str = "shop/web", values: str = "1x500") -> dict[str, str]:
+    """Return the series with which two coordinators report one problem."""
+    series = {}
+    for instance in (ONE, TWO):
+        series[c("info", instance, coordinator=instance)] = "1x500"
+        series[c("problems", instance, kind=kind, severity=severity)] = values
+        series[c("problem_active", instance, kind=kind, severity=severity, subject=subject)] = values
+    return series
+
+
+def lasting(alert: str, kind: str, severity: str, at: str, subject: str = "shop/web") -> tuple[Case, Case]:
+    """Return a case in which the problem lasts, and one in which it ends after 30 seconds."""
+    brief = problem(kind, severity, subject, "1x3 stale")
+    return Case(alert, problem(kind, severity, subject), at, 1), Case(alert, brief, at, 0)
+
+
+ISOLATED = {c("state_staleness_seconds", instance): "60x500" for instance in (ONE, TWO)}
 CASES = (
+    *lasting("CloudlessEtcdRestarting", "etcd-restarting", "warning", "2m", ONE),
+    *lasting("CloudlessAuthorityExpiring", "authority-expiring", "warning", "70m"),
+    *lasting("CloudlessRouteCertificateAtRisk", "certificate-failing", "warning", "70m"),
+    *lasting("CloudlessBackupFailing", "backup-damaged", "error", "3m"),
+    *lasting("CloudlessNodesOffline", "node-offline", "error", "4m"),
+    *lasting("CloudlessStandbyNotReady", "volume-standby-lagging", "error", "12m"),
+    *lasting("CloudlessVolumeFailedOver", "volume-failed-over", "warning", "3m"),
+    *lasting("CloudlessWorkloadUnwell", "workload-degraded", "error", "12m"),
+    *lasting("CloudlessCrashLoop", "workload-restarting", "error", "7m"),
+    *lasting("CloudlessOutage", "route-failing", "critical", "3m"),
+    *lasting("CloudlessWarningPersists", "firewall-blocks", "warning", "70m"),
+    Case("CloudlessStoreFilling", problem("etcd-filling", "warning"), "12m", 2),
+    Case("CloudlessStoreFilling", problem("etcd-filling", "warning", values="1x30 stale"), "12m", 0),
+    Case("CloudlessNodesOffline", problem("node-offline") | ISOLATED, "4m", 0),
+    Case("CloudlessOutage", problem("route-failing", "critical") | ISOLATED, "3m", 0),
+    # The workload works for a moment between two crashes.
+    Case("CloudlessWorkloadUnwell", problem("workload-degraded", values="1 1 stale _x9 " * 6 + "1x30"), "14m", 1),
+    Case("CloudlessWorkloadUnwell", problem("workload-mixed-images", "warning"), "14m", 0),
     Case("CloudlessNoLeader", leads("1 1 0x60"), "3m", 1),
     Case("CloudlessNoLeader", {c("raft_term"): "1x60"}, "3m", 1),  # nobody can be scraped
     Case("CloudlessNoLeader", leads("1 1 0 0 1x60"), "3m", 0),  # a failover
@@ -127,8 +162,6 @@ CASES = (
     ),
     Case("CloudlessLearnerStuck", learner("0x400"), "15m", 1),
     Case("CloudlessLearnerStuck", learner("0x30 1x400"), "15m", 0),
-    Case("CloudlessEtcdRestarting", {c("etcd_restarts_total"): "0x10 1x3 2x3 3x3 4x3 5x60"}, "10m", 1),
-    Case("CloudlessEtcdRestarting", {c("etcd_restarts_total"): "0x10 1x90"}, "10m", 0),
     Case("CloudlessApplyLag", {raft("commit_index"): "9000x60", raft("applied_index"): "7000x60"}, "3m", 1),
     Case("CloudlessApplyLag", {c("state_lag_revisions"): "2000x60"}, "3m", 1),
     Case(
@@ -148,18 +181,6 @@ CASES = (
     Case("CloudlessFsyncSlow", fsyncs("0+999x120", "0+1000x120"), "15m", 0),
     Case("CloudlessCommitsSlow", commits("0+50x120", "0+100x120"), "15m", 1),
     Case("CloudlessCommitsSlow", commits("0+999x120", "0+1000x120"), "15m", 0),
-    Case("CloudlessStoreFilling", {c("etcd_db_in_use_bytes"): "75x100", c("etcd_quota_bytes"): "100x100"}, "12m", 1),
-    Case("CloudlessStoreFilling", {c("quota_left_seconds"): "7200x100"}, "12m", 1),
-    Case(
-        "CloudlessStoreFilling",
-        {
-            c("etcd_db_in_use_bytes"): "60x100",
-            c("etcd_quota_bytes"): "100x100",
-            c("quota_left_seconds"): "-1x100",
-        },
-        "12m",
-        0,
-    ),
     Case("CloudlessWritesRefused", {c("writes_refused"): "0 1x60"}, "2m", 1),
     Case("CloudlessWritesRefused", {c("etcd_alarms", alarm="CORRUPT"): "0 1x60", c("writes_refused"): "0x60"}, "2m", 1),
     Case("CloudlessWritesRefused", {c("etcd_alarms", alarm="NOSPACE"): "0x60", c("writes_refused"): "0x60"}, "2m", 0),
@@ -182,23 +203,6 @@ CASES = (
         0,
     ),
     Case(
-        "CloudlessAuthorityExpiring",
-        expiry(c("certificate_expiry_timestamp_seconds", certificate="authority"), 20 * DAY_S),
-        "70m",
-        1,
-    ),
-    Case(
-        "CloudlessAuthorityExpiring",
-        {
-            **expiry(c("certificate_expiry_timestamp_seconds", certificate="authority"), 400 * DAY_S),
-            **expiry(c("certificate_expiry_timestamp_seconds", TWO, certificate="authority"), 0),
-        },
-        "70m",
-        0,
-    ),
-    Case("CloudlessRouteCertificateAtRisk", {c("route_certificates_at_risk"): "1x1000"}, "70m", 1),
-    Case("CloudlessRouteCertificateAtRisk", {c("route_certificates_at_risk"): "1x10 0x1000"}, "70m", 0),
-    Case(
         "CloudlessRouteCertificateExpiring",
         expiry(c("route_certificate_expiry_timestamp_seconds", host="app.test"), 3600),
         "15m",
@@ -210,18 +214,11 @@ CASES = (
         "15m",
         0,
     ),
-    Case("CloudlessBackupOld", backups("12000+10x400"), "25m", 1),
+    Case("CloudlessBackupOld", problem("backup-overdue"), "25m", 1),
     Case("CloudlessBackupOld", backups("-1x400"), "25m", 1),
     Case("CloudlessBackupOld", backups("3000+10x400"), "25m", 0),
     Case("CloudlessBackupOld", backups("90000+10x400", "0x400"), "25m", 0),  # switched off
     Case("CloudlessBackupOld", backups("-1x70 0+10x300"), "25m", 0),  # a young cluster
-    Case("CloudlessBackupFailing", {c("backup_failures_in_a_row"): "1 2x60"}, "3m", 1),
-    Case("CloudlessBackupFailing", {c("backup_failures_in_a_row"): "1x60"}, "3m", 0),
-    Case("CloudlessBackupFailing", {c("backup_damaged"): "1x60"}, "3m", 1),
-    Case("CloudlessBackupFailing", {c("backup_damaged"): "0x60"}, "3m", 0),
-    Case("CloudlessNodesOffline", {**leads("1x60"), c("nodes", phase="OFFLINE"): "0 1x60"}, "4m", 1),
-    Case("CloudlessNodesOffline", {**leads("1x60"), c("nodes", phase="OFFLINE"): "0 1x3 0x60"}, "4m", 0),
-    Case("CloudlessNodesOffline", {**leads("1x60"), c("nodes", TWO, phase="OFFLINE"): "1x60"}, "4m", 0),
     Case("CloudlessAgentCutOff", {a("contact_lost_seconds"): "0+10x60"}, "4m", 1),
     Case("CloudlessAgentCutOff", {a("contact_lost_seconds"): "0 1 5 20 0 1x60"}, "4m", 0),
     Case("CloudlessNodeRefusesStarts", {a("starts_refused"): "0 1x60"}, "6m", 1),
@@ -234,61 +231,21 @@ CASES = (
     Case("CloudlessProblemPersists", {c("problems", kind="runtime-down", severity="error"): "1x100"}, "7m", 1),
     Case("CloudlessProblemPersists", {c("problems", kind="disk-pressure", severity="warning"): "1x100"}, "7m", 0),
     Case("CloudlessProblemPersists", {c("problems", kind="node-offline", severity="error"): "1x100"}, "7m", 0),
-    Case(
-        "CloudlessStandbyNotReady",
-        {
-            c("volume_standby_ready", namespace="shop", volume="db"): "0x100",
-            c("volume_standby_lag_seconds", namespace="shop", volume="db"): "90x100",
-        },
-        "12m",
-        1,
-    ),
-    Case(
-        "CloudlessStandbyNotReady",
-        {
-            c("volume_standby_ready", namespace="shop", volume="db"): "0x20 1x100",
-            c("volume_standby_lag_seconds", namespace="shop", volume="db"): "90x100",
-        },
-        "12m",
-        0,
-    ),
-    Case("CloudlessVolumeFailedOver", {c("volume_failovers_unacknowledged"): "1x100"}, "3m", 1),
-    Case("CloudlessVolumeFailedOver", {c("volume_failovers_unacknowledged"): "1x8 0x100"}, "7m", 0),
     Case("CloudlessTasksUnplaced", {c("tasks_unplaced", reason="capacity"): "3x100"}, "12m", 1),
     Case("CloudlessTasksUnplaced", {c("tasks_unplaced", reason="capacity"): "3x20 0x100"}, "12m", 0),
-    Case(
-        "CloudlessWorkloadUnwell",
-        {c("workload_replicas_unwell", namespace="default", workload="web"): "2x100"},
-        "12m",
-        1,
-    ),
-    Case(
-        "CloudlessWorkloadUnwell",  # it works for a moment between two crashes
-        {
-            c(
-                "workload_replicas_unwell", namespace="default", workload="web"
-            ): "1 1 1 _x9 1 1 1 _x9 1 1 1 _x9 1 1 1 _x9 1x60"
-        },
-        "14m",
-        1,
-    ),
-    Case(
-        "CloudlessWorkloadUnwell", {c("workload_replicas_unwell", namespace="a", workload="b"): "1x20 _x100"}, "14m", 0
-    ),
     Case("CloudlessDiskFilling", {c("disk_free_bytes"): "5e9x100", c("disk_size_bytes"): "1e11x100"}, "12m", 1),
     Case("CloudlessDiskFilling", {a("disk_free_bytes"): "5e8x100", a("disk_size_bytes"): "8e9x100"}, "12m", 1),
     Case("CloudlessDiskFilling", {a("disk_free_bytes"): "3e11x100", a("disk_size_bytes"): "4e12x100"}, "12m", 0),
     Case("CloudlessDiskFilling", {c("disk_free_bytes"): "-1x100", c("disk_size_bytes"): "-1x100"}, "12m", 0),
     Case("CloudlessRolloutStuck", {c("rollout_stalled_seconds"): "0+10x200"}, "25m", 1),
-    Case("CloudlessRolloutStuck", {c("rollouts", phase="FAILED"): "0 1x100"}, "7m", 1),
+    Case("CloudlessRolloutStuck", problem("rollout-failed"), "7m", 1),
+    Case("CloudlessRolloutStuck", problem("release-failed", "warning"), "7m", 0),
     Case(
         "CloudlessRolloutStuck",
-        {c("rollout_stalled_seconds"): "0 60 120 180 0x200", c("rollouts", phase="FAILED"): "0x200"},
+        {c("rollout_stalled_seconds"): "0 60 120 180 0x200"},
         "25m",
         0,
     ),
-    Case("CloudlessCrashLoop", {c("tasks_crash_looping"): "0x3 1 0x15 1 0x15 1 0x15 1 0x15"}, "9m", 1),
-    Case("CloudlessCrashLoop", {c("tasks_crash_looping"): "0x3 1 0x100"}, "9m", 0),
     Case("CloudlessTargetDown", {'up{job="etcd",instance="coordinator-1"}': "1 0x60"}, "3m", 1),
     Case("CloudlessTargetDown", {'up{job="etcd",instance="coordinator-1"}': "1 0 0 1x60"}, "3m", 0),
     Case("CloudlessTargetDown", {'up{job="prometheus",instance="prometheus"}': "0x60"}, "3m", 0),

@@ -16,11 +16,12 @@ from cloudless.adapters.etcd_process.supervisor import Phase
 from cloudless.agent.tasks.telemetry import TransitionLog
 from cloudless.coordinator.agents.agent_session import AgentSession
 from cloudless.coordinator.controllers.workload_scheduler import _find_main_reason
-from cloudless.coordinator.metrics_collector import _raft_state
+from cloudless.coordinator.metrics_collector import _raft_state, label_problems
 from cloudless.coordinator.state.metric_counters import CommitCounters, TaskCounters
 from cloudless.core import keys
 from cloudless.core.keys import Kind
 from cloudless.core.model import NodeInfo, TaskDesired, TaskObserved, TaskState
+from cloudless.core.problems.catalog import build_problem
 from cloudless.core.scheduling import Diagnosis
 from cloudless.core.state import Applied, Transition
 from cloudless.core.tasks.state_machine import accept
@@ -184,3 +185,10 @@ async def test_a_member_that_is_down_is_unavailable() -> None:
             await admin.metrics(1000)
     finally:
         admin.close()
+
+
+def test_many_problems_of_one_kind_do_not_hide_another_kind() -> None:
+    offline = [build_problem("node-offline", f"n{index}", "", "") for index in range(500)]
+    series = label_problems([*offline, build_problem("etcd-restarting", "c1", "", "")])
+    assert len(series) == 100
+    assert ("etcd-restarting", "warning", "c1") in series
