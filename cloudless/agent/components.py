@@ -51,6 +51,7 @@ from cloudless.agent.memory_reserve import MemoryReserve
 from cloudless.agent.metrics import AgentMetrics
 from cloudless.agent.metrics_sampler import MetricsSampler
 from cloudless.agent.network.component_factory import build_parts
+from cloudless.agent.network.service_faults.monitor import ServiceFaultMonitor
 from cloudless.agent.network.service_map_disk_cache import MapFiles
 from cloudless.agent.network.service_network import ServiceNetwork
 from cloudless.agent.node_description import NodeDescription
@@ -148,12 +149,14 @@ class Components:
         self._build_stores()
         self._build_runner()
         self._build_pool()
+        self._service_faults = ServiceFaultMonitor(settings, self.network, self.runner, self._clock, self._on_changed)
         self._build_usage_recorder()
 
     async def open(self) -> None:
         """Start the servers, recover the existing tasks, and prepare the coordinator sessions. Raises StartupError."""
         clean_up_capture(self._settings.data_dir)
         await self._usage.load()
+        await self._service_faults.load()
         await self._serve()
         head, tasks = await self._load()
         await self._recover(head, tasks)
@@ -190,6 +193,7 @@ class Components:
             self._build_image_collector().run(),
             self._logs.run(),
             self._usage.run(),
+            self._service_faults.run(),
             self._trash.run(),
             self._pool.run(),
             self._run_space_guard(),
@@ -320,6 +324,7 @@ class Components:
         log = RequestLog(data_dir / proxy_directory.DIRECTORY_NAME)
         self._stack.callback(log.close)
         routes = RouteSampler(log, self.network.list_routes, self.network.is_logging_requests)
+        routes.on_responses = self._service_faults.routes.add_responses
         self._usage = UsageRecorder(data_dir, ResourceSampler(self.runner, self._clock), routes, self._clock)
         self._stack.push_async_callback(self._usage.save)
 
@@ -495,6 +500,7 @@ class Components:
         self._pool.set_feature_level(level)
         self.network.set_feature_level(level)
         self._usage.feature_level = level
+        self._service_faults.feature_level = level
 
     def _start_standby_downloader(self, downloads: Collection[StandbyDownload]) -> None:
         """Create the downloader when the node gets its first standby. The downloader receives all later lists."""
@@ -533,7 +539,7 @@ class Components:
             self._devices,
             self._drives,
             counts_gpus=self._settings.capacity.gpus == DETECT,
-            describe_network=self.network.describe,
+            describe_network=self._service_faults.describe_network,
             describe_pool=self._pool.describe_features,
             condition_sources=[self._disk_space.list_conditions, self._memory.list_conditions, reserve.list_conditions],
         )
