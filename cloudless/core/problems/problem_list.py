@@ -26,6 +26,7 @@ from cloudless.core.problems.node_problems import blocks_tasks, find_node_proble
 from cloudless.core.problems.notification_problems import find_notification_problems
 from cloudless.core.problems.recovery_problems import find_recovery_problems
 from cloudless.core.problems.release_problems import find_release_problems
+from cloudless.core.problems.routes.route_problems import find_route_problems
 from cloudless.core.problems.stuck_operations import find_stuck_drains, find_stuck_moves
 from cloudless.core.problems.workload_problems import Blockers, WorkloadAnalysis
 from cloudless.core.problems.workload_scan import Ref, scan_workloads
@@ -148,6 +149,7 @@ def list_problems(
         *_find_volume_backup_problems(view, now_ms, may_see),
     ]
     problems = link_workload_causes(view, problems)
+    problems += find_route_problems(view, problems, now_ms, may_see)
     if view.entries_of(Kind.PUBLISHED_CONSOLE) and not restricted:
         from cloudless.core.problems.console_problems import find_console_problems
 
