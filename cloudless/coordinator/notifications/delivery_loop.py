@@ -13,6 +13,7 @@ from loguru import logger
 
 from cloudless.coordinator.identity.secret_encryption import decrypt_destination_url
 from cloudless.coordinator.notifications.dependencies import NotifierDependencies
+from cloudless.coordinator.notifications.image_check import DailyImageCheck
 from cloudless.core import keys
 from cloudless.core.model import NotificationDestination, NotificationStatus
 from cloudless.core.notifications.data_loss_events import queue_events
@@ -46,6 +47,7 @@ class DeliveryLoop:
         self._view = dependencies.replica.machine
         self._destination = get_destination(self._view, name)
         self._planner = NotificationPlanner()
+        self._image_check = DailyImageCheck(dependencies)
         self._stored = self._status = NotificationStatus()
         self._sender = SenderSelection(self._clock.monotonic_s())
         self._next_attempt_s = 0.0
@@ -62,6 +64,7 @@ class DeliveryLoop:
                 self._merge_stored_status()
                 await (self._send_heartbeat() if destination.heartbeat else self._send_notification())
                 await self._commit_status()
+                await self._send_image_summary()
             await self._clock.sleep(PERIOD_S)
 
     def _find_destination(self) -> NotificationDestination | None:
@@ -91,6 +94,17 @@ class DeliveryLoop:
                 self._status = delivered
             else:
                 await self._deliver(format_report(report, describe_origin(self._view, own_id)), delivered)
+
+    async def _send_image_summary(self) -> None:
+        """While deliveries fail, the retries are left to `_send_notification`."""
+        is_sender = self._is_leader() and self._sender.may_send(self._dependencies.own_id)
+        may_send = is_sender and self._destination.image_updates and not self._status.failing_since_ms
+        message, delivered = self._image_check.poll(self._status, may_send=may_send)
+        if message is None:
+            self._status = delivered
+        else:
+            await self._deliver(message, delivered)
+            await self._commit_status()
 
     async def _deliver(self, message: Message | None, delivered: NotificationStatus) -> None:
         """Send a message or a heartbeat. If that succeeds, the delivery state becomes `delivered`."""

@@ -14,6 +14,7 @@ from cloudless.ports import Clock
 
 if TYPE_CHECKING:
     from cloudless.core.notifications.messages import Message
+    from cloudless.core.registry_images.deployed_images import DeployedImage
 
 
 async def _deliver(url: str, message: Message | None) -> None:
@@ -31,3 +32,4 @@ class NotifierDependencies(NamedTuple):
     observe: Callable[[], Observations]
     clock: Clock
     deliver: Callable[[str, Message | None], Awaitable[None]] = _deliver
+    check_images: Callable[[], Awaitable[list[DeployedImage]]] | None = None

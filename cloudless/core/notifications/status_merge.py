@@ -17,11 +17,14 @@ def merge_status(base: NotificationStatus, local: NotificationStatus, stored: No
     problems = {problem.key: problem for problem in stored.problems if problem.key not in removed}
     problems |= {problem.key: problem for problem in local.problems if problem not in base.problems}
     latest = max(stored, local, key=lambda status: max(status.last_sent_at_ms, status.failing_since_ms))
+    checked = stored if local.images_checked_at_ms == base.images_checked_at_ms else local
     return replace(
         latest,
         problems=tuple(problems.values()),
         pending_events=_merge_items(base.pending_events, local.pending_events, stored.pending_events),
         event_ids=_merge_items(base.event_ids, local.event_ids, stored.event_ids),
+        images=checked.images,
+        images_checked_at_ms=checked.images_checked_at_ms,
     )
 
 

@@ -129,6 +129,7 @@ class DestinationInfo(_message.Message):
     LAST_SENT_AT_MS_FIELD_NUMBER: _builtins.int
     LAST_ERROR_FIELD_NUMBER: _builtins.int
     PAUSED_FIELD_NUMBER: _builtins.int
+    IMAGE_UPDATES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     service: _builtins.str
     """The name of the service, such as "Slack"."""
@@ -140,6 +141,8 @@ class DestinationInfo(_message.Message):
     """The error of the last delivery. Empty if that delivery succeeded."""
     paused: _builtins.bool
     """Whether nothing is sent because the cluster's automation is paused."""
+    image_updates: _builtins.bool
+    """Whether the destination receives a daily summary of image updates. Since 0.12."""
     def __init__(
         self,
         *,
@@ -150,10 +153,11 @@ class DestinationInfo(_message.Message):
         last_sent_at_ms: _builtins.int = ...,
         last_error: _builtins.str = ...,
         paused: _builtins.bool = ...,
+        image_updates: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "heartbeat", b"heartbeat", "last_error", b"last_error", "last_sent_at_ms", b"last_sent_at_ms", "name", b"name", "paused", b"paused", "service", b"service"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "heartbeat", b"heartbeat", "image_updates", b"image_updates", "last_error", b"last_error", "last_sent_at_ms", b"last_sent_at_ms", "name", b"name", "paused", b"paused", "service", b"service"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -53,6 +53,7 @@ ARGUMENTS = {
     "node label": "web owner=Zoë",
     "node taint": "web a:NO_SCHEDULE",
     "notify add": "web json://localhost/hook",
+    "problem silence": "few-voters --for 1h --reason known",
     "registry login": "registry.invalid --helper pass",
     "registry logout": "registry.invalid",
     "secret set": "web -f wéb.yaml",

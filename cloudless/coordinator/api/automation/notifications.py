@@ -145,6 +145,7 @@ def _to_message(view: View, destination: NotificationDestination) -> pb.Destinat
         name=destination.name,
         service=destination.service,
         heartbeat=destination.heartbeat,
+        image_updates=destination.image_updates,
         created_at_ms=destination.created_at_ms,
         last_sent_at_ms=status.last_sent_at_ms,
         last_error=status.last_error,
