@@ -24,8 +24,8 @@ if TYPE_CHECKING:
 
 GetResolver = Callable[[], "ImageResolver"]
 _LOADED_IMAGE_WARNING = (
-    f"{ReasonCode.IMAGE_NOT_UPDATED.marker}: a node has built or loaded another image with this tag, but the service is "
-    "pinned to a registry digest; set `pull_policy: never` to use the node's image"
+    f"{ReasonCode.IMAGE_NOT_UPDATED.marker}: a node has built or loaded another image with this tag, but the service "
+    "is pinned to a registry digest; set `pull_policy: never` to use the node's image"
 )
 
 

@@ -79,7 +79,9 @@ async def test_namespaces_share_a_lookup_only_if_they_share_the_login(tmp_path):
         await shop.apply(IN_BLOG)
         assert [image.state for image in await check(shop)] == ["outdated", "current"]
         assert shop.images.head_queries == [TAG]
-        login = RegistryLogin(namespace="blog", registry="example.com", password=SecretVersion(number=1))
+        login = RegistryLogin(
+            namespace="blog", registry="example.com", password=SecretVersion(number=1, sealed=b"x", sealed_with="key")
+        )
         await shop.put(keys.registry_login("blog", "example.com"), login)
         assert [image.namespace for image in await check(shop, namespace="blog")] == ["blog"]
         assert shop.images.head_queries == [TAG, TAG]
