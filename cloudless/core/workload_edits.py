@@ -1,4 +1,4 @@
-"""Change the variables, image or replicas of a stored workload, and keep the rest of its spec exactly as it is.
+"""Change the variables, image, replicas or routes of a stored workload, and keep the rest of its spec exactly as it is.
 
 Applying the workload's manifest again would also select the newest pushed images, folders, secrets and configs. An edit
 therefore uses the manifest only to validate the new values.
@@ -12,12 +12,20 @@ from dataclasses import dataclass, field, replace
 from cloudless.core.artifacts.references import pin_newest
 from cloudless.core.compose.names import STOPPED_ANNOTATION
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
+from cloudless.core.external_access.route_edits import (
+    RouteAction,
+    RouteEdit,
+    build_missing_port,
+    edit_ingress,
+    follow_routed_ports,
+)
 from cloudless.core.manifest import env_order, parse_manifests, to_manifest
 from cloudless.core.manifest.defaults import complete_spec
 from cloudless.core.model import WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration import SpecChange, change_spec
 from cloudless.core.registry_images.selection import pin_tags
 from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.errors import Conflict
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,6 +37,7 @@ class WorkloadEdit:
     image: str | None = None
     registry_digest: str = ""
     replicas: int | None = None
+    route: RouteEdit | None = None
 
 
 def plan_edit(view: View, existing: WorkloadRecord, edit: WorkloadEdit, now_ms: int) -> SpecChange | None:
@@ -48,6 +57,10 @@ def plan_edit(view: View, existing: WorkloadRecord, edit: WorkloadEdit, now_ms: 
 def _build_spec(view: View, existing: WorkloadRecord, edit: WorkloadEdit) -> WorkloadSpec:
     parsed = _parse_edited_manifest(existing, edit)
     spec = replace(existing.spec, env=parsed.env, image=parsed.image, replicas=parsed.replicas)
+    if edit.route is not None:
+        service = replace(spec.service, routes=parsed.service.routes)
+        probe = follow_routed_ports(spec, service.routes)
+        spec = replace(spec, ports=parsed.ports, service=service, readiness_probe=probe)
     complete_spec(spec, (), existing, feature_level_of(view))  # Reject values that need a higher feature level.
     if edit.image is not None:
         spec = replace(spec, image_digest=pin_newest(view, existing.namespace, spec).image_digest)
@@ -65,4 +78,10 @@ def _parse_edited_manifest(existing: WorkloadRecord, edit: WorkloadEdit) -> Work
         spec["image"] = edit.image
     if edit.replicas is not None:
         spec["replicas"] = edit.replicas
+    if route := edit.route:
+        if route.action is RouteAction.ADD and any(map(route.matches, existing.spec.service.routes)):
+            raise Conflict(f"workload {existing.name} already has a route for {route}", hint="change its port instead")
+        spec["ingress"] = edit_ingress(spec.get("ingress", ()), existing.spec, route)
+        if port := build_missing_port(existing.spec, route):
+            spec["ports"] = [*spec["ports"], port]
     return parse_manifests([manifest])[0].spec

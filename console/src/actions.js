@@ -7,7 +7,7 @@
 
 import { ApiError, call, newKey, query } from "./api.js";
 import { openLazily } from "./changes/lazy_dialog.js";
-import { readWorkload } from "./changes/workloads.js";
+import { isComposeService, isStopped, readWorkload } from "./changes/workloads.js";
 import { ask } from "./dialog.js";
 import { h } from "./dom.js";
 import { to } from "./router.js";
@@ -33,6 +33,15 @@ export const WORKLOAD = [
     id: "restart", label: "Restart", operation: `POST ${WORKLOAD_PATH}/restart`,
     dialog: "edit/restart.js#openRestart",
   },
+  {
+    id: "stop", label: "Stop", operation: EDIT, dialog: "edit/lifecycle.js#openStop",
+    offered: ({ record }) => isComposeService(record) && !isStopped(record),
+  },
+  {
+    id: "start", label: "Start", operation: EDIT, dialog: "edit/lifecycle.js#openStart",
+    offered: ({ record }) => isComposeService(record) && isStopped(record),
+  },
+  { id: "domain", label: "Add domain", operation: EDIT, dialog: "domains/dialogs.js#openDomain" },
   {
     ...rolloutAction("pause", "Pause rollout", "No more tasks will be replaced until you resume the rollout."),
     offered: (_, rollout) => ["ROLLOUT_PHASE_PROGRESSING", "ROLLOUT_PHASE_AWAITING_PROMOTION"].includes(rollout?.phase),

@@ -87,7 +87,7 @@ REMOVE_COMPOSE: Method[compose_pb2.RemoveComposeRequest, compose_pb2.RemoveCompo
 GET_CONSOLE_STATUS: Method[console_address_pb2.GetConsoleStatusRequest, console_address_pb2.GetConsoleStatusResponse] = Method("ConsoleAddressService/GetConsoleStatus", "console_address")
 PUBLISH_CONSOLE: Method[console_address_pb2.PublishConsoleRequest, console_address_pb2.PublishConsoleResponse] = Method("ConsoleAddressService/PublishConsole", "console_address")
 UNPUBLISH_CONSOLE: Method[console_address_pb2.UnpublishConsoleRequest, console_address_pb2.UnpublishConsoleResponse] = Method("ConsoleAddressService/UnpublishConsole", "console_address")
-EDIT_WORKLOAD: Method[edit_pb2.EditWorkloadRequest, edit_pb2.EditWorkloadResponse] = Method("EditService/EditWorkload", "edit", attempt_s=10.0)
+EDIT_WORKLOAD: Method[edit_pb2.EditWorkloadRequest, edit_pb2.EditWorkloadResponse] = Method("EditService/EditWorkload", "edit", attempt_s=20.0)
 PLAN_ROLLOUT: Method[edit_pb2.PlanRolloutRequest, edit_pb2.PlanRolloutResponse] = Method("EditService/PlanRollout", "edit", attempt_s=10.0)
 LIST_EVENTS: Method[event_pb2.ListEventsRequest, event_pb2.ListEventsResponse] = Method("EventService/ListEvents", "event")
 WATCH: Method[event_pb2.WatchRequest, event_pb2.WatchResponse] = Method("EventService/Watch", "event")

@@ -11,10 +11,12 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from typing import Any
 
-from cloudless.core.compose.releases.services import as_started
+from cloudless.core.compose.releases.services import as_started, get_service_name
+from cloudless.core.compose.resolve.interpolation import escape_values
 from cloudless.core.compose_labels import EDITS_ANNOTATION
-from cloudless.core.manifest import diff_fields
+from cloudless.core.manifest import diff_fields, to_manifest
 from cloudless.core.manifest.declarations import ANNOTATION_LENGTH_MAX, ANNOTATIONS_MAX, SPEC
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.orchestration import SpecChange
@@ -46,6 +48,21 @@ def find_overwritten_edits(view: View, before: WorkloadRecord, after: WorkloadRe
         changed &= _list_changed_fields(original, before)  # The other fields have their original values again.
     changed |= set(map(_without_variable_name, sorted(changed)))
     return {field: escape_controls(user) for field, user in sorted(edits.items()) if field in changed}
+
+
+def build_compose_fragment(before: WorkloadRecord, after: WorkloadRecord) -> dict[str, Any]:
+    """Return the settings to put into a Compose file so that it keeps an edit. Removed variables are not included."""
+    old, new = before.spec, after.spec
+    has_new_routes = old.service.routes != new.service.routes
+    settings = {
+        "image": old.image != new.image and new.image,
+        "deploy": old.replicas != new.replicas and {"replicas": new.replicas},
+        "environment": {name: value for name, value in new.env.items() if old.env.get(name) != value},
+        "expose": [str(port.container_port or port.host_port) for port in new.ports if port not in old.ports],
+        "x-cloudless": has_new_routes and {"ingress": to_manifest(after)["spec"].get("ingress", [])},
+    }
+    changed = {key: escape_values(value) for key, value in settings.items() if value}
+    return {"services": {get_service_name(after): changed}} if changed else {}
 
 
 def _annotate(view: View, record: WorkloadRecord, actor: str) -> WorkloadRecord:

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from cloudless.rpc.v1 import common_pb2 as cloudless_dot_rpc_dot_v1_dot_common__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"cloudless/rpc/v1/certificate.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\"\xf8\x01\n\x0f\x43\x65rtificateInfo\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\r\n\x05hosts\x18\x03 \x03(\t\x12\x0e\n\x06source\x18\x04 \x01(\t\x12\r\n\x05state\x18\x05 \x01(\t\x12\x0e\n\x06usable\x18\x06 \x01(\x08\x12\x13\n\x0bissuer_name\x18\x07 \x01(\t\x12\x15\n\rnot_before_ms\x18\x08 \x01(\x03\x12\x14\n\x0cnot_after_ms\x18\t \x01(\x03\x12\x13\n\x0bnext_try_ms\x18\n \x01(\x03\x12\x0f\n\x07problem\x18\x0b \x01(\t\x12\x0c\n\x04hint\x18\x0c \x01(\t\x12\x10\n\x08revision\x18\r \x01(\x03\"Y\n\x17ListCertificatesRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\"\x85\x01\n\x18ListCertificatesResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x37\n\x0c\x63\x65rtificates\x18\x02 \x03(\x0b\x32!.cloudless.rpc.v1.CertificateInfo\"\x8d\x01\n\x15SetCertificateRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\r\n\x05\x63hain\x18\x04 \x01(\t\x12\x13\n\x0bprivate_key\x18\x05 \x01(\t\"j\n\x16SetCertificateResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\x08\x12\r\n\x05hosts\x18\x03 \x03(\t\"{\n\x18\x44\x65leteCertificateRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\r\n\x05\x66orce\x18\x04 \x01(\x08\"M\n\x19\x44\x65leteCertificateResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\"k\n\x17RenewCertificateRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04host\x18\x03 \x01(\t\"L\n\x18RenewCertificateResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\"H\n\x19GetCertificateRootRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\"`\n\x1aGetCertificateRootResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x10\n\x08root_pem\x18\x02 \x01(\t2\xae\x04\n\x12\x43\x65rtificateService\x12i\n\x10ListCertificates\x12).cloudless.rpc.v1.ListCertificatesRequest\x1a*.cloudless.rpc.v1.ListCertificatesResponse\x12\x63\n\x0eSetCertificate\x12\'.cloudless.rpc.v1.SetCertificateRequest\x1a(.cloudless.rpc.v1.SetCertificateResponse\x12l\n\x11\x44\x65leteCertificate\x12*.cloudless.rpc.v1.DeleteCertificateRequest\x1a+.cloudless.rpc.v1.DeleteCertificateResponse\x12i\n\x10RenewCertificate\x12).cloudless.rpc.v1.RenewCertificateRequest\x1a*.cloudless.rpc.v1.RenewCertificateResponse\x12o\n\x12GetCertificateRoot\x12+.cloudless.rpc.v1.GetCertificateRootRequest\x1a,.cloudless.rpc.v1.GetCertificateRootResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"cloudless/rpc/v1/certificate.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\"\xf8\x01\n\x0f\x43\x65rtificateInfo\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\r\n\x05hosts\x18\x03 \x03(\t\x12\x0e\n\x06source\x18\x04 \x01(\t\x12\r\n\x05state\x18\x05 \x01(\t\x12\x0e\n\x06usable\x18\x06 \x01(\x08\x12\x13\n\x0bissuer_name\x18\x07 \x01(\t\x12\x15\n\rnot_before_ms\x18\x08 \x01(\x03\x12\x14\n\x0cnot_after_ms\x18\t \x01(\x03\x12\x13\n\x0bnext_try_ms\x18\n \x01(\x03\x12\x0f\n\x07problem\x18\x0b \x01(\t\x12\x0c\n\x04hint\x18\x0c \x01(\t\x12\x10\n\x08revision\x18\r \x01(\x03\"Y\n\x17ListCertificatesRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\"\x85\x01\n\x18ListCertificatesResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x37\n\x0c\x63\x65rtificates\x18\x02 \x03(\x0b\x32!.cloudless.rpc.v1.CertificateInfo\"\xbc\x01\n\x15SetCertificateRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\r\n\x05\x63hain\x18\x04 \x01(\t\x12\x13\n\x0bprivate_key\x18\x05 \x01(\t\x12\x17\n\x0erequired_hosts\x18\xba\t \x03(\t\x12\x14\n\x0b\x63reate_only\x18\xbb\t \x01(\x08\"\x88\x01\n\x16SetCertificateResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\x08\x12\r\n\x05hosts\x18\x03 \x03(\t\x12\x1c\n\x13lacks_intermediates\x18\xba\t \x01(\x08\"{\n\x18\x44\x65leteCertificateRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\r\n\x05\x66orce\x18\x04 \x01(\x08\"M\n\x19\x44\x65leteCertificateResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\"k\n\x17RenewCertificateRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04host\x18\x03 \x01(\t\"L\n\x18RenewCertificateResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\"H\n\x19GetCertificateRootRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\"`\n\x1aGetCertificateRootResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x10\n\x08root_pem\x18\x02 \x01(\t2\xae\x04\n\x12\x43\x65rtificateService\x12i\n\x10ListCertificates\x12).cloudless.rpc.v1.ListCertificatesRequest\x1a*.cloudless.rpc.v1.ListCertificatesResponse\x12\x63\n\x0eSetCertificate\x12\'.cloudless.rpc.v1.SetCertificateRequest\x1a(.cloudless.rpc.v1.SetCertificateResponse\x12l\n\x11\x44\x65leteCertificate\x12*.cloudless.rpc.v1.DeleteCertificateRequest\x1a+.cloudless.rpc.v1.DeleteCertificateResponse\x12i\n\x10RenewCertificate\x12).cloudless.rpc.v1.RenewCertificateRequest\x1a*.cloudless.rpc.v1.RenewCertificateResponse\x12o\n\x12GetCertificateRoot\x12+.cloudless.rpc.v1.GetCertificateRootRequest\x1a,.cloudless.rpc.v1.GetCertificateRootResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,21 +39,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LISTCERTIFICATESRESPONSE']._serialized_start=430
   _globals['_LISTCERTIFICATESRESPONSE']._serialized_end=563
   _globals['_SETCERTIFICATEREQUEST']._serialized_start=566
-  _globals['_SETCERTIFICATEREQUEST']._serialized_end=707
-  _globals['_SETCERTIFICATERESPONSE']._serialized_start=709
-  _globals['_SETCERTIFICATERESPONSE']._serialized_end=815
-  _globals['_DELETECERTIFICATEREQUEST']._serialized_start=817
-  _globals['_DELETECERTIFICATEREQUEST']._serialized_end=940
-  _globals['_DELETECERTIFICATERESPONSE']._serialized_start=942
-  _globals['_DELETECERTIFICATERESPONSE']._serialized_end=1019
-  _globals['_RENEWCERTIFICATEREQUEST']._serialized_start=1021
-  _globals['_RENEWCERTIFICATEREQUEST']._serialized_end=1128
-  _globals['_RENEWCERTIFICATERESPONSE']._serialized_start=1130
-  _globals['_RENEWCERTIFICATERESPONSE']._serialized_end=1206
-  _globals['_GETCERTIFICATEROOTREQUEST']._serialized_start=1208
-  _globals['_GETCERTIFICATEROOTREQUEST']._serialized_end=1280
-  _globals['_GETCERTIFICATEROOTRESPONSE']._serialized_start=1282
-  _globals['_GETCERTIFICATEROOTRESPONSE']._serialized_end=1378
-  _globals['_CERTIFICATESERVICE']._serialized_start=1381
-  _globals['_CERTIFICATESERVICE']._serialized_end=1939
+  _globals['_SETCERTIFICATEREQUEST']._serialized_end=754
+  _globals['_SETCERTIFICATERESPONSE']._serialized_start=757
+  _globals['_SETCERTIFICATERESPONSE']._serialized_end=893
+  _globals['_DELETECERTIFICATEREQUEST']._serialized_start=895
+  _globals['_DELETECERTIFICATEREQUEST']._serialized_end=1018
+  _globals['_DELETECERTIFICATERESPONSE']._serialized_start=1020
+  _globals['_DELETECERTIFICATERESPONSE']._serialized_end=1097
+  _globals['_RENEWCERTIFICATEREQUEST']._serialized_start=1099
+  _globals['_RENEWCERTIFICATEREQUEST']._serialized_end=1206
+  _globals['_RENEWCERTIFICATERESPONSE']._serialized_start=1208
+  _globals['_RENEWCERTIFICATERESPONSE']._serialized_end=1284
+  _globals['_GETCERTIFICATEROOTREQUEST']._serialized_start=1286
+  _globals['_GETCERTIFICATEROOTREQUEST']._serialized_end=1358
+  _globals['_GETCERTIFICATEROOTRESPONSE']._serialized_start=1360
+  _globals['_GETCERTIFICATEROOTRESPONSE']._serialized_end=1456
+  _globals['_CERTIFICATESERVICE']._serialized_start=1459
+  _globals['_CERTIFICATESERVICE']._serialized_end=2017
 # @@protoc_insertion_point(module_scope)

@@ -151,6 +151,8 @@ class SetCertificateRequest(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     CHAIN_FIELD_NUMBER: _builtins.int
     PRIVATE_KEY_FIELD_NUMBER: _builtins.int
+    REQUIRED_HOSTS_FIELD_NUMBER: _builtins.int
+    CREATE_ONLY_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     """Default: "default"."""
     name: _builtins.str
@@ -159,8 +161,14 @@ class SetCertificateRequest(_message.Message):
     """The server certificate and its intermediate certificates, in PEM format and in any order. At most 64 KiB."""
     private_key: _builtins.str
     """The unencrypted private key in PEM format. It can be omitted if `chain` contains the key."""
+    create_only: _builtins.bool
+    """Fail with a conflict instead of replacing a certificate. Since 0.12."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
+    @_builtins.property
+    def required_hosts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Reject the certificate unless it is valid for all of these host names. Since 0.12."""
+
     def __init__(
         self,
         *,
@@ -169,10 +177,12 @@ class SetCertificateRequest(_message.Message):
         name: _builtins.str = ...,
         chain: _builtins.str = ...,
         private_key: _builtins.str = ...,
+        required_hosts: _abc.Iterable[_builtins.str] | None = ...,
+        create_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["chain", b"chain", "name", b"name", "namespace", b"namespace", "options", b"options", "private_key", b"private_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["chain", b"chain", "create_only", b"create_only", "name", b"name", "namespace", b"namespace", "options", b"options", "private_key", b"private_key", "required_hosts", b"required_hosts"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -185,8 +195,11 @@ class SetCertificateResponse(_message.Message):
     HEADER_FIELD_NUMBER: _builtins.int
     CHANGED_FIELD_NUMBER: _builtins.int
     HOSTS_FIELD_NUMBER: _builtins.int
+    LACKS_INTERMEDIATES_FIELD_NUMBER: _builtins.int
     changed: _builtins.bool
     """False if the same certificate was already stored under this name."""
+    lacks_intermediates: _builtins.bool
+    """True if the chain seems to lack its intermediate certificates, so that most clients will reject it. Since 0.12."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -199,10 +212,11 @@ class SetCertificateResponse(_message.Message):
         header: _common_pb2.ResponseHeader | None = ...,
         changed: _builtins.bool = ...,
         hosts: _abc.Iterable[_builtins.str] | None = ...,
+        lacks_intermediates: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed", b"changed", "header", b"header", "hosts", b"hosts"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed", b"changed", "header", b"header", "hosts", b"hosts", "lacks_intermediates", b"lacks_intermediates"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

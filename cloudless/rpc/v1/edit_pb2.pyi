@@ -52,6 +52,10 @@ class EditWorkloadRequest(_message.Message):
     IMAGE_FIELD_NUMBER: _builtins.int
     REPLICAS_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
+    ROUTE_FIELD_NUMBER: _builtins.int
+    RUNNING_FIELD_NUMBER: _builtins.int
+    UPDATE_SOURCE_FIELD_NUMBER: _builtins.int
+    PLAN_TOKEN_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     """Default: "default"."""
     name: _builtins.str
@@ -61,6 +65,14 @@ class EditWorkloadRequest(_message.Message):
     """The new number of replicas. A positive number also starts a stopped Compose service."""
     dry_run: _builtins.bool
     """Return the plan without changing anything."""
+    running: _builtins.bool
+    """Start or stop a service like `compose start` or `compose stop`. Cannot be combined with other changes. Since 0.12."""
+    update_source: _builtins.bool
+    """If the project was last deployed with DeployCompose, also save the variables or the route in its stored files.
+    Services that share an edited value in those files get the new value too. Since 0.12.
+    """
+    plan_token: _builtins.str
+    """The token of a dry run. If set, the request fails with a conflict if that plan is out of date. Since 0.12."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     @_builtins.property
@@ -70,6 +82,10 @@ class EditWorkloadRequest(_message.Message):
     @_builtins.property
     def remove_env(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The names of the environment variables to remove."""
+
+    @_builtins.property
+    def route(self) -> Global___RouteEdit:
+        """Cannot be combined with other changes. Since 0.12."""
 
     def __init__(
         self,
@@ -82,21 +98,66 @@ class EditWorkloadRequest(_message.Message):
         image: _builtins.str | None = ...,
         replicas: _builtins.int | None = ...,
         dry_run: _builtins.bool = ...,
+        route: Global___RouteEdit | None = ...,
+        running: _builtins.bool | None = ...,
+        update_source: _builtins.bool = ...,
+        plan_token: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_image", b"_image", "_replicas", b"_replicas", "image", b"image", "options", b"options", "replicas", b"replicas"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_image", b"_image", "_replicas", b"_replicas", "_running", b"_running", "image", b"image", "options", b"options", "replicas", b"replicas", "route", b"route", "running", b"running"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_image", b"_image", "_replicas", b"_replicas", "dry_run", b"dry_run", "image", b"image", "name", b"name", "namespace", b"namespace", "options", b"options", "remove_env", b"remove_env", "replicas", b"replicas", "set_env", b"set_env"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_image", b"_image", "_replicas", b"_replicas", "_running", b"_running", "dry_run", b"dry_run", "image", b"image", "name", b"name", "namespace", b"namespace", "options", b"options", "plan_token", b"plan_token", "remove_env", b"remove_env", "replicas", b"replicas", "route", b"route", "running", b"running", "set_env", b"set_env", "update_source", b"update_source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__image: _TypeAlias = _typing.Literal["image"]  # noqa: Y015
     _WhichOneofArgType__image: _TypeAlias = _typing.Literal["_image", b"_image"]  # noqa: Y015
     _WhichOneofReturnType__replicas: _TypeAlias = _typing.Literal["replicas"]  # noqa: Y015
     _WhichOneofArgType__replicas: _TypeAlias = _typing.Literal["_replicas", b"_replicas"]  # noqa: Y015
+    _WhichOneofReturnType__running: _TypeAlias = _typing.Literal["running"]  # noqa: Y015
+    _WhichOneofArgType__running: _TypeAlias = _typing.Literal["_running", b"_running"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__image) -> _WhichOneofReturnType__image | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__replicas) -> _WhichOneofReturnType__replicas | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__running) -> _WhichOneofReturnType__running | None: ...
 
 Global___EditWorkloadRequest: _TypeAlias = EditWorkloadRequest  # noqa: Y015
+
+@_typing.final
+class RouteEdit(_message.Message):
+    """A change to the route of one host name and path."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ACTION_FIELD_NUMBER: _builtins.int
+    HOST_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
+    PORT_FIELD_NUMBER: _builtins.int
+    TLS_FIELD_NUMBER: _builtins.int
+    action: _builtins.str
+    """Required. ADD, SET_PORT or REMOVE."""
+    host: _builtins.str
+    path: _builtins.str
+    """Default: "/"."""
+    port: _builtins.str
+    """The name of a declared port, or the number that the tasks listen on. A new number is added to the declared ports."""
+    tls: _builtins.str
+    """For ADD: AUTO (the default), INTERNAL, OWN or NONE."""
+    def __init__(
+        self,
+        *,
+        action: _builtins.str = ...,
+        host: _builtins.str = ...,
+        path: _builtins.str = ...,
+        port: _builtins.str = ...,
+        tls: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "host", b"host", "path", b"path", "port", b"port", "tls", b"tls"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RouteEdit: _TypeAlias = RouteEdit  # noqa: Y015
 
 @_typing.final
 class EditWorkloadResponse(_message.Message):
@@ -108,6 +169,10 @@ class EditWorkloadResponse(_message.Message):
     GENERATION_FIELD_NUMBER: _builtins.int
     RELEASE_FIELD_NUMBER: _builtins.int
     RELEASE_TOO_LARGE_FIELD_NUMBER: _builtins.int
+    OTHER_PLANS_FIELD_NUMBER: _builtins.int
+    PLAN_TOKEN_FIELD_NUMBER: _builtins.int
+    UPDATES_SOURCE_FIELD_NUMBER: _builtins.int
+    COMPOSE_FRAGMENT_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     """The revision of the workload that the plan is based on, for use with `if_revision`. Set only in a dry run."""
     generation: _builtins.int
@@ -116,11 +181,20 @@ class EditWorkloadResponse(_message.Message):
     """See ApplyWorkloadResponse.release."""
     release_too_large: _builtins.bool
     """See ApplyWorkloadResponse.release_too_large."""
+    plan_token: _builtins.str
+    updates_source: _builtins.bool
+    """Whether the edit will be saved in the stored Compose file."""
+    compose_fragment: _builtins.str
+    """The YAML to put into a Compose file that the cluster does not update. It omits removed variables."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
     def plan(self) -> _workload_pb2.PlannedWorkload:
         """Set only in a dry run."""
+
+    @_builtins.property
+    def other_plans(self) -> _containers.RepeatedCompositeFieldContainer[_workload_pb2.PlannedWorkload]:
+        """The other services that the request changes or starts. This field and the following are set only in a dry run."""
 
     def __init__(
         self,
@@ -131,10 +205,14 @@ class EditWorkloadResponse(_message.Message):
         generation: _builtins.int = ...,
         release: _builtins.int = ...,
         release_too_large: _builtins.bool = ...,
+        other_plans: _abc.Iterable[_workload_pb2.PlannedWorkload] | None = ...,
+        plan_token: _builtins.str = ...,
+        updates_source: _builtins.bool = ...,
+        compose_fragment: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "plan", b"plan"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["generation", b"generation", "header", b"header", "plan", b"plan", "release", b"release", "release_too_large", b"release_too_large", "revision", b"revision"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose_fragment", b"compose_fragment", "generation", b"generation", "header", b"header", "other_plans", b"other_plans", "plan", b"plan", "plan_token", b"plan_token", "release", b"release", "release_too_large", b"release_too_large", "revision", b"revision", "updates_source", b"updates_source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -50,8 +50,9 @@ class EditServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def EditWorkload(self, request, context):
-        """Change the variables, image or replicas of a workload. Unlike an apply, an edit keeps the versions of the secrets,
-        configs, folders and images that it does not change. An edit of a Compose service creates a release.
+        """Change the variables, image, replicas or routes of a workload, or stop or start a Compose service. Unlike an apply,
+        an edit keeps the versions of the secrets, configs, folders and images that it does not change. Changing the
+        settings of a Compose service creates a release.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

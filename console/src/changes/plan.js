@@ -4,6 +4,7 @@ import { h } from "../dom.js";
 import { count } from "../format.js";
 import { badge, dataTable, notice } from "../ui/components.js";
 import { useStyles } from "../ui/lazy.js";
+import { withHiddenPasswords } from "../ui/passwords.js";
 
 useStyles(import.meta.resolve("./changes.css"));
 
@@ -12,6 +13,8 @@ const ACTIONS = {
   create: ["will be created", "good"],
   change: ["will change", "busy"],
   restart: ["will restart", "busy"],
+  start: ["will start", "good"],
+  stop: ["will stop", "bad"],
   remove: ["will be removed", "bad"],
   orphan: ["no longer in the file", "odd"],
   unchanged: ["unchanged", "idle"],
@@ -54,17 +57,17 @@ export function byActor(actor) {
 function fieldTable(title, rows, isNew) {
   const columns = [
     { title: "Field", cell: (row) => h("code", {}, row.path) },
-    ...(isNew ? [] : [{ title: "Current", cell: (row) => fieldValue(row.before, "before") }]),
-    { title: "New", cell: (row) => fieldValue(row.after, "after") },
+    ...(isNew ? [] : [{ title: "Current", cell: (row) => fieldValue(row.before, "before", row.path) }]),
+    { title: "New", cell: (row) => fieldValue(row.after, "after", row.path) },
   ];
   const table = dataTable({ name: `Planned settings of ${title}`, columns, rows });
   return isNew ? h("details", {}, h("summary", {}, count(rows.length, "setting")), table) : table;
 }
 
-function fieldValue(value, side) {
+function fieldValue(value, side, path) {
   if (value === undefined) return h("span", { class: "dim" }, "not set");
   const text = typeof value === "string" && value ? value : JSON.stringify(value);
-  return h("code", { class: `change-value ${side}` }, text);
+  return withHiddenPasswords(h("code", { class: `change-value ${side}` }, text), path.startsWith("env.") ? path : "");
 }
 
 // A mapping such as `env` becomes one row for each entry that differs.

@@ -23,3 +23,5 @@ export function isComposeService({ namespace, labels = {}, annotations = {} }) {
 
 export const getServiceName = (record) => record.annotations?.["cloudless.io/compose-service"] ?? record.name;
 export const hasPendingStart = (record) => "cloudless.io/compose-pending-start" in (record.annotations ?? {});
+export const isStopped = (record) => "cloudless.io/compose-stopped" in (record.annotations ?? {})
+  && !Number(record.spec.replicas) && !hasPendingStart(record);

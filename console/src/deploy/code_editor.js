@@ -18,7 +18,15 @@ export class CodeEditor {
     this.markLines([]);
   }
 
-  get text() { return this.input.value; }
+  get text() { return this._mask?.restore(this.input.value) ?? this.input.value; }
+
+  get hasDamagedPassword() { return Boolean(this._mask?.hasDamagedPlaceholder(this.input.value)); }
+
+  // Editors that share a mask can exchange placeholders.
+  showPasswords(isShown, mask) {
+    this.input.value = isShown ? this.text : mask.hide(this.text);
+    this._mask = mask;
+  }
 
   markLines(lines) {
     const gutter = this._gutter;
@@ -32,7 +40,7 @@ export class CodeEditor {
   }
 
   selectLine(line) {
-    const lines = this.text.split("\n");
+    const lines = this.input.value.split("\n");
     const start = lines.slice(0, line - 1).reduce((offset, text) => offset + text.length + 1, 0);
     this.input.focus();
     this.input.setSelectionRange(start, start + (lines[line - 1] ?? "").length);

@@ -6,6 +6,7 @@ import { byActor } from "../changes/plan.js";
 import { h } from "../dom.js";
 import { button, notice, panel, timeAgo } from "../ui/components.js";
 import { field, readFields } from "../ui/fields.js";
+import { PasswordMask, passwordToggle } from "../ui/passwords.js";
 import { CodeEditor } from "./code_editor.js";
 import { describePlan, showDeployment } from "./compose_plan.js";
 import { drafts } from "./drafts.js";
@@ -16,6 +17,7 @@ const EXAMPLE = `services:
     image: nginx:\${TAG}
     restart: unless-stopped
     ports: ["8000:80"]`;
+const DAMAGED_PASSWORD = { message: "A hidden password was only partly overwritten", hint: "replace all of its dots" };
 
 const composePath = (namespace, action) => `/v1/compose/${encodeURIComponent(namespace)}/${action}`;
 
@@ -30,6 +32,9 @@ export async function loadComposeEditor(context, { namespace, reload }) {
     hint: "Enter one NAME=value per line. The value of a secret is shown as [redacted] after the deployment. "
       + "Leave [redacted] unchanged to keep that value.",
   });
+  const mask = new PasswordMask();
+  const showPasswords = (isShown) => [compose, variables].forEach((editor) => editor.showPasswords(isShown, mask));
+  showPasswords(false);
   const option = namespace ? orphansField(initial.removeOrphans) : nameField(context.access, initial.project);
   let deployed = { project: namespace, version: initial.sourceVersion };
 
@@ -40,6 +45,7 @@ export async function loadComposeEditor(context, { namespace, reload }) {
   }
 
   async function loadPlan() {
+    if (compose.hasDamagedPassword || variables.hasDamagedPassword) return { problems: [DAMAGED_PASSWORD] };
     const { project, ...body } = read();
     const path = composePath(project, "deploy");
     const planned = await call("POST", path, { body: { ...body, dryRun: true }, timeoutMs: PLAN_TIMEOUT_MS });
@@ -62,7 +68,7 @@ export async function loadComposeEditor(context, { namespace, reload }) {
   }
 
   const editors = new Map([["compose.yaml", compose], [".env", variables]]);
-  const files = h("div", { class: "deploy-files" }, compose.element, variables.element);
+  const files = [h("div", { class: "deploy-files" }, compose.element, variables.element), passwordToggle(showPasswords)];
   const form = reviewForm({ editors, loadPlan, onInput: () => drafts.set(draftKey, read()), onDiscard: discard },
     namespace ? [files, option.element] : [option.element, files]);
   const remove = () => openLazily("deploy/removal.js#openRemoval", context, { namespace, onRemoved: reload });

@@ -1,16 +1,19 @@
-// Plan and apply an edit of a workload's variables, image or replicas.
+// Plan and apply an edit of a workload's variables, image, replicas or routes.
 
 import { call } from "../api.js";
-import { openChangeDialog } from "../changes/change_dialog.js";
+import { InputError, openChangeDialog } from "../changes/change_dialog.js";
 import { noticeList, workloadPlan } from "../changes/plan.js";
 import { liveRollout } from "../changes/rollout.js";
 import { isComposeService, pathOf, readWorkload } from "../changes/workloads.js";
 import { h } from "../dom.js";
+import { withHiddenPasswords } from "../ui/passwords.js";
 
 const CONCURRENT_EDIT = "The workload has changed since you opened this form. The plan compares your edit with the " +
   "current values, and keeps all other changes.";
-const COMPOSE_NOTE = "The Compose file is not changed. Make the same change there, or the next deployment of the " +
-  "file will overwrite this edit.";
+const SAVED_NOTE = "This edit is also saved in the project's stored files, so the next deployment from the console " +
+  "keeps it.";
+const SHARED_NOTE = "Several services share this value in the Compose file, so all of them will change.";
+const UPGRADE_NEEDED = "This action requires coordinators of version 0.12 or later. Upgrade the cluster first.";
 
 // `buildForm(record)` returns {element, read()}, where `read` returns the fields of an EditWorkloadRequest.
 export function openEditDialog(context, target, title, buildForm) {
@@ -24,22 +27,50 @@ export function openEditDialog(context, target, title, buildForm) {
   });
 }
 
-async function planEdit(context, target, workload, edit) {
+export async function planEdit(context, target, workload, edit) {
+  const preview = await previewEdit(context, target, edit);
+  if (!preview) return { content: h("p", {}, "The workload already has these settings.") };
+  const { revision, otherPlans = [] } = preview.response;
+  const content = [
+    noticeList([revision !== workload.revision && CONCURRENT_EDIT, otherPlans.length && SHARED_NOTE], "warning"),
+    preview.content,
+    isComposeService(workload.record) && describeComposeFile(preview.response, edit),
+  ];
+  return { ...preview, content, verb: "Apply" };
+}
+
+// Return a plan for `openChangeDialog` with the `response` of the dry run, or null if nothing would change.
+export async function previewEdit(context, target, edit, action) {
   const path = `${pathOf(target)}/edit`;
-  const { plan, revision } = await call("POST", path, { body: { ...edit, dryRun: true } });
-  if (plan.action === "unchanged") return { content: h("p", {}, "The workload already has these settings.") };
+  const response = await call("POST", path, { body: { ...edit, dryRun: true } });
+  const { plan, otherPlans = [], revision, planToken } = response;
+  if (!planToken && (edit.route || "running" in edit)) throw new InputError(UPGRADE_NEEDED);
+  const plans = [plan, ...otherPlans].filter((planned) => planned.action !== "unchanged");
+  if (!plans.length) return null;
   return {
-    content: [
-      noticeList([revision !== workload.revision && CONCURRENT_EDIT], "warning"),
-      workloadPlan(plan),
-      isComposeService(workload.record) && h("p", { class: "dim" }, COMPOSE_NOTE),
-    ],
-    verb: "Apply",
-    request: { path, body: edit, revision },
+    response,
+    content: plans.map((planned) => workloadPlan(planned, { action })),
+    request: { path, body: { ...edit, planToken }, revision },
     showResult: ({ generation, release, releaseTooLarge }) => {
-      const { element, end } = liveRollout(context, { workloads: [{ ...target, generation }], release });
+      // A start creates its generation later.
+      const edited = { ...target, generation: edit.running ? 0 : generation };
+      const workloads = [edited, ...otherPlans.map(({ namespace, name }) => ({ namespace, name }))];
+      const { element, end } = liveRollout(context, { workloads, release, reversible: !("running" in edit) });
       const warning = releaseTooLarge && `Release ${release} is too large to store, so you cannot restore it later.`;
       return { element: [element, noticeList([warning], "warning")], end };
     },
   };
+}
+
+function describeComposeFile({ updatesSource, composeFragment }, { removeEnv = [], route }) {
+  const saved = updatesSource && h("p", { class: "dim" }, SAVED_NOTE);
+  if (saved && !composeFragment) return saved;
+  return [
+    saved,
+    h("p", {}, saved ? "The Compose file in your checkout" : "The Compose file", " is not changed. Make the same ",
+      "change there, or the next deployment of the file will overwrite this edit.",
+      removeEnv.length > 0 && ` Remove ${removeEnv.join(", ")} from the service's environment.`,
+      composeFragment && ` Add these settings${route ? ", and replace any existing ingress list" : ""}:`),
+    composeFragment && withHiddenPasswords(h("pre", { tabindex: "0" }, composeFragment), ""),
+  ];
 }

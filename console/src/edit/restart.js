@@ -4,7 +4,7 @@ import { get } from "../api.js";
 import { openChangeDialog } from "../changes/change_dialog.js";
 import { workloadPlan } from "../changes/plan.js";
 import { liveRollout } from "../changes/rollout.js";
-import { isComposeService, pathOf, readWorkload } from "../changes/workloads.js";
+import { isComposeService, isStopped, pathOf, readWorkload } from "../changes/workloads.js";
 
 export function openRestart(context, target) {
   const title = `Restart ${target.namespace}/${target.name}`;
@@ -19,7 +19,8 @@ async function planRestart(context, target) {
   const keepFiles = isComposeService(record); // This matches `docker compose restart`.
   const notes = [
     Number(summary.completed) > 0 && "Tasks that have completed will run again.",
-    !Number(summary.desired) && !record.spec.schedule && "The workload has no replicas. Use Scale to start it.",
+    !Number(summary.desired) && !record.spec.schedule
+      && `The workload has no replicas. Use ${isStopped(record) ? "Start" : "Scale"} to run it.`,
     (!keepFiles || plan.fields.length > 0) && "Files that the tasks wrote outside of volumes may be lost.",
   ];
   return {

@@ -4,6 +4,7 @@ import { InputError } from "../changes/change_dialog.js";
 import { h } from "../dom.js";
 import { button, buttonRow } from "../ui/components.js";
 import { useStyles } from "../ui/lazy.js";
+import { isPassword, passwordToggle } from "../ui/passwords.js";
 import { openEditDialog } from "./edit_dialog.js";
 
 useStyles(import.meta.resolve("./variables.css"));
@@ -40,9 +41,9 @@ function buildForm({ spec, envNames = [] }) {
   const element = h("div", { class: "stack" },
     h("p", { class: "dim" }, "Values are used exactly as you enter them, so do not add quotes. They are stored in ",
       "plaintext, so use secrets for passwords."),
-    list, buttonRow(addButton),
+    list, buttonRow(addButton), passwordToggle((isShown) => list.classList.toggle("revealed", isShown)),
     fromSecrets.length > 0 && h("p", { class: "dim" }, `Variables from secrets: ${fromSecrets.join(", ")}.`));
-  return { element, read: () => diffVariables(stored, readRows(rows)) };
+  return { element, read: () => ({ ...diffVariables(stored, readRows(rows)), updateSource: true }) };
 }
 
 class VariableRow {
@@ -50,7 +51,7 @@ class VariableRow {
     const rows = Math.min(value.split("\n").length, LINES_MAX);
     const nameAttributes = { placeholder: "NAME", "aria-label": "Name", on: { input: () => this._updateLabels() } };
     this._name = h("input", { type: "text", value: name, ...nameAttributes, ...PLAIN_INPUT });
-    this._value = h("textarea", { rows, ...PLAIN_INPUT }, value);
+    this._value = h("textarea", { rows, on: { input: () => this._updateLabels() }, ...PLAIN_INPUT }, value);
     this._remove = button("Remove", onRemove, { kind: "plain" });
     // A textarea normalizes line breaks, which must not count as an edit.
     this._initial = { stored: value, displayed: this._value.value };
@@ -67,6 +68,7 @@ class VariableRow {
   _updateLabels() {
     const name = this.name || "the new variable";
     this._value.setAttribute("aria-label", `Value of ${name}`);
+    this._value.classList.toggle("password", isPassword(this.name, this.value));
     this._remove.setAttribute("aria-label", `Remove ${name}`);
   }
 }

@@ -1,6 +1,7 @@
 // The routes and certificates of a project, with a diagnosis for each route.
 
 import { call, get, newKey, pages } from "../api.js";
+import { openLazily } from "../changes/lazy_dialog.js";
 import { ask, openDialog } from "../dialog.js";
 import { h } from "../dom.js";
 import { Page } from "../facts.js";
@@ -12,19 +13,24 @@ import { live } from "../ui/live.js";
 import { urlLink } from "./summary.js";
 
 const RENEW = "POST /v1/certificates/{namespace}/{host}/renew";
+const EDIT = "POST /v1/workloads/{namespace}/{name}/edit";
+const UPLOAD = "PUT /v1/certificates/{namespace}/{name}";
+const UPLOAD_DIALOG = "domains/certificate.js#openCertificate";
 const DIAGNOSIS_INTERVAL_MS = 10_000;
 const SOURCES = { ACME: "ACME", INTERNAL: "Cluster CA", OWN: "Uploaded" };
 const CERTIFICATE_TONES = { VALID: "good", RENEWING: "busy", PENDING: "busy", UNUSED: "idle" };
 const VERDICT_TONES = { ok: "good", warning: "odd", problem: "bad" };
 
 export function routesTab(context, { namespace }) {
-  const routes = live((signal) => listRoutes(namespace, signal), routeTable);
+  const routes = live((signal) => listRoutes(namespace, signal), (rows) => routeTable(context, rows));
   const certificates = live(
     (signal) => get("/v1/certificates", { namespace, consistency: "CONSISTENCY_STALE" }, { signal }),
     (response) => certificateTable(context, response.certificates ?? []));
+  const add = dialogButton(context, EDIT, "Add domain", "domains/dialogs.js#openDomain", { namespace });
+  const upload = dialogButton(context, UPLOAD, "Upload certificate", UPLOAD_DIALOG, { namespace });
   return new Page("Routes",
-    panel({ title: "Routes" }, routes.element),
-    panel({ title: "Certificates" }, certificates.element)).also(routes.end, certificates.end);
+    panel({ title: "Routes", actions: [add] }, routes.element),
+    panel({ title: "Certificates", actions: [upload] }, certificates.element)).also(routes.end, certificates.end);
 }
 
 async function listRoutes(namespace, signal) {
@@ -33,11 +39,22 @@ async function listRoutes(namespace, signal) {
   return routes;
 }
 
-function routeTable(rows) {
+function dialogButton(context, operation, text, dialog, target, label) {
+  return context.access.may(operation, target.namespace)
+    && button(text, () => openLazily(dialog, context, target), { label });
+}
+
+function routeTable(context, rows) {
   const target = ({ namespace, workload, port, redirect }) => (redirect
     ? `Redirects to ${redirect}`
     : h("p", {}, h("a", { href: to("workloads", namespace, workload) }, workload), `, port ${port}`));
   const diagnose = (route) => button("Diagnose", () => showDiagnosis(route), { label: `Diagnose ${route.url}` });
+  const edit = (route, text, name) =>
+    dialogButton(context, EDIT, text, `domains/dialogs.js#${name}`, route, `${text}: ${route.url}`);
+  const actions = (route) => [
+    diagnose(route), !route.redirect && edit(route, "Change port", "openRoutePort"),
+    edit(route, "Remove", "openRouteRemoval"),
+  ];
   return dataTable({
     name: "Routes", rows, empty: "This project has no routes. A route makes a service reachable at a host name.",
     columns: [
@@ -46,16 +63,22 @@ function routeTable(rows) {
       { title: "Target", cell: target },
       { title: "Ready tasks", cell: (route) => (route.redirect ? "" : route.readyTasks) },
       { title: "Basic auth", cell: (route) => (route.basicAuth ? `Secret ${route.basicAuth}` : "No") },
-      { title: "Actions", kind: "controls", cell: diagnose },
+      { title: "Actions", kind: "controls", cell: actions },
     ],
   });
 }
 
 function certificateTable(context, rows) {
-  const state = ({ state: name, usable, problem, hint }) =>
-    [badge(word(name), CERTIFICATE_TONES[name] ?? (usable ? "odd" : "bad")), explain(problem, hint)];
+  // For an uploaded certificate, the button replaces the hint's CLI command.
+  const state = ({ state: name, source, usable, problem, hint }) => [
+    badge(word(name), CERTIFICATE_TONES[name] ?? (usable ? "odd" : "bad")), explain(problem, source !== "OWN" && hint),
+  ];
   const renew = (certificate) => certificate.source !== "OWN" && context.access.may(RENEW, certificate.namespace)
     && button("Renew", () => confirmRenewal(context, certificate), { label: `Renew ${certificate.name}` });
+  const upload = (certificate) => {
+    const text = Number(certificate.revision) ? "Replace" : "Upload";
+    return dialogButton(context, UPLOAD, text, UPLOAD_DIALOG, certificate, `${text} certificate ${certificate.name}`);
+  };
   return dataTable({
     name: "Certificates", rows, empty: "This project has no certificates.",
     columns: [
@@ -64,7 +87,7 @@ function certificateTable(context, rows) {
       { title: "Issuer", cell: ({ source, issuerName }) => [SOURCES[source] ?? source, explain("", issuerName)] },
       { title: "Expires", cell: ({ notAfterMs }) => moment(Number(notAfterMs)) },
       { title: "Next renewal", cell: ({ nextTryMs }) => moment(Number(nextTryMs)) },
-      { title: "Actions", kind: "controls", cell: renew },
+      { title: "Actions", kind: "controls", cell: (certificate) => [renew(certificate), upload(certificate)] },
     ],
   });
 }

@@ -15,7 +15,7 @@ import { imageSection } from "./images.js";
 import { watchProjects } from "./source.js";
 import { DEPLOY_OPERATION, dataFact, fact, readiness, releaseFact, urlList } from "./summary.js";
 
-const ROW_ACTIONS = WORKLOAD.filter((action) => ["variables", "image", "scale", "restart"].includes(action.id));
+const ROW_ACTIONS = WORKLOAD.filter(({ id }) => ["variables", "image", "scale", "restart", "stop", "start"].includes(id));
 
 export function servicesTab(context, { namespace }, values) {
   const problems = new ProblemList(context, { criticalFirst: true });

@@ -13,7 +13,12 @@ from typing import Any
 
 from cloudless.adapters.manifest_reader.compose_process import convert_in_subprocess
 from cloudless.coordinator.api.compose_deploy.deployment import Deployment, Submission
-from cloudless.coordinator.api.compose_deploy.project_store import choose_project_name, find_source, get_record
+from cloudless.coordinator.api.compose_deploy.project_store import (
+    choose_project_name,
+    find_source,
+    get_record,
+    is_outdated,
+)
 from cloudless.coordinator.api.compose_plan.observation import observe_namespace
 from cloudless.coordinator.api.compose_plan.response import PROBLEMS_MAX, add_services, finish_response
 from cloudless.coordinator.api.lazy_handlers import HandlerContext
@@ -40,7 +45,6 @@ from cloudless.core.orchestration import count_planned
 from cloudless.core.registry_images.selection import select_digests
 from cloudless.core.state import View
 from cloudless.core.state.pending_view import with_pending_writes
-from cloudless.core.state.releases import find_project
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.errors import Conflict, InvalidSpec, Problem, TooLarge
 from cloudless.observability.secret_filter import register_secret
@@ -61,7 +65,7 @@ class ComposeDeployHandler:
     async def GetComposeSource(self, request: pb.GetComposeSourceRequest, context: Any) -> pb.GetComposeSourceResponse:
         namespace = parse_namespace(request.namespace)
         view = await self._access.read_view(request.read, context)
-        record, project = get_record(view, namespace), find_project(view, namespace)
+        record = get_record(view, namespace)
         response = pb.GetComposeSourceResponse(
             header=self._access.header(),
             checkout=str(find_checkout(record) or ""),
@@ -72,9 +76,7 @@ class ComposeDeployHandler:
             response.compose_file, response.env_file = source.compose_file, source.env_file
             response.version = version.number
             response.updated_by, response.updated_at_ms = version.created_by, version.created_at_ms
-            if project is not None:
-                newest = project.releases[-1]
-                response.outdated = source.release not in (newest.number, newest.restored_number)
+            response.outdated = is_outdated(view, namespace, source)
         return response
 
     async def DeployCompose(self, request: pb.DeployComposeRequest, context: Any) -> pb.DeployComposeResponse:

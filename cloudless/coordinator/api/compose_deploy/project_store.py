@@ -19,6 +19,7 @@ from cloudless.core.orchestration import SpecChange
 from cloudless.core.plan import Change, Precondition
 from cloudless.core.secrets import LIMITS, find_secret
 from cloudless.core.state import View
+from cloudless.core.state.releases import find_project
 from cloudless.core.workload_transactions import build_transaction
 from cloudless.errors import Conflict, TooLarge
 from cloudless.rpc.v1.common_pb2 import WriteOptions
@@ -39,6 +40,13 @@ def find_source(view: View, namespace: str) -> tuple[StoredSource, SecretVersion
     if (source := decode_source(stored.newest.sealed)) is None:
         raise _build_format_error(namespace, SOURCE_CONFIG)
     return source, stored.newest
+
+
+def is_outdated(view: View, namespace: str, source: StoredSource) -> bool:
+    """Return whether the project's newest release differs from the release of the stored files."""
+    if (project := find_project(view, namespace)) is None:
+        return False
+    return source.release not in (project.releases[-1].number, project.releases[-1].restored_number)
 
 
 def choose_project_name(observed: ObservedProject, record: ProjectRecord) -> str:

@@ -6,30 +6,34 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from cloudless.adapters.yaml_documents import TEXT_BYTES_MAX
+from cloudless.coordinator.api.compose_deploy.source_update import SourceUpdate, prepare_source_update
 from cloudless.coordinator.api.lazy_handlers import HandlerContext
 from cloudless.coordinator.api.plan_preview import ManifestChange, plan_manifests
 from cloudless.coordinator.api.registry_images.resolver import with_resolved
-from cloudless.coordinator.api.releases.deployments import add_releases
+from cloudless.coordinator.api.rollouts.edit_plan import EditPlan
+from cloudless.coordinator.api.rollouts.edit_requests import parse_edit
 from cloudless.coordinator.api.rollouts.handlers import plan_image_update
-from cloudless.coordinator.api.state_access import WriteDecision, check_revision, serialize_request
-from cloudless.coordinator.api.storage.data_loss_warnings import find_replacement_warnings, find_scale_warnings
+from cloudless.coordinator.api.secrets.secret_store_preconditions import require_level
+from cloudless.coordinator.api.state_access import check_revision, serialize_request
+from cloudless.coordinator.api.storage.data_loss_warnings import find_replacement_warnings
 from cloudless.coordinator.api.workload_admission import authorize_updates
 from cloudless.coordinator.api.workloads import find_workload
 from cloudless.coordinator.identity.caller import current_actor, may_see
+from cloudless.coordinator.workers.fair_queue import FairQueue
 from cloudless.coordinator.workers.planner_thread import check_task_limit
 from cloudless.core.artifacts.references import require_pushed
-from cloudless.core.compose.console_edits import record_edits
-from cloudless.core.manifest import WorkloadManifest, diff_fields
+from cloudless.core.manifest import WorkloadManifest
 from cloudless.core.orchestration import SpecChange, count_planned
 from cloudless.core.orchestration.rollout_operations import restart, undo
 from cloudless.core.secrets import renew_secrets, require_versions_exist
 from cloudless.core.state import View, Workload
-from cloudless.core.state.releases import is_compose_service, stores_releases
+from cloudless.core.state.cluster_view import feature_level_of
+from cloudless.core.state.releases import is_compose_service
 from cloudless.core.tasks.image_name import find_image_name_error
-from cloudless.core.workload_edits import WorkloadEdit, plan_edit
-from cloudless.core.workload_transactions import build_transaction, guard_updates
-from cloudless.errors import Conflict, InvalidSpec, Problem, TooLarge
+from cloudless.core.versions import has_reached
+from cloudless.core.workload_edits import WorkloadEdit
+from cloudless.core.workload_transactions import guard_updates
+from cloudless.errors import Conflict, InvalidSpec, Problem
 from cloudless.rpc.v1 import edit_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 from cloudless.rpc.v1.workload_pb2 import (
@@ -39,8 +43,8 @@ from cloudless.rpc.v1.workload_pb2 import (
     UpdateRolloutRequest,
 )
 
-VARIABLES_MAX = 5_000
-"""The number of variables in one request. It limits the time that the validation blocks the event loop."""
+LEVEL = "0.12"
+"""An older coordinator would ignore `route`, `running` and `update_source`."""
 
 
 class EditHandlers:
@@ -48,26 +52,29 @@ class EditHandlers:
         self._access = context.access
         self._planner = context.planner
         self._resolver = context.get_image_resolver()
+        self._queue = FairQueue("Compose editing")
 
     async def EditWorkload(self, request: pb.EditWorkloadRequest, context: Any) -> pb.EditWorkloadResponse:
-        edit = _parse_edit(request)
+        edit, running = parse_edit(request), request.running if request.HasField("running") else None
         if edit.image and not request.dry_run:
             edit = replace(edit, registry_digest=await self._resolve_image(request, context))
+        source = await self._prepare_source(request, edit, context) if request.update_source else None
 
-        def plan(view: View) -> tuple[Workload, SpecChange | None]:
+        def build_plan(view: View) -> EditPlan:
+            if edit.route or running is not None:
+                require_level(view, "route edits, stops and starts through this API", LEVEL)
             existing = _get_changeable(view, request.namespace, request.name)
             check_revision(existing.mod_revision, request.options, f"workload {request.name}")
-            update = plan_edit(view, existing.record, edit, self._access.clock.wall_ms())
-            return existing, record_edits(view, [update], current_actor())[0] if update is not None else None
+            plan = EditPlan(self._access, view, existing, edit, running, source)
+            if request.plan_token not in ("", plan.compute_token()):
+                raise Conflict("the project has changed since the plan was made", hint="review the new plan")
+            return plan
 
         if request.dry_run:
             view = await self._access.read_view(ReadOptions(), context)
-            existing, update = plan(view)
-            warnings = find_scale_warnings(view, existing.record, edit.replicas) if edit.replicas is not None else ()
-            planned = await self._preview(view, existing, update, warnings)
-            return pb.EditWorkloadResponse(header=self._access.header(), plan=planned, revision=existing.mod_revision)
+            return await self._describe(view, build_plan(view), updates_source=source is not None)
         written = await self._access.write(
-            request.options, serialize_request(request), lambda view: self._decide(view, *plan(view)), context
+            request.options, serialize_request(request), lambda view: build_plan(view).decide(), context
         )
         return pb.EditWorkloadResponse(header=self._access.header(written.revision), **written.answer)
 
@@ -86,7 +93,7 @@ class EditHandlers:
         warnings = find_replacement_warnings(view, record, update.record.spec) if update is not None else ()
         return pb.PlanRolloutResponse(
             header=self._access.header(),
-            plan=await self._preview(view, existing, update, warnings),
+            plan=(await self._preview(view, existing, [update] if update else [], warnings))[0],
             revision=existing.mod_revision,
             task_generation=(update.record if update is not None else record).task_generation,
         )
@@ -100,37 +107,53 @@ class EditHandlers:
         resolutions = await self._resolver.resolve_for_write([edited], "policy", context, retries=True)
         return with_resolved(edited, resolutions).spec.registry_digest
 
-    def _decide(self, view: View, existing: Workload, update: SpecChange | None) -> WriteDecision:
-        if update is None:
-            return WriteDecision(None, {"generation": existing.record.generation})
-        record, updates = update.record, [update]
-        authorize_updates(view, updates)
-        fields = ", ".join(diff_fields(existing.record.spec, record.spec)) or "replicas"
-        message = f"edited {fields} in generation {record.generation}"
-        event = self._access.event("WorkloadApplied", f"workload/{record.namespace}/{record.name}", message)
-        change = build_transaction(view, updates, guard_updates(view, updates, may_see), [event], message)
-        release: dict[str, Any] = {}
-        if is_compose_service(record) and stores_releases(view):
-            change, release = add_releases(self._access, view, change, [record.namespace], updates, is_up=False)
-        return WriteDecision(change, {"generation": record.generation, **release})
+    async def _prepare_source(
+        self, request: pb.EditWorkloadRequest, edit: WorkloadEdit, context: Any
+    ) -> SourceUpdate | None:
+        async with self._queue.acquire(current_actor()):
+            view = await self._access.read_view(ReadOptions(), context)
+            existing = view.workloads.get((request.namespace or "default", request.name))
+            if existing and is_compose_service(existing.record) and has_reached(feature_level_of(view), LEVEL):
+                return await prepare_source_update(view, existing.record, edit)
+        return None
+
+    async def _describe(self, view: View, plan: EditPlan, *, updates_source: bool) -> pb.EditWorkloadResponse:
+        response = pb.EditWorkloadResponse(
+            header=self._access.header(),
+            revision=plan.existing.mod_revision,
+            plan_token=plan.compute_token(),
+            updates_source=updates_source,
+            compose_fragment=plan.format_compose_fragment(),
+        )
+        planned, *others = await self._preview(view, plan.existing, plan.predict_updates(), list(plan.list_warnings()))
+        response.plan.CopyFrom(planned)
+        response.other_plans.extend(others)
+        return response
 
     async def _preview(
-        self, view: View, existing: Workload, update: SpecChange | None, warnings: Sequence[str]
-    ) -> PlannedWorkload:
-        """Check an update as its commit would, and return its plan with the additional `warnings`."""
+        self, view: View, existing: Workload, updates: Sequence[SpecChange], warnings: Sequence[str]
+    ) -> list[PlannedWorkload]:
+        """Check updates as their commit would. The first plan belongs to `existing`, and includes the `warnings`."""
         namespace, name = existing.record.namespace, existing.record.name
-        if update is None:
-            return PlannedWorkload(namespace=namespace, name=name, action="unchanged")
-        authorize_updates(view, [update])
-        guard_updates(view, [update], may_see)
-        changes = [ManifestChange(WorkloadManifest(namespace=namespace, name=name), existing, update, "changed")]
-        tasks, now_ms = count_planned(view, namespace, name, update.record.spec), self._access.clock.wall_ms()
+        unchanged = PlannedWorkload(namespace=namespace, name=name, action="unchanged")
+        if not updates:
+            return [unchanged]
+        authorize_updates(view, updates)
+        guard_updates(view, updates, may_see)
+        changes, now_ms = [_to_manifest_change(view, update) for update in updates], self._access.clock.wall_ms()
+        tasks = sum(count_planned(view, namespace, update.record.name, update.record.spec) for update in updates)
         check_task_limit(tasks)
-        (plan,) = await self._planner.make(
+        plans = await self._planner.make(
             view, tasks, current_actor(), lambda snapshot: plan_manifests(snapshot, changes, now_ms)
         )
-        plan.warnings[:] = list(dict.fromkeys((*warnings, *plan.warnings)))
-        return plan
+        first = next((plan for plan in plans if plan.name == name), unchanged)
+        first.warnings[:] = list(dict.fromkeys((*warnings, *first.warnings)))
+        return [first, *(plan for plan in plans if plan.name != name)]
+
+
+def _to_manifest_change(view: View, update: SpecChange) -> ManifestChange:
+    manifest = WorkloadManifest(namespace=update.record.namespace, name=update.record.name)
+    return ManifestChange(manifest, view.workloads[manifest.namespace, manifest.name], update, "changed")
 
 
 def _get_changeable(view: View, namespace: str, name: str) -> Workload:
@@ -138,19 +161,6 @@ def _get_changeable(view: View, namespace: str, name: str) -> Workload:
     if workload.record.deleted_at_ms:
         raise Conflict(f"cannot change workload {name}, because it is being deleted")
     return workload
-
-
-def _parse_edit(request: pb.EditWorkloadRequest) -> WorkloadEdit:
-    if request.ByteSize() > TEXT_BYTES_MAX or len(request.set_env) + len(request.remove_env) > VARIABLES_MAX:
-        raise TooLarge(f"an edit can contain at most {VARIABLES_MAX} variables and {TEXT_BYTES_MAX} bytes")
-    if any(name in request.set_env for name in request.remove_env):
-        raise InvalidSpec([Problem("remove_env", "must not contain a variable that is also in `set_env`")])
-    return WorkloadEdit(
-        set_env=dict(request.set_env),
-        remove_env=frozenset(request.remove_env),
-        image=request.image if request.HasField("image") else None,
-        replicas=request.replicas if request.HasField("replicas") else None,
-    )
 
 
 def _validate_plan_request(request: pb.PlanRolloutRequest) -> None:

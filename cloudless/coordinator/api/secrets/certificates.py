@@ -60,12 +60,15 @@ class CertificateHandlers:
     async def SetCertificate(self, request: pb.SetCertificateRequest, context: Any) -> pb.SetCertificateResponse:
         namespace, name = _parse_certificate_ref(request.namespace, request.name)
         certificate = read_pem_fields({"chain": request.chain}, request.private_key)
+        certificate_operations.require_hosts(certificate.chain, request.required_hosts)
         store_key = keys.own_certificate(namespace, name)
 
         def decide(view: View) -> WriteDecision:
             require_encryption(view, "custom certificates", LEVEL)
             certificate_operations.require_current(certificate.chain, self._access.clock.wall_ms())
             check_revision(unchanged(view, store_key).mod_revision, request.options, f"certificate {name}")
+            if request.create_only and unchanged(view, store_key).mod_revision:
+                raise Conflict(f"certificate {name} already exists", hint="replace it, or choose another name")
             key = encrypt_private_key(self._issuer.get_cluster_key(), certificate.key_pem, store_key)
             record = OwnCertificate(namespace=namespace, name=name, chain=certificate.chain, key=key)
             if (change := certificate_operations.plan_storing(view, record)) is None:
@@ -82,6 +85,7 @@ class CertificateHandlers:
         return pb.SetCertificateResponse(
             header=self._access.header(written.revision),
             changed=written.answer["changed"],
+            lacks_intermediates=certificate.lacks_intermediates,
             hosts=certificate_operations.list_hosts_served(self._access.view, namespace, name),
         )
 

@@ -34,7 +34,7 @@ def convert_ports(draft: ManifestDraft, facts: DeploymentFacts) -> None:
         number, _, protocol = str(exposed.value).partition("/")
         # A node without firewall rules cannot keep a declared port private, and its containers can reach each other's
         # ports anyway.
-        if is_number(number) and (facts.can_publish_ports or _has_route_to_only_exposed_port(draft)):
+        if is_number(number) and (facts.can_publish_ports or _has_route_to(draft, int(number), protocol or "tcp")):
             declare_port(draft, int(number), protocol or "tcp", exposed)
         else:
             exposed.accept(
@@ -43,11 +43,17 @@ def convert_ports(draft: ManifestDraft, facts: DeploymentFacts) -> None:
             )
 
 
-def _has_route_to_only_exposed_port(draft: ManifestDraft) -> bool:
+def _has_route_to(draft: ManifestDraft, number: int, protocol: str) -> bool:
+    """Return whether a route names an exposed port, or uses it because it is the only port."""
     extension = draft["x-cloudless"].value
-    if not isinstance(extension, Mapping) or extension.get("ports") or draft["ports"].value:
+    if not isinstance(extension, Mapping) or extension.get("ports") or not (routes := extension.get("ingress")):
         return False
-    return bool(extension.get("ingress")) and len(draft["expose"].value) == 1
+    if not draft["ports"].value and len(draft["expose"].value) == 1:
+        return True
+    mappings = [route for route in routes if isinstance(route, Mapping)] if isinstance(routes, list) else []
+    is_host_port = any(port.get("hostPort") == number for port in draft.spec.get("ports", ()))
+    spellings = (f"tcp-{number}",) if is_host_port else (f"tcp-{number}", number)
+    return protocol == "tcp" and any(route.get("port") in spellings for route in mappings)
 
 
 def list_tcp_ports(draft: ManifestDraft) -> list[int]:

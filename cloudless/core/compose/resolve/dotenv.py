@@ -38,6 +38,8 @@ _ESCAPES = {
     '"': '"',
     "$": "$$",
 }
+_NEEDS_NO_QUOTES = re.compile(r"[\w@%+=:,./-]+")
+_ESCAPED = str.maketrans({"\\": r"\\", '"': r"\"", "$": r"\$", "\n": r"\n", "\r": r"\r"})
 _MALFORMED = (
     "expected NAME=value; names may only contain letters, digits and the characters _ . -, and multi-line "
     "values must be quoted"
@@ -98,6 +100,26 @@ def replace_values(text: str, names: Collection[str], replacement: str) -> str:
     for _, name, template, span in reversed(list(_list_entries(text, "", Diagnostics()))):
         if name in names and template:
             text = text[: span.start] + replacement + text[span.stop :]
+    return text
+
+
+def set_variable(text: str, name: str, value: str) -> str:
+    """Give a variable in a dotenv file a literal value. All other text is preserved."""
+    text = _normalize_newlines(text)
+    written = value if _NEEDS_NO_QUOTES.fullmatch(value) else f'"{value.translate(_ESCAPED)}"'
+    for _, defined, template, span in reversed(list(_list_entries(text, "", Diagnostics()))):
+        if defined == name and template is not None:
+            return text[: span.start] + written + text[span.stop :]
+    separator = "\n" if text and not text.endswith("\n") else ""
+    return f"{text}{separator}{name}={written}\n"
+
+
+def remove_variable(text: str, name: str) -> str:
+    """Remove the lines of a dotenv file that define a variable."""
+    text = _normalize_newlines(text)
+    for _, defined, _, span in reversed(list(_list_entries(text, "", Diagnostics()))):
+        if defined == name:
+            text = text[: text.rfind("\n", 0, span.start) + 1] + text[span.stop :].partition("\n")[2]
     return text
 
 

@@ -17,6 +17,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from typing import Any
 
 from cloudless.core.compose.project import KeyPath
 from cloudless.core.compose.resolve.diagnostics import Diagnostics
@@ -79,6 +80,15 @@ def interpolate_string(
 def list_references(text: str) -> set[str]:
     """Return the names of the variables that a text refers to."""
     return {name for match in _DOLLAR.finditer(text) if (name := match["bare"] or match["name"])}
+
+
+def escape_values(value: Any) -> Any:
+    """Return a string, list or mapping that interpolation turns into `value`."""
+    if isinstance(value, Mapping):
+        return {key: escape_values(child) for key, child in value.items()}
+    if isinstance(value, list):
+        return list(map(escape_values, value))
+    return value.replace("$", "$$") if isinstance(value, str) else value
 
 
 def _substitute(text: str, variables: Mapping[str, str], warn: Callable[[str], None], depth: int) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
 from datetime import UTC, datetime
 
@@ -15,6 +16,8 @@ from cloudless.core.network.certificates.tls_hosts import TlsHost, map_tls_hosts
 from cloudless.core.network.console.publication import CONSOLE_NAMESPACE, list_reserved_hosts
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state.cluster_view import View
+from cloudless.core.text.control_characters import escape_controls
+from cloudless.core.text.urls import wildcard_of
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
 
 CUSTOM_CERTIFICATES_MAX = 200
@@ -37,6 +40,18 @@ def require_current(chain: CertificateChain, now_ms: int) -> None:
     raise InvalidSpec(
         [Problem("certificate", message)], hint=f"the current time on the coordinator is {format_time(now_ms)}"
     )
+
+
+def require_hosts(chain: CertificateChain, hosts: Iterable[str]) -> None:
+    """Raise InvalidSpec unless the certificate is valid for all `hosts`."""
+    for host in map(str.lower, hosts):
+        if host not in chain.hosts and wildcard_of(host) not in chain.hosts:
+            covered = ", ".join(chain.hosts[:5]) + (" and more" if chain.hosts[5:] else "")
+            message = (
+                f"the certificate is valid for {covered}, but not for {escape_controls(host[:255])}; "
+                "use a certificate that includes this host name"
+            )
+            raise InvalidSpec([Problem("certificate", message)])
 
 
 def plan_storing(view: View, record: OwnCertificate) -> Change | None:

@@ -1,16 +1,18 @@
 """A coordinator that deploys Compose files. It converts them in this process, which is faster."""
 
+import pickle
 from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
-from cloudless.adapters.compose_yaml import parse_documents
+from cloudless.adapters.manifest_reader import compose_process, compose_worker
 from cloudless.adapters.yaml_documents import dump_yaml
 from cloudless.coordinator.api.compose_deploy import handler
 from cloudless.coordinator.api.compose_deploy.project_store import get_record
 from cloudless.coordinator.api.compose_deploy.removal import ComposeRemovalHandler
 from cloudless.coordinator.api.registry_images.resolver import ImageResolver
+from cloudless.coordinator.api.rollouts.edits import EditHandlers
 from cloudless.coordinator.api.secrets.configs import ConfigHandlers
 from cloudless.coordinator.api.secrets.service import SecretHandlers
 from cloudless.coordinator.api.workloads import WorkloadHandlers
@@ -20,11 +22,11 @@ from cloudless.coordinator.workers.manifest_cache import parse_inline
 from cloudless.coordinator.workers.planner_thread import RequestPlanner
 from cloudless.core import keys
 from cloudless.core.compose.project_record import RECORD_CONFIG, encode_record
-from cloudless.core.compose.self_contained.conversion import convert_submitted
 from cloudless.core.identity.authorization import Caller
 from cloudless.core.model import ArtifactHolder, ArtifactRecord, ArtifactVersion, ClusterRecord, VolumeRecord
 from cloudless.core.secrets import find_secret
 from cloudless.rpc.v1 import compose_pb2 as pb
+from cloudless.rpc.v1.edit_pb2 import EditWorkloadRequest
 from cloudless.rpc.v1.secret_pb2 import SetConfigRequest, SetSecretRequest
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest, ScaleWorkloadRequest
 from tests.harness.builders import build_node
@@ -46,6 +48,7 @@ class Shop:
             get_handler=lambda _, method: getattr(self.workloads, method),
         )
         self._handler, self._removal = handler.ComposeDeployHandler(parts), ComposeRemovalHandler(parts)
+        self._edits = EditHandlers(parts)
 
     def sign_in(self, role):
         set_current_caller(AuthenticatedCaller(Caller("ann", role, ("shop",)), None))
@@ -64,6 +67,9 @@ class Shop:
         planned = await self.plan(text, env, **fields)
         assert not planned.plan.problems
         return await self.send(text, env, plan_token=planned.plan_token, **fields)
+
+    async def edit(self, name, **fields):
+        return await self._edits.EditWorkload(EditWorkloadRequest(namespace="shop", name=name, **fields), context())
 
     async def read_source(self):
         return await self._handler.GetComposeSource(pb.GetComposeSourceRequest(namespace="shop"), context())
@@ -112,10 +118,10 @@ class Shop:
 
 @pytest.fixture
 async def shop(tmp_path, monkeypatch):
-    async def convert(submitted, facts):
-        return convert_submitted(submitted, facts, parse_documents, dump_yaml)
+    async def send(*request):
+        return compose_worker._convert(pickle.dumps(request))[1]
 
-    monkeypatch.setattr(handler, "convert_in_subprocess", convert)
+    monkeypatch.setattr(compose_process, "_send", send)
     async with serving(tmp_path / "coordinator") as service:
         shop = Shop(service)
         await shop.set_level("0.11")
