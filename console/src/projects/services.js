@@ -18,7 +18,7 @@ import { DEPLOY_OPERATION, dataFact, fact, readiness, releaseFact, urlList } fro
 const ROW_ACTIONS = WORKLOAD.filter(({ id }) => ["variables", "image", "scale", "restart", "stop", "start"].includes(id));
 
 export function servicesTab(context, { namespace }, values) {
-  const problems = new ProblemList(context, { criticalFirst: true });
+  const problems = new ProblemList(context);
   const summary = h("div", { class: "stack" });
   const list = new FilteredList({
     name: "services", values,
