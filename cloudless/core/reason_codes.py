@@ -39,6 +39,8 @@ class ReasonCode(StrEnum):
 
     # The decisions of the leader, and warnings.
     STOPPED_BY_USER = "stopped-by-user"
+    RUN_REPLACED = "run-replaced"
+    """The overlap policy of a schedule has stopped a run."""
     STOPS_FIRST = "stops-first"
     """An update that prefers to start the new task first could not do so."""
     AWAITING_WORKLOAD = "awaiting-workload"

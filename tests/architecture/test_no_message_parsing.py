@@ -25,6 +25,7 @@ ALLOWED = {
     "client/operations/artifacts/docker_save.py": "errors of Docker",
     "core/orchestration/prefetch/prefetch_status.py": "an error of the operating system",
     "client/compose/run.py": "the path of a manifest field",
+    "cli/commands/workload/command_group.py": "prints the first line separately",
     "client/compose/up.py": "shows a folder's local path instead of its name",
     "client/operations/node_drain.py": "omits repeated progress lines",
     "coordinator/controllers/autopilot.py": "shortens an error of etcd for display",
@@ -68,6 +69,6 @@ def test_python_code_parses_no_message():
 
 
 def test_the_console_parses_no_message():
-    """`requests.js` only replaces the CLI commands that an error quotes with the names of the console's pages."""
+    """The other three files only hide or replace the CLI commands that an error quotes."""
     found = {path.name for path in (ROOT / "console/src").rglob("*.js") if JS_SEARCH.search(path.read_text())}
-    assert found == {"legacy_messages.js", "requests.js"}
+    assert found == {"legacy_messages.js", "requests.js", "change_dialog.js", "session.js"}

@@ -17,15 +17,19 @@ const projectTab = (label, tab) => link(label, ({ namespace }) => to("projects",
 // The control for each kind of action. The other kinds are listed in tests/architecture/test_problem_actions.py.
 const ACTIONS = new Map(Object.entries({
   "workload-explain": link("Open service", ({ namespace, name }) => to("workloads", namespace, name)),
+  "workload-scale": link("Scale", ({ namespace, name }) => to("workloads", namespace, name)),
   "workload-logs": logs,
   "workload-runs": projectTab("View runs", "jobs"),
   "workload-run": dialog("Run now", `POST ${WORKLOAD_PATH}/runs`, "jobs/run_dialog.js#openRun"),
   "workload-restart": dialog("Restart", `POST ${WORKLOAD_PATH}/restart`, "edit/restart.js#openRestart"),
   "workload-rollout-undo": dialog("Roll back", `POST ${WORKLOAD_PATH}/rollout/undo`, "releases/rollback.js#openUndo"),
   "compose-rollback": dialog("Roll back", "POST /v1/releases/{namespace}/restore", "releases/rollback.js#openRollback"),
+  "compose-start": dialog("Start", `POST ${WORKLOAD_PATH}/edit`, "edit/lifecycle.js#openStart"),
   "compose-logs": logs,
   "ingress-list": projectTab("View routes", "routes"),
   "ingress-explain": projectTab("View routes", "routes"),
+  "certificate-set":
+    dialog("Upload certificate", "PUT /v1/certificates/{namespace}/{name}", "domains/certificate.js#openCertificate"),
   "certificate-renew": projectTab("View certificates", "routes"),
   "image-update":
     dialog("Update image", "POST /v1/deployed-images/{namespace}/update", "images/update_dialog.js#openImageUpdate"),
