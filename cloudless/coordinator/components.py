@@ -144,6 +144,7 @@ from cloudless.settings import CoordinatorSettings
 if TYPE_CHECKING:
     from cloudless.coordinator.api.registry_images.node_images import NodeImages
     from cloudless.coordinator.api.registry_images.resolver import ImageResolver
+    from cloudless.coordinator.api.registry_images.tag_checker import TagChecker
     from cloudless.coordinator.api.sign_in.browser import BrowserSignIn
     from cloudless.coordinator.api.storage.node_storage import NodeStorage
     from cloudless.coordinator.disaster_recovery.state_backups import StateBackups
@@ -218,6 +219,10 @@ class Components:
     @property
     def _backup_steps(self) -> CoordinatorSteps:
         return self._lazy_handlers.load("volume_backups.repository_steps.RepositoryStepHandlers").steps
+
+    @property
+    def _tag_checker(self) -> TagChecker:
+        return self._lazy_handlers.load("registry_images.handlers.ImageUpdateHandlers").checker
 
     @property
     def browser_sign_in(self) -> BrowserSignIn:
@@ -556,7 +561,14 @@ class Components:
         observe = partial(observe_cluster, self.replica, self.members, self.peers, self.quota)
         self.problems = ProblemMonitor(self.replica, self.clock, observe)
         self._notifier_dependencies = NotifierDependencies(
-            self.settings.node_id, self.replica, self.committer, self.issuer, self.problems, observe, self.clock
+            self.settings.node_id,
+            self.replica,
+            self.committer,
+            self.issuer,
+            self.problems,
+            observe,
+            self.clock,
+            check_images=lambda: self._tag_checker.check(),
         )
 
     def _build_self_check(self) -> SelfCheck:
