@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import signal
 import subprocess
 import uuid
 from queue import SimpleQueue
@@ -50,11 +51,14 @@ class DistributionRegistry:
         self._reader.join()
         self._process.stdout.close()
 
+    def freeze(self):
+        self._process.send_signal(signal.SIGSTOP)
+
     def push(self, name, mark, architectures=()):
-        """Push an image with `mark` in /etc/mark, and return its digest. With `architectures`, push an index."""
+        """Push an image with `mark` in /etc/mark, or an empty one. Return its digest. `architectures` adds an index."""
         repository, _, tag = name.partition(":")
         url = f"{self._url}/v2/{repository}"
-        with ImageRegistry(image_layer(mark), architectures) as source:
+        with ImageRegistry(image_layer(mark) if mark else bytes(1024), architectures) as source:
             for digest, blob in source.blobs.items():
                 location = self._session.post(f"{url}/blobs/uploads/").headers["Location"]
                 self._session.put(location, blob, params={"digest": digest}).raise_for_status()

@@ -27,5 +27,6 @@ DESTINATIONS: Listing[DestinationInfo] = Listing(
         Column("LAST SENT", lambda destination: format_age(destination.last_sent_at_ms, now_ms())),
         Column("STATE", _describe_state),
         Column("AGE", lambda destination: format_age(destination.created_at_ms, now_ms()), wide=True),
+        Column("IMAGE NOTICES", lambda destination: "daily" if destination.image_updates else "off", wide=True),
     ],
 )

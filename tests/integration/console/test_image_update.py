@@ -78,4 +78,10 @@ def test_an_update_of_a_project_from_the_cli_is_found_deployed_and_rolled_back(t
         assert "updated in release 4" in team.run(found["updateCommand"].removeprefix("cloudless ") + " --yes")
         assert compose("exec web cat /etc/mark") == "new"
         assert page.complaints == []
-    team.cluster.until(lambda: "unknown" in team.run("image outdated"), "the stopped registry is reported")
+        page.close()
+
+        registry.push("web:1", "")
+        failure = run_cli(team.cluster, "image", "update", image, "-n", "shop", "--yes")
+        assert (failure.returncode, "release 5 was rolled back" in failure.stdout) == (10, True), failure.stdout
+        registry.freeze()
+        assert team.read_json("image outdated")[0]["state"] == "unknown"

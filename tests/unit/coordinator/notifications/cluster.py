@@ -37,6 +37,7 @@ class NotifyingCluster:
         self.stores = {host: FaultyStore(self.memory) for host in HOSTS}
         self.own_observations = {}
         self.tasks = {}
+        self.images, self.image_checks, self.image_check_s = [], 0, 1
         self._problem_cache = {}
         self._initial_problems = set(self.shop.problems())
 
@@ -83,9 +84,16 @@ class NotifyingCluster:
             return [*self._list_new_problems(observe()), *find_notification_problems(replica.machine)]
 
         problems, issuer = SimpleNamespace(list_all=list_all), self.service.issuer
-        dependencies = NotifierDependencies(host, replica, committer, issuer, problems, observe, CLOCK, self._deliver)
+        dependencies = NotifierDependencies(
+            host, replica, committer, issuer, problems, observe, CLOCK, self._deliver, self._check_images
+        )
         async with running(replica.run(), committer.run()):
             await run_notifier(dependencies)
+
+    async def _check_images(self):
+        self.image_checks += 1
+        await CLOCK.sleep(self.image_check_s)
+        return self.images
 
     async def _deliver(self, url, message):
         if "://" in url:

@@ -15,7 +15,7 @@ from cloudless.rpc.v1 import image_pb2 as pb
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.identity.serving import context
 from tests.unit.coordinator.leading import CLOCK
-from tests.unit.coordinator.releases.shop import SETTLE_S
+from tests.unit.coordinator.releases.shop import JOB, SETTLE_S
 from tests.unit.coordinator.releases.test_registry_images import (
     NEW,
     NEWEST,
@@ -168,3 +168,17 @@ async def test_invalid_updates_are_rejected(tmp_path):
         await shop.set_level("0.11")
         with pytest.raises(Conflict, match="feature level"):
             await update(shop, digest=NEW)
+
+
+@virtually
+async def test_the_tag_of_a_hook_is_updated_on_its_own_and_hooks_and_jobs_run_again(tmp_path):
+    web = service(image="example.com/other:1", preDeploy=[{"image": TAG, "command": ["migrate"]}])
+    async with run_outdated(tmp_path, service("job", **JOB)) as shop:
+        shop.images.registry["example.com/other:1"] = OLD
+        await up(shop, web)
+        shop.images.registry["example.com/other:1"] = NEWEST
+        assert [image.workloads for image in await check(shop)] == [["web"], ["job", "web"]]
+        shop.started.clear()
+        await update(shop, digest=(await update(shop, dry_run=True)).digest)
+        assert shop.get_record("web").spec.pre_deploy[0].registry_digest == NEW
+        assert (sorted(shop.started)[:2], list_running(shop)) == (["job", "web"], [OLD])
