@@ -15,6 +15,7 @@ from cloudless.errors import CommitUncertain, NotFound, Unavailable, WaitTimeout
 if TYPE_CHECKING:
     from cloudless.client.transport.sync_client import Client
     from cloudless.rpc.v1.network_pb2 import Exposure
+    from cloudless.rpc.v1.objects_pb2 import WorkloadSpec
     from cloudless.rpc.v1.workload_pb2 import ApplyResult
 
 T = TypeVar("T")
@@ -113,19 +114,21 @@ def wait_exposed(client: Client, applied: ApplyResult, timeout_s: float) -> Expo
     """Wait until a workload is exposed, and return its external addresses. The addresses are known once the proxies
     report their listen addresses.
 
-    On timeout, return the most recent information.
+    On timeout, return the most recent information. Routed ports that are closed cause a warning.
     """
+    from cloudless.client.operations.routes import warn_about_closed_ports
     from cloudless.client.transport.rpc_catalog import GET_WORKLOAD
     from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest
 
     request = GetWorkloadRequest(namespace=applied.namespace, name=applied.name, with_exposure=True)
     exposure = applied.exposure
 
-    def poll() -> tuple[bool, None, str]:
+    def poll() -> tuple[bool, WorkloadSpec, str]:
         nonlocal exposure
-        exposure = client.call(GET_WORKLOAD, request).exposure
-        return not exposure.proxy_starting, None, "the proxy is starting"
+        response = client.call(GET_WORKLOAD, request)
+        exposure = response.exposure
+        return not exposure.proxy_starting, response.workload.record.spec, "the proxy is starting"
 
     with suppress(WaitTimeout, NotFound):  # the rollout succeeded regardless
-        wait_for(poll, min(timeout_s, _PROXY_START_S), "listening")
+        warn_about_closed_ports(client, wait_for(poll, min(timeout_s, _PROXY_START_S), "listening"))
     return exposure
