@@ -1,4 +1,4 @@
-"""Real S3 and SFTP servers on the loopback address. Each yields the access to a repository that does not exist yet."""
+"""Real S3 and SFTP servers on this machine. Each yields the access to a repository that does not exist yet."""
 
 import getpass
 import json
@@ -40,14 +40,14 @@ def s3_server(directory):
 
 
 @contextmanager
-def sftp_server(directory, sftp_options=""):
+def sftp_server(directory, sftp_options="", host="127.0.0.1"):
     """Run OpenSSH. The repository is `directory/repository`."""
     sshd, (port,) = _require("sshd"), free_ports(1)
     directory.mkdir(exist_ok=True)
     for name in ("host", "client"):
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", "", "-f", directory / name], check=True)
     settings = {
-        "ListenAddress": f"127.0.0.1:{port}",
+        "ListenAddress": f"{host}:{port}",
         "HostKey": directory / "host",
         "AuthorizedKeysFile": directory / "client.pub",
         "AuthenticationMethods": "publickey",
@@ -62,12 +62,12 @@ def sftp_server(directory, sftp_options=""):
     (directory / "sshd_config").write_text("".join(f"{name} {value}\n" for name, value in settings.items()))
     if os.geteuid() == 0:
         Path("/run/sshd").mkdir(mode=0o755, exist_ok=True)
-    with _serve([sshd, "-D", "-e", "-f", directory / "sshd_config"], directory, port):
+    with _serve([sshd, "-D", "-e", "-f", directory / "sshd_config"], directory, port, host):
         yield RepositoryAccess(
-            location=f"sftp://{getpass.getuser()}@127.0.0.1:{port}/{directory}/repository",
+            location=f"sftp://{getpass.getuser()}@{host}:{port}/{directory}/repository",
             password="the-test-password",
             ssh_private_key=(directory / "client").read_text(),
-            ssh_known_hosts=f"[127.0.0.1]:{port} {(directory / 'host.pub').read_text().strip()}\n",
+            ssh_known_hosts=f"[{host}]:{port} {(directory / 'host.pub').read_text().strip()}\n",
         )
 
 
@@ -76,13 +76,13 @@ def _require(program):
 
 
 @contextmanager
-def _serve(command, directory, port):
+def _serve(command, directory, port, host="127.0.0.1"):
     log_path = directory / "server.log"
 
     def is_listening():
         assert server.poll() is None, log_path.read_text()
         with socket.socket() as client:
-            return client.connect_ex(("127.0.0.1", port)) == 0
+            return client.connect_ex((host, port)) == 0
 
     with log_path.open("wb") as log, subprocess.Popen(command, cwd=directory, stdout=log, stderr=log) as server:
         try:

@@ -28,6 +28,10 @@ class Webhook(_Receiver):
     status = 200
     heartbeats = 0
 
+    def __init__(self, host="127.0.0.1", port=0):
+        super().__init__(host)
+        self._port = port
+
     def __enter__(self):
         webhook = self
         self.arrivals = []
@@ -47,7 +51,7 @@ class Webhook(_Receiver):
                 self.send_response_only(webhook.status)
                 self.end_headers()
 
-        self._server = ThreadingHTTPServer((self.host, 0), Handler)
+        self._server = ThreadingHTTPServer((self.host, self._port), Handler)
         self.url = f"json://{self.host}:{self._server.server_port}/{TOKEN}"
         self.http_url = self.url.replace("json:", "http:")
         threading.Thread(target=self._server.serve_forever, args=(0.02,), daemon=True).start()

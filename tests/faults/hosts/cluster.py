@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.architecture.tree import ROOT
+from tests.faults.hosts.directory_lock import lock_directory
 from tests.faults.hosts.host import Host, create_network
 from tests.faults.hosts.root_image import BUSYBOX_ARCHIVE, CACHE, ROOT_IMAGE, SSH_KEY
 from tests.faults.rig.trial import Trial
@@ -50,11 +51,12 @@ class HostCluster:
         self._trial.closing(self._close)
         create_network()
         snapshot = CACHE / f"cluster-{_hash_source()}"
-        if snapshot.exists():
-            _copy(snapshot, self._directory)
-        else:
-            self._install()
-            self._save_snapshot(snapshot)
+        with lock_directory(CACHE):
+            if snapshot.exists():
+                _copy(snapshot, self._directory)
+            else:
+                self._install()
+                self._save_snapshot(snapshot)
         self._boot()
         wait_until(lambda: (status := self.find_status()) and status["health"] == "ok" and status["nodesReady"] == 3)
         self._trial.note("the cluster is ready")
@@ -130,6 +132,7 @@ def _copy(source: Path, target: Path) -> None:
 def _hash_source() -> str:
     """Return a hash of the code that is installed. It includes the date, because the hosts' certificates expire."""
     digest = hashlib.sha256(f"{ROOT_IMAGE} {datetime.datetime.now(datetime.UTC).date()}".encode())
-    for path in sorted(path for package in ("cloudless", "etcd") for path in (ROOT / package).rglob("*.py")):
+    patterns = ("cloudless/**/*.py", "etcd/**/*.py", "console/src/**/*.*")
+    for path in sorted(path for pattern in patterns for path in ROOT.glob(pattern)):
         digest.update(path.read_bytes())
     return digest.hexdigest()[:12]

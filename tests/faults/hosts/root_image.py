@@ -5,6 +5,7 @@ Building needs a package mirror, so `scripts/faults` does it before it enters th
 
 from __future__ import annotations
 
+import filecmp
 import hashlib
 import os
 import platform
@@ -14,6 +15,7 @@ from pathlib import Path
 
 from cloudless.adapters.caddy.binary_lookup import find_caddy
 from tests.docker_engine import find_busybox
+from tests.faults.hosts.directory_lock import lock_directory
 
 CACHE = Path("/var/cache/cloudless-faults")
 PACKAGES = (
@@ -37,16 +39,31 @@ def find_lack() -> str:
 
 def build() -> None:
     """Build the root file system for this machine's Debian release, unless it is already cached."""
-    if not ROOT_IMAGE.exists():
-        print(f"building the root file system of the test hosts in {ROOT_IMAGE}; this takes a few minutes", flush=True)
-        CACHE.mkdir(mode=0o700, exist_ok=True)
-        partial = ROOT_IMAGE.with_suffix(".partial")
-        shutil.rmtree(partial, ignore_errors=True)
-        _install_debian(partial)
-        _add_ssh_key(partial)
-        _add_busybox_archive(partial)
-        partial.rename(ROOT_IMAGE)
-    shutil.copy(find_caddy(), ROOT_IMAGE / "usr/local/bin/caddy")  # The hosts cannot download Caddy.
+    CACHE.mkdir(mode=0o700, exist_ok=True)
+    with lock_directory(CACHE):
+        if not ROOT_IMAGE.exists():
+            _build_root()
+        _add_program("caddy", find_caddy())
+        if restic := shutil.which("restic"):
+            _add_program("restic", Path(restic))
+
+
+def _build_root() -> None:
+    print(f"building the root file system of the test hosts in {ROOT_IMAGE}; this takes a few minutes", flush=True)
+    partial = ROOT_IMAGE.with_suffix(".partial")
+    shutil.rmtree(partial, ignore_errors=True)
+    _install_debian(partial)
+    _add_ssh_key(partial)
+    _add_busybox_archive(partial)
+    partial.rename(ROOT_IMAGE)
+
+
+def _add_program(name: str, source: Path) -> None:
+    """Add a program that the hosts cannot download. Never overwrite it in place, because another run may use it."""
+    target = ROOT_IMAGE / "usr/local/bin" / name
+    if not target.exists() or not filecmp.cmp(source, target):
+        target.unlink(missing_ok=True)
+        shutil.copy(source, target)
 
 
 def _install_debian(root: Path) -> None:

@@ -13,6 +13,7 @@ from typing import Any
 
 from tests import postgresql
 from tests.docker_engine import DockerDaemon, find_busybox
+from tests.faults.hosts.root_image import BUSYBOX_ARCHIVE, ROOT_IMAGE
 
 FOREIGN_ARCHITECTURE, _FOREIGN_ELF_MACHINE = ("amd64", 62) if platform.machine() == "aarch64" else ("arm64", 183)
 _ELF_MACHINE_OFFSET = 18
@@ -22,8 +23,14 @@ _BASE_IMAGE = "shop-base"
 class ImagePublisher:
     def __init__(self, engine: DockerDaemon, registry: str) -> None:
         self.registry = registry
-        self._client = engine.client()
-        postgresql.load_image(engine, "1")
+        self.busybox = f"{registry}/busybox:1"
+        self._engine, self._client = engine, engine.client()
+        self._client.import_image_from_file(f"{ROOT_IMAGE}{BUSYBOX_ARCHIVE}", "busybox", "1")
+        self._push("busybox:1", "busybox", "1")
+
+    def prepare_shop(self) -> None:
+        """Push the database's image, and build the base image that `publish` needs."""
+        postgresql.load_image(self._engine, "1")
         self._push(f"{postgresql.IMAGE}:1", "postgres", "1")
         context = str(Path(__file__).with_name("app"))
         _require_success(self._client.build(context, tag=_BASE_IMAGE, rm=True, decode=True))

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import re
 import time
-import traceback
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 
 from tests.faults.scorecard.row import Row, Score, check_visitor_goals
 from tests.faults.scorecard.shop import Shop
+from tests.faults.scorecard.step_errors import recording_errors
 from tests.faults.scorecard.testbed import POLL_S, Testbed
 from tests.faults.scorecard.visitor import count_failed_seconds, measure_longest_gap_s
 from tests.waiting import wait_until
@@ -90,10 +89,5 @@ class Measurement:
         target = len(self.shop.visitor.writes) + _MARGIN_WRITES
         wait_until(lambda: len(self.shop.visitor.writes) >= target)
 
-    @contextmanager
-    def _recording_errors(self, step: str) -> Iterator[None]:
-        try:
-            yield
-        except Exception as error:
-            (self.shop.directory / f"{step}-error.log").write_text(traceback.format_exc())
-            self._score.missed_goals.append(f"The {step} failed with {type(error).__name__}; see {step}-error.log.")
+    def _recording_errors(self, step: str) -> AbstractContextManager[None]:
+        return recording_errors(step, self.shop.directory, self._score.missed_goals)

@@ -1,6 +1,6 @@
 """Store the scores, and format them for the terminal and for the fault reference.
 
-The results file maps the name of a row to its `score` (see `row.Score`), `date`, `machine` and `versions`.
+The results file maps the name of a row to its `score` (`Score` or `AlertScore`), `date`, `machine` and `versions`.
 """
 
 from __future__ import annotations
@@ -12,6 +12,9 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
+from tests.faults.hosts.directory_lock import lock_directory
+from tests.faults.scorecard.alerting import report as alerting_report
+from tests.faults.scorecard.alerting.row import AlertScore
 from tests.faults.scorecard.host_outage import OFF_S
 from tests.faults.scorecard.measurement import NOTIFICATION_WAIT_S, QUIET_PERIOD_S
 from tests.faults.scorecard.row import Row, Score
@@ -19,6 +22,7 @@ from tests.faults.scorecard.rows import ROWS
 from tests.faults.scorecard.visitor import READ_PAUSE_S, TIMEOUT_S, WRITE_PAUSE_S
 
 RESULTS = "docs/results/site.json"
+DESCRIPTIONS = {row.name: row.description for row in ROWS} | alerting_report.DESCRIPTIONS
 _LINE = "{:22} {:>8} {:>12} {:>12} {:>9}  {}"
 HEADER = _LINE.format("ROW", "FAILING", "LONGEST GAP", "WRITES LOST", "NOTIFIED", "GOALS")
 
@@ -71,11 +75,12 @@ def read_scores(path: Path) -> dict[str, Any]:
     return json.loads(path.read_text()) if path.exists() else {}
 
 
-def save_score(path: Path, name: str, score: Score, environment: dict[str, Any]) -> None:
+def save_score(path: Path, name: str, score: Score | AlertScore, environment: dict[str, Any]) -> None:
     """Replace the result of one row, and delete the results of rows that no longer exist."""
     date = datetime.datetime.now(datetime.UTC).date().isoformat()
-    results = read_scores(path) | {name: {"score": asdict(score), "date": date, **environment}}
-    path.write_text(json.dumps({row.name: results[row.name] for row in ROWS if row.name in results}, indent=1) + "\n")
+    with lock_directory(path.parent):
+        results = read_scores(path) | {name: {"score": asdict(score), "date": date, **environment}}
+        path.write_text(json.dumps({row: results[row] for row in DESCRIPTIONS if row in results}, indent=1) + "\n")
 
 
 def format_line(row: Row, score: Score) -> str:
@@ -85,9 +90,10 @@ def format_line(row: Row, score: Score) -> str:
 
 def render_section(results: dict[str, Any]) -> str:
     table = "".join(_render_row(row, results.get(row.name)) for row in ROWS)
-    notes = {name: " ".join(Score(**result["score"]).notes) for name, result in results.items()}
+    notes = {row.name: " ".join(Score(**results[row.name]["score"]).notes) for row in ROWS if row.name in results}
     table += "".join(f"\n`{name}`: {text}\n" for name, text in notes.items() if text)
-    return _INTRODUCTION + table + _METHOD + "".join(sorted(set(map(_describe_run, results.values()))))
+    runs = "".join(sorted(set(map(_describe_run, results.values()))))
+    return _INTRODUCTION + table + _METHOD + runs + alerting_report.render_section(results)
 
 
 def _render_row(row: Row, result: dict[str, Any] | None) -> str:

@@ -7,6 +7,7 @@ import os
 import shutil
 import sys
 import tempfile
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -17,37 +18,45 @@ from tests.faults.rig import sandbox
 from tests.faults.rig.scenario import Need, Scenario
 from tests.faults.rig.trial import Trial
 from tests.faults.scorecard import report
+from tests.faults.scorecard.alerting import ordinary_work
+from tests.faults.scorecard.alerting import report as alerting_report
+from tests.faults.scorecard.alerting.measurement import measure_faults
+from tests.faults.scorecard.alerting.row import AlertScore
+from tests.faults.scorecard.alerting.rows import FAULT_ROWS
 from tests.faults.scorecard.measurement import Measurement
-from tests.faults.scorecard.row import Row
+from tests.faults.scorecard.row import Row, Score
 from tests.faults.scorecard.rows import ROWS
 from tests.faults.scorecard.testbed import Testbed
+from tests.integration.console_page import BROWSERS
 
 _SCENARIO = Scenario((), needs=(Need.HOSTS, Need.LOOP, Need.CGROUP, Need.DOCKER, Need.POSTGRESQL))
 _ROWS_BY_NAME = {row.name: row for row in ROWS}
+_ALL_FAULTS = "alerts"
 
 
 def main() -> int:
     options = _parse_options()
     if not sandbox.is_inside():
-        _restart_in_sandbox()
-    rows = select_rows(options.rows or list(_ROWS_BY_NAME))
+        _restart_in_sandbox(options.rows)
     trial = Trial(_SCENARIO, Path(tempfile.mkdtemp(prefix="faults-site-")), binary_lookup.find().path)
     print(f"Starting three hosts in {trial.root}.", flush=True)
     try:
-        missed = _run_rows(Testbed(trial), rows, options.json)
+        met = _run_rows(Testbed(trial), options)
     finally:
         for error in trial.close():
             print(f"The cleanup failed: {error}", file=sys.stderr)
-    print(f"{len(rows) - missed} of {len(rows)} rows met their goals.")
-    if not missed and not options.keep:
+    print(f"{sum(met)} of {len(met)} rows met their goals.")
+    if all(met) and not options.keep:
         shutil.rmtree(trial.root)
-    return int(missed > 0)
+    else:
+        print(f"The logs are in {trial.root}.")
+    return int(not all(met))
 
 
 def select_rows(names: list[str]) -> list[Row]:
-    """Return the named rows. A row that another row is compared with runs first, even if it is not named."""
+    """Return the named shop rows. A row that another row is compared with runs first, even if it is not named."""
     rows: list[Row] = []
-    for row in (_ROWS_BY_NAME[name] for name in names):
+    for row in (_ROWS_BY_NAME[name] for name in names if name in _ROWS_BY_NAME):
         if row.shorter_than and _ROWS_BY_NAME[row.shorter_than] not in rows:
             rows.append(_ROWS_BY_NAME[row.shorter_than])
         rows.append(row)
@@ -55,34 +64,76 @@ def select_rows(names: list[str]) -> list[Row]:
 
 
 def _parse_options() -> argparse.Namespace:
+    choices = report.DESCRIPTIONS | {_ALL_FAULTS: f"The rows from {FAULT_ROWS[0].name} to {FAULT_ROWS[-1].name}"}
     parser = argparse.ArgumentParser(
         prog="scripts/faults site",
         description="Measure how incidents affect the visitors of a site on three hosts.",
-        epilog="rows:\n" + "\n".join(f"  {row.name:22} {row.description}" for row in ROWS),
+        epilog="rows:\n" + "\n".join(f"  {name:22} {description}" for name, description in choices.items()),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("rows", nargs="*", metavar="ROW", help="the rows to run; default: all")
     parser.add_argument("--json", type=Path, help="merge the results into this JSON file")
     parser.add_argument("--keep", action="store_true", help="keep the logs even if all goals are met")
+    parser.add_argument(
+        "--work-minutes",
+        type=float,
+        default=ordinary_work.DEFAULT_MINUTES,
+        metavar="N",
+        help=f"the duration of {ordinary_work.NAME}; default: %(default)s",
+    )
     options = parser.parse_args()
-    if unknown := [name for name in options.rows if name not in _ROWS_BY_NAME]:
+    if unknown := [name for name in options.rows if name not in choices]:
         parser.error(f"there is no row named {unknown[0]}; --help lists the rows")
+    options.rows = options.rows or list(report.DESCRIPTIONS)
+    if _ALL_FAULTS in options.rows:
+        options.rows += [row.name for row in FAULT_ROWS]
     return options
 
 
-def _restart_in_sandbox() -> None:
+def _restart_in_sandbox(names: list[str]) -> None:
     if lack := _SCENARIO.find_lack() or sandbox.lack():
         sys.exit(f"The scorecard cannot run on this machine: {lack}")
-    if shutil.which("docker-registry") is None:
-        sys.exit("The scorecard needs docker-registry. Run scripts/install-test-packages.")
+    programs = [("docker-registry",)]
+    if alerting_report.DESCRIPTIONS.keys() & names:
+        programs += [("restic",), ("sshd",), ("nft",), BROWSERS]
+    for alternatives in programs:
+        if not any(map(shutil.which, alternatives)):
+            sys.exit(f"The scorecard needs {alternatives[0]}. Run scripts/install-test-packages.")
     root_image.build()
     command = sandbox.wrap(sys.orig_argv)
     os.execvp(command[0], command)
 
 
-def _run_rows(testbed: Testbed, rows: list[Row], results: Path | None) -> int:
-    """Print and save each score, and return the number of rows that missed a goal."""
-    environment, missed = {"machine": machine_facts(), "versions": versions()}, 0
+def _run_rows(testbed: Testbed, options: argparse.Namespace) -> list[bool]:
+    """Save each score when its row finishes, and return whether each row met its goals."""
+    environment, met = {"machine": machine_facts(), "versions": versions()}, []
+    for name, score in _measure_rows(testbed, options.rows, options.work_minutes):
+        met.append(not score.missed_goals)
+        if options.json:
+            report.save_score(options.json, name, score, environment)
+    return met
+
+
+def _measure_rows(testbed: Testbed, names: list[str], work_minutes: float) -> Iterator[tuple[str, Score | AlertScore]]:
+    """The alerting rows run first, because they would count the late all-clear of a host outage as unexpected."""
+    for index, (name, score) in enumerate(_measure_alerting(testbed, names, work_minutes)):
+        if index == 0:
+            print(alerting_report.HEADER)
+        print(alerting_report.format_line(name, score), flush=True)
+        yield name, score
+    if rows := select_rows(names):
+        yield from _measure_shops(testbed, rows)
+
+
+def _measure_alerting(testbed: Testbed, names: list[str], work_minutes: float) -> Iterator[tuple[str, AlertScore]]:
+    if rows := [row for row in FAULT_ROWS if row.name in names]:
+        yield from measure_faults(testbed, rows)
+    if ordinary_work.NAME in names:
+        yield ordinary_work.NAME, ordinary_work.OrdinaryWork(testbed, work_minutes).run()
+
+
+def _measure_shops(testbed: Testbed, rows: list[Row]) -> Iterator[tuple[str, Score]]:
+    testbed.images.prepare_shop()
     outages_s: dict[str, float] = {}
     print(report.HEADER, flush=True)
     for number, row in enumerate(rows, 1):
@@ -93,10 +144,7 @@ def _run_rows(testbed: Testbed, rows: list[Row], results: Path | None) -> int:
         print(report.format_line(row, score), flush=True)
         if score.missed_goals:
             print(f"    The logs are in {measurement.shop.directory}.", flush=True)
-            missed += 1
-        if results:
-            report.save_score(results, row.name, score, environment)
-    return missed
+        yield row.name, score
 
 
 if __name__ == "__main__":

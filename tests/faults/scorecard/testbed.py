@@ -8,8 +8,10 @@ import subprocess
 import tempfile
 from contextlib import ExitStack
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from cloudless.adapters.caddy.binary_lookup import find_caddy
+from tests.backup_servers import sftp_server
 from tests.docker_engine import DockerDaemon
 from tests.faults.hosts.cluster import HostCluster
 from tests.faults.hosts.host import GATEWAY
@@ -43,6 +45,14 @@ class Testbed:
 
     def wait_for_nodes(self) -> None:
         wait_until(lambda: (self.cluster.find_status() or {}).get("nodesReady") == len(self.addresses), POLL_S)
+
+    def add_backup_target(self, name: str) -> int:
+        """Start an SFTP server, add it as a backup target, and return its port."""
+        directory = self.directory / f"sftp-{name}"
+        server = urlsplit(self._stack.enter_context(sftp_server(directory, host=GATEWAY)).location)
+        url = f"sftp://{server.netloc}{directory}/repository"
+        self.cluster.cli("backup", "target", "add", name, url, "--ssh-key-file", str(directory / "client"))
+        return server.port
 
     def _start_registry(self) -> str:
         address = f"{GATEWAY}:5000"
