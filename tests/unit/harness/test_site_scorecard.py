@@ -1,8 +1,13 @@
 """The site scorecard must not report a better result than the visitor observed."""
 
+from dataclasses import replace
+
 import pytest
 
 from tests.faults.scorecard import report
+from tests.faults.scorecard.alerting.notifications import list_entries, score_entries
+from tests.faults.scorecard.alerting.row import AlertScore
+from tests.faults.scorecard.alerting.rows import SERVER_ERRORS
 from tests.faults.scorecard.release import Release
 from tests.faults.scorecard.row import Score, check_visitor_goals
 from tests.faults.scorecard.run import select_rows
@@ -59,6 +64,42 @@ def test_rerunning_a_row_replaces_only_its_result_and_the_page_shows_missed_goal
     environment = {"machine": {"cpus": 2, "cpu_model": "test"}, "versions": {"cloudless": "1.0"}}
     for name, missed_goals in (("crash", []), ("uploads", []), ("crash", ["It failed."])):
         report.save_score(path, name, Score(missed_goals=missed_goals), environment)
+    report.save_score(path, "slow-oom", AlertScore(missed_goals=["It was late."]), environment)
     lines = report.render_section(report.read_scores(path)).splitlines()
     goals = {line.split("`")[1]: line.split("|")[-2].strip() for line in lines if line.startswith("| `")}
     assert (goals["crash"], goals["uploads"], goals["same-tag"]) == ("**It failed.**", "met", "**not measured**")
+    assert (goals["slow-oom"], goals["ordinary-work"]) == ("**It was late.**", "**not measured**")
+
+
+ALERT, ALL_CLEAR = "Critical: shop/web returns 5xx", "Resolved: shop/web returns 5xx"
+
+
+def list_missed_goals(messages, row=SERVER_ERRORS):
+    arrivals = [(at_s, {"message": f"{text}\n\nSent by coordinator h1."}) for at_s, text in messages.items()]
+    score = AlertScore()
+    score_entries(score, row, "shop", list_entries(arrivals, 0), began_s=10, repaired_s=300)
+    return score.missed_goals
+
+
+@pytest.mark.parametrize(
+    ("messages", "expected"),
+    [
+        ({191: ALERT, 400: ALL_CLEAR}, "after 181 s"),
+        ({5: ALERT, 400: ALL_CLEAR}, "after -5 s"),
+        ({400: ALL_CLEAR}, "notifications was 0"),
+        ({100: f"{ALERT}\n\nError: shop/web is slow", 400: ALL_CLEAR}, "notifications was 2"),
+        ({100: ALERT}, "all-clears was 0"),
+        ({100: ALERT, 200: ALL_CLEAR}, "before the repair"),
+        ({100: "Critical: shop/web fails\nFix: Search shop for 5xx.", 400: ALL_CLEAR}, "did not name the cause"),
+        ({100: "Critical: shop/web fails\nRelated: blog/web returns 5xx", 400: ALL_CLEAR}, "did not name the cause"),
+    ],
+)
+def test_a_late_repeated_or_vague_notification_misses_the_goal(messages, expected):
+    (missed_goal,) = list_missed_goals(messages)
+    assert expected in missed_goal
+
+
+def test_an_all_clear_is_accepted_only_if_the_row_expects_one():
+    messages = {190: ALERT, 400: ALL_CLEAR}
+    assert not list_missed_goals(messages)
+    assert list_missed_goals(messages, replace(SERVER_ERRORS, all_clears=0))
