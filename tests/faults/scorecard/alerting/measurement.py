@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor, as_completed
 from http import HTTPStatus
+from multiprocessing.pool import ThreadPool
 
 from tests.faults.scorecard.alerting.notifications import Entry, find_cause, list_entries, score_entries
 from tests.faults.scorecard.alerting.project import Project
@@ -26,16 +26,16 @@ _PROJECT_PREFIX = "fault-"
 
 def measure_faults(testbed: Testbed, rows: Sequence[FaultRow]) -> Iterator[tuple[str, AlertScore]]:
     """Yield the name and the score of each row when it finishes."""
-    with Views(testbed) as views, ThreadPoolExecutor(len(rows)) as pool:
-        names = {}
-        for number, row in enumerate(rows, 1):
-            # The row's name is unsuitable for the project, because it could match the cause.
-            project = Project(testbed, f"{_PROJECT_PREFIX}{number:02}")
-            print(f"{row.name} uses the project {project.name}.", flush=True)
-            names[pool.submit(FaultMeasurement(project, row, views).run)] = row.name
-            time.sleep(_START_INTERVAL_S)
-        for future in as_completed(names):
-            yield names[future], future.result()
+
+    def measure(index: int) -> tuple[str, AlertScore]:
+        time.sleep(index * _START_INTERVAL_S)
+        # The row's name is unsuitable for the project, because it could match the cause.
+        row, project = rows[index], Project(testbed, f"{_PROJECT_PREFIX}{index + 1:02}")
+        print(f"{row.name} uses the project {project.name}.", flush=True)
+        return row.name, FaultMeasurement(project, row, views).run()
+
+    with Views(testbed) as views, ThreadPool(len(rows)) as pool:  # Unlike an executor, it does not delay Ctrl-C.
+        yield from pool.imap_unordered(measure, range(len(rows)))
 
 
 def watch_until(condition: Callable[[], object], deadline_s: float) -> None:
