@@ -309,3 +309,21 @@ def test_a_coordinator_without_a_quorum_is_distinguished_from_a_foreign_server_o
         assert {"no-coordinator", "not-a-coordinator"}.isdisjoint(cluster.until(told, "the doctor names the quorum"))
     finally:
         cluster.close()
+
+
+def test_every_coordinator_lists_the_etcd_crashes_of_one(cluster: LocalCluster) -> None:
+    cluster.add_coordinators()
+    cluster.found_together()
+    cluster.start(*cluster.processes)
+    cluster.wait_ready()
+    victim, killed = cluster.followers()[0], []
+    for _ in range(3):
+        killed.append(cluster.until(lambda: (etcd := cluster.etcd_of(victim)) not in killed and etcd, "a new etcd"))
+        send(killed[-1], signal.SIGKILL)
+    problem_id = f"etcd-restarting/{victim}"
+
+    def is_listed(name: str) -> bool:
+        return any(problem.id == problem_id for problem in cluster.status(name).cluster_problems)
+
+    cluster.until(lambda: all(map(is_listed, cluster.processes)), "all coordinators list the crashes")
+    assert found(*cluster.api_addresses())["etcd-restarts"].problem_id == problem_id

@@ -90,6 +90,11 @@ def test_everything_of_ours_is_shown_or_watched() -> None:
 
 
 NOT_SHOWN = {
+    "workload_replicas_unwell",
+    "volume_standby_ready",
+    "volume_standby_lag_seconds",
+    "volume_failovers_unacknowledged",
+    "route_certificates_at_risk",
     "backup_bytes",
     "backup_damaged",
     "backup_failures_in_a_row",
@@ -100,7 +105,7 @@ NOT_SHOWN = {
     "info",
     "trace_spans_dropped",
 }
-"""Watched by alerts, or for looking into one case only."""
+"""Details of problems that raise alerts, or for looking into one case only."""
 
 
 def test_grafana_data_sources_match_the_compose_file() -> None:
