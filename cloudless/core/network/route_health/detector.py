@@ -9,12 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
-from http import HTTPStatus
 from math import inf
 
 from cloudless.core.model.service_fault import (
     APPLICATION_ERROR,
     FAULT_TASKS_MAX,
+    MISSING_CONTENT,
     NO_READY_TASK,
     REFUSED,
     TIMEOUT,
@@ -24,6 +24,7 @@ from cloudless.core.model.service_fault import (
 from cloudless.core.network.route_health.traffic import (
     ABANDONED,
     REPEATS_MIN,
+    SUCCESSES,
     SUSPICIOUS_SHARE,
     SUSTAINED_S,
     WINDOW_S,
@@ -32,6 +33,8 @@ from cloudless.core.network.route_health.traffic import (
     is_failure,
 )
 
+_MISSING = (403, 404)
+"""A web server returns these statuses for a lost document root. They count only if an earlier probe got the page."""
 PROBE_PAUSE_S = 25.0
 """The minimum time between probes while the home page works."""
 NO_TASK_S = 60.0
@@ -83,6 +86,7 @@ class RouteDetector:
         self._traffic = Traffic(home)
         self._task_ids: tuple[str, ...] = ()
         self._had_tasks = self._is_suspected = self._has_passed_probe = self._is_home_working = False
+        self._expects_home_page = False
         self._failing: dict[str, _FailingTask] = {}
         self._unserved_since_s: float | None = None
         self._probed_at_s = self._probe_failed_at_s = self._failed_at_s = self._updated_at_s = -inf
@@ -92,6 +96,7 @@ class RouteDetector:
     def restore(self, outage: Outage, now_s: float) -> None:
         """Continue an outage that was reported before the agent restarted."""
         self.outage, self._failed_at_s, self._updated_at_s = outage, now_s, now_s
+        self._expects_home_page = outage.fault.reason == MISSING_CONTENT
         for page in outage.pages:
             self._traffic.record_success(page, now_s - SUSTAINED_S)
 
@@ -110,8 +115,7 @@ class RouteDetector:
             return
         self._had_tasks, self._unserved_since_s = True, None
         self._traffic.record(responses, now_s)
-        pages = {key: count for key, count in responses.items() if key[0]} or responses
-        self._is_suspected |= _is_suspicious(pages) or _is_suspicious(_select(responses, self._home))
+        self._is_suspected |= self._needs_probe(responses)
         if self.outage is not None:
             self._update_recovery(self.outage, responses, now_s)
         has_failures = any(is_failure(status) for _, status in responses)
@@ -130,22 +134,39 @@ class RouteDetector:
 
     def record_probes(self, results: Mapping[str, ProbeResult], started_s: float, now_s: float) -> None:
         self._is_suspected, self._probed_at_s = False, now_s
-        self._is_home_working = any(_is_success(result.status) for result in results.values())
+        self._is_home_working = any(result.status in SUCCESSES for result in results.values())
+        self._expects_home_page |= self._is_home_working
+        if self._expects_home_page:
+            results = {
+                task_id: replace(result, reason=MISSING_CONTENT) if result.status in _MISSING else result
+                for task_id, result in results.items()
+            }
         has_passed = any(not result.reason for result in results.values())
         self._has_passed_probe |= has_passed
         for task_id, result in results.items():
             task = self._failing.pop(task_id, None) or _FailingTask(result, started_s, now_s)
             if result.reason and (has_passed or self._affects_visitors(result, task.since_s)):
                 self._failing[task_id] = replace(task, result=result, last_s=now_s, probes=task.probes + 1)
+            elif result.reason == MISSING_CONTENT:  # the application works without a home page now
+                self._expects_home_page = False
         if self._failing:
             self._probe_failed_at_s, self._failed_at_s, self._successes = now_s, now_s, 0
         elif self.outage is not None and self.outage.is_probed:
             self._successes += 1
 
+    def _needs_probe(self, responses: Responses) -> bool:
+        """The first visit to the home page also causes a probe, with which later probes are compared."""
+        home, pages = _select(responses, self._home), {key: count for key, count in responses.items() if key[0]}
+        if any(self._probed_at_s == -inf or (self._expects_home_page and status in _MISSING) for _, status in home):
+            return True
+        return _is_suspicious(home) or _is_suspicious(pages or responses)
+
     def _affects_visitors(self, result: ProbeResult, since_s: float) -> bool:
         """An application may reject only the probe, or have no home page."""
         if result.reason in (REFUSED, UNREACHABLE):
             return True
+        if result.reason == MISSING_CONTENT:
+            return not self._traffic.has_any_success(since_s)
         if self._traffic.has_succeeded(self._home, since_s):
             return False
         return self._has_passed_probe or not self._traffic.works_without_home_page()
@@ -155,7 +176,7 @@ class RouteDetector:
         if self._unserved_since_s is None and (self.outage or (self._had_tasks and _is_suspicious(responses))):
             self._unserved_since_s = now_s
         if self._unserved_since_s is not None and now_s - self._unserved_since_s >= NO_TASK_S:
-            fault = self._build_fault(NO_READY_TASK, HTTPStatus.SERVICE_UNAVAILABLE.value, self._unserved_since_s)
+            fault = self._build_fault(NO_READY_TASK, 503, self._unserved_since_s)
             self._report(Outage(fault), now_s)
 
     def _update_recovery(self, outage: Outage, responses: Responses, now_s: float) -> None:
@@ -166,7 +187,7 @@ class RouteDetector:
         calm_s = now_s - self._failed_at_s
         self._successes += sum(count for (_, status), count in relevant.items() if not is_failure(status))
         if calm_s >= UNUSED_PAGES_S:
-            self._successes += sum(n for (page, status), n in responses.items() if page and _is_success(status))
+            self._successes += sum(n for (page, status), n in responses.items() if page and status in SUCCESSES)
         is_replaced = not outage.is_probed and set(outage.task_ids).isdisjoint(self._task_ids)
         is_fixed = is_replaced or self._successes >= outage.successes_min or calm_s >= UNUSED_ROUTE_S
         if outage.fault.reason == NO_READY_TASK or (is_fixed and calm_s >= RECOVERY_S):
@@ -218,10 +239,6 @@ class RouteDetector:
 
 def _select(responses: Responses, pages: Collection[str]) -> Responses:
     return {key: count for key, count in responses.items() if key[0] in pages}
-
-
-def _is_success(status: int) -> bool:
-    return 0 < status < HTTPStatus.BAD_REQUEST
 
 
 def _is_suspicious(responses: Responses) -> bool:

@@ -9,13 +9,15 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from http import HTTPStatus
 
 Responses = Mapping[tuple[str, int], int]
 """The number of responses by page and status. The page of a static asset is ""."""
 
 ABANDONED = frozenset({0, 499})
 """The statuses that Caddy logs if the client disconnects before the response."""
+SUCCESSES = range(100, 400)
+_SERVER_ERRORS = frozenset(range(500, 600)) - {501, 505}
+"""501 and 505 only reject the client's method or protocol."""
 SUSTAINED_S = 30.0
 FAILING_SHARE = 0.2
 SUSPICIOUS_SHARE = 0.05
@@ -33,10 +35,7 @@ FAILING_PAGES_MAX = 32
 
 
 def is_failure(status: int) -> bool:
-    """501 and 505 are not failures, because they reject the client's method or protocol."""
-    if status in (HTTPStatus.NOT_IMPLEMENTED, HTTPStatus.HTTP_VERSION_NOT_SUPPORTED):
-        return False
-    return status in ABANDONED or status >= HTTPStatus.INTERNAL_SERVER_ERROR
+    return status in ABANDONED or status in _SERVER_ERRORS
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +67,7 @@ class Traffic:
         for (page, status), count in responses.items():
             if page and is_failure(status):
                 failures.append((self._should_work(page), count, (page, status)))
-            elif page and status >= HTTPStatus.BAD_REQUEST:
+            elif page and status not in SUCCESSES:
                 sample.rejections += count
             elif page:
                 sample.successes += count
@@ -90,6 +89,9 @@ class Traffic:
 
     def has_succeeded(self, pages: Collection[str], after_s: float = float("-inf")) -> bool:
         return any(self._succeeded_at_s.get(page, after_s) > after_s for page in pages)
+
+    def has_any_success(self, after_s: float) -> bool:
+        return self.has_succeeded(self._succeeded_at_s, after_s)
 
     def works_without_home_page(self) -> bool:
         """Return whether clients successfully use only other pages, as they do with many APIs."""

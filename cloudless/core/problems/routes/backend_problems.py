@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from http import HTTPStatus
 from typing import Any
 
 from cloudless.core.cluster_problem import CRITICAL, ERROR, WARNING, ClusterProblem
@@ -30,9 +30,9 @@ _CONNECTION_FAILURES = (reasons.REFUSED, reasons.UNREACHABLE)
 _NAME_FAILURES = frozenset({NAME_SERVER_DOWN, "name-server-fault"})
 _HOST_FAILURES = RUNTIME_FAILURES | _NAME_FAILURES | {"node-offline", SHUTTING_DOWN, DOCKER_FIREWALL_MISSING}
 _STATUS_MEANINGS: dict[int, str] = {
-    HTTPStatus.BAD_GATEWAY: "the application or a server behind it drops the connection",
-    HTTPStatus.SERVICE_UNAVAILABLE: "the application is unavailable or overloaded",
-    HTTPStatus.GATEWAY_TIMEOUT: "the application or a server behind it times out",
+    502: "the application or a server behind it drops the connection",
+    503: "the application is unavailable or overloaded",
+    504: "the application or a server behind it times out",
 }
 
 
@@ -126,7 +126,10 @@ class BackendAnalysis:
             )
         else:
             fix, actions = f"{to_sentence(fault.hint)} Run {logs} to see whether the program has started.", [logs]
-            if not routes and {*routed, *published} - {report.fault.port for report in closed}:
+            if urls:
+                explain = self._build_explain_action(urls[0])
+                fix, actions = f"{fix} To test the port again, run {explain}.", [logs, explain]
+            if not routes and routed.union(published) - {report.fault.port for report in closed}:
                 severity, fix = WARNING, f"If the port is unused, stop publishing it. {fix}"
         message = f"{subject} cannot serve {target}: {fault.message}"
         return self._report(
@@ -167,13 +170,14 @@ class BackendAnalysis:
             reasons.NO_READY_TASK: f"{self._name} has no ready task",
             reasons.REFUSED: f"connections from the proxy on {proxies} to {subject} on {hosts} are refused",
             reasons.UNREACHABLE: f"the proxy on {proxies} cannot reach {subject} on {hosts}",
+            reasons.MISSING_CONTENT: f"{subject} no longer serves its home page, so its files may be missing",
             reasons.TIMEOUT: f"{subject} accepts connections but does not respond",
             reasons.INVALID_RESPONSE: f"{subject} closes connections without a valid HTTP response",
         }.get(fault.reason, f"{subject} returns errors ({meaning})")
 
     def _suggest_fix(self, fault: ServiceFault, url: str) -> tuple[str, list[ProblemAction]]:
         if fault.reason in _CONNECTION_FAILURES:
-            explain = build_action("ingress explain", self._record.namespace, url, arguments=url)
+            explain = self._build_explain_action(url)
             return f"Run {explain} to test the port, and check the firewalls between the nodes.", [explain]
         if fault.reason == reasons.NO_READY_TASK:
             explain = self._build_action("workload explain")
@@ -219,6 +223,9 @@ class BackendAnalysis:
         tasks = sorted({task_id for fault in faults for task_id in fault.tasks})
         return f"{self._name} (task{'s' * (len(tasks) > 1)} {join_names(tasks)})"
 
+    def _build_explain_action(self, url: str) -> ProblemAction:
+        return build_action("ingress explain", self._record.namespace, url, arguments=shlex.quote(url))
+
     def _build_action(self, subcommand: str) -> ProblemAction:
         return build_action(subcommand, self._record.namespace, self._record.name)
 
@@ -228,7 +235,7 @@ def _describe_effect(fault: ServiceFault) -> str:
         return "time out"
     if fault.reason == reasons.UNREACHABLE:
         return "fail"
-    return f"fail with status {fault.status or HTTPStatus.BAD_GATEWAY.value}"
+    return f"fail with status {fault.status or 502}"
 
 
 def _summarize(reports: Sequence[Report]) -> dict[str, Any]:

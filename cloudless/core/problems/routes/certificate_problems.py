@@ -90,7 +90,7 @@ def _is_brief_outage(view: View, status: CertificateStatus) -> bool:
 def _suggest_fix(status: CertificateStatus) -> tuple[str, list[ProblemAction]]:
     if status.source is CertificateSource.OWN:
         arguments = f"{status.name or 'NAME'} CERT_FILE KEY_FILE -n {status.namespace}"
-        upload = build_action("certificate set", status.namespace, status.name, arguments=arguments)
+        upload = build_action("certificate set", status.namespace, status.name or status.host, arguments=arguments)
         return f"Run {upload} to store a valid certificate for {status.host}.", [upload]
     renew = build_action("certificate renew", status.namespace, status.host, arguments=status.host)
     fix = to_sentence(status.hint or f"run {renew} to retry immediately")

@@ -53,7 +53,7 @@ class Site:
 def working_site(*tasks):
     site = Site(*tasks)
     site.run(60, PAGES)
-    assert site.probes == 0
+    assert site.probes == len(site.tasks)
     return site
 
 
@@ -68,6 +68,20 @@ def test_an_outage_is_reported_once_outlasts_silence_and_ends_without_visitors(b
     assert (site.fault.reason, site.fault.status, site.fault.since_ms) == (reason, status, start_ms)
     site.run(7200)
     assert len(site.reports) == 2
+    site.fail()
+    site.run(25)
+    assert site.fault is None
+
+
+@pytest.mark.parametrize(
+    ("build", "missing", "reasons"),
+    [(working_site, PAGES, ["missing-content"]), (working_site, "/", []), (Site, PAGES, [])],
+)
+def test_status_404_is_reported_only_if_a_working_site_loses_all_pages(build, missing, reasons):
+    site = build()
+    site.fail(*missing, status=404)
+    site.run(300, PAGES)
+    assert [fault.reason for fault in site.reports[1:]] == reasons
     site.fail()
     site.run(25)
     assert site.fault is None
