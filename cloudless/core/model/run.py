@@ -100,6 +100,7 @@ class Run(Evolving):
     elapsed_ms: int = 0
     checkpoint_ms: int = 0
     checkpoint_term: int = 0
+    reason_code: str = ""
 
     @property
     def active(self) -> bool:

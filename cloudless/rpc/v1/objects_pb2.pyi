@@ -7444,6 +7444,7 @@ class Run(_message.Message):
     ELAPSED_MS_FIELD_NUMBER: _builtins.int
     CHECKPOINT_MS_FIELD_NUMBER: _builtins.int
     CHECKPOINT_TERM_FIELD_NUMBER: _builtins.int
+    REASON_CODE_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     trigger: Global___RunTrigger.ValueType
     state: Global___RunState.ValueType
@@ -7463,6 +7464,8 @@ class Run(_message.Message):
     elapsed_ms: _builtins.int
     checkpoint_ms: _builtins.int
     checkpoint_term: _builtins.int
+    reason_code: _builtins.str
+    """Identifies `message` for programs. Empty for most messages. Since 0.12."""
     @_builtins.property
     def args(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -7488,10 +7491,11 @@ class Run(_message.Message):
         elapsed_ms: _builtins.int = ...,
         checkpoint_ms: _builtins.int = ...,
         checkpoint_term: _builtins.int = ...,
+        reason_code: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "exit_code", b"exit_code"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "args", b"args", "checkpoint_ms", b"checkpoint_ms", "checkpoint_term", b"checkpoint_term", "created_at_ms", b"created_at_ms", "due_ms", b"due_ms", "elapsed_ms", b"elapsed_ms", "exit_code", b"exit_code", "finished_at_ms", b"finished_at_ms", "message", b"message", "node_id", b"node_id", "number", b"number", "rollout", b"rollout", "skipped_from_ms", b"skipped_from_ms", "started_at_ms", b"started_at_ms", "state", b"state", "step", b"step", "task_id", b"task_id", "timeout_s", b"timeout_s", "trigger", b"trigger", "while_stopped", b"while_stopped"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "args", b"args", "checkpoint_ms", b"checkpoint_ms", "checkpoint_term", b"checkpoint_term", "created_at_ms", b"created_at_ms", "due_ms", b"due_ms", "elapsed_ms", b"elapsed_ms", "exit_code", b"exit_code", "finished_at_ms", b"finished_at_ms", "message", b"message", "node_id", b"node_id", "number", b"number", "reason_code", b"reason_code", "rollout", b"rollout", "skipped_from_ms", b"skipped_from_ms", "started_at_ms", b"started_at_ms", "state", b"state", "step", b"step", "task_id", b"task_id", "timeout_s", b"timeout_s", "trigger", b"trigger", "while_stopped", b"while_stopped"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__exit_code: _TypeAlias = _typing.Literal["exit_code"]  # noqa: Y015
     _WhichOneofArgType__exit_code: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code"]  # noqa: Y015
