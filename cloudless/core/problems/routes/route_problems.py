@@ -8,7 +8,8 @@ from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.external_access.routes import HostPath, routes_of
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.model.node_condition import PROXY_DOWN, SHUTTING_DOWN
-from cloudless.core.problems.catalog import build_problem, join_names
+from cloudless.core.problem_actions import build_action
+from cloudless.core.problems.catalog import NAMES_SHOWN_MAX, build_problem, join_names
 from cloudless.core.problems.routes.backend_problems import BackendAnalysis
 from cloudless.core.problems.routes.certificate_problems import find_certificate_problems
 from cloudless.core.problems.routes.route_facts import RouteFacts, is_scaled_to_zero, name_of
@@ -54,6 +55,7 @@ def _find_missing_proxy(facts: RouteFacts, routes: Sequence[HostPath]) -> Cluste
         reason, cause = "no-proxy-node", "no node is selected to run a proxy"
         fix = "Run `cloudless network get` to see the labels that select proxy nodes, and add them to a node."
     urls = facts.list_urls(routes)
+    namespaces = sorted({route.workload.namespace for route in routes})[:NAMES_SHOWN_MAX]
     return build_problem(
         "route-no-proxy",
         "all",
@@ -64,5 +66,6 @@ def _find_missing_proxy(facts: RouteFacts, routes: Sequence[HostPath]) -> Cluste
         reason=reason,
         nodes=[node.id for node in nodes],
         workloads=[name_of(route.workload) for route in routes],
+        actions=[build_action("ingress list", namespace, arguments=f"-n {namespace}") for namespace in namespaces],
         routes=urls,
     )
