@@ -6,6 +6,7 @@ import pytest
 
 from cloudless.core import keys
 from cloudless.core.model import (
+    ClusterRecord,
     ContainerSettings,
     Port,
     Resources,
@@ -231,3 +232,15 @@ def test_a_volume_of_the_old_image_prevents_an_overlap():
     project = Update(rollout=PREFERRED)
     project.cluster.report(project.only().id, TaskState.RUNNING, declared_paths=("/data",))
     assert not project.begin("web:1", command=("run", "v2")).active()
+
+
+@pytest.mark.parametrize(("level", "stored"), [("0.11", ""), ("0.12", "stops-first")])
+def test_a_stop_first_notice_has_a_code_that_is_stored_only_after_the_upgrade(level, stored):
+    site = Site(requests=MOST_OF_A_NODE)
+    site.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
+    (task_id,) = site.cluster.machine.tasks
+    site.change("v2")
+    site.plan()
+    assert site.cluster.machine.tasks[task_id].desired.reason_code == stored
+    explanation = explain_workload(site.cluster.machine, *REF, site.now_ms)
+    assert "stops-first" in map(explanation.reason_codes.get, explanation.lines)
