@@ -8,6 +8,7 @@ from cloudless.core.artifacts.names import shorten_digest
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.orchestration.task_inventory import tasks_of
+from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.catalog import build_problem, join_names
 from cloudless.core.registry_images.selection import list_unpinned_workloads
 from cloudless.core.state.cluster_view import View
@@ -30,6 +31,7 @@ def find_mixed_versions(view: View) -> Iterator[ClusterProblem]:
                 name,
                 f"{name} runs {len(nodes)} versions of image {record.spec.image}: {join_names(versions)}",
                 suggest_image_update(record),
+                actions=[build_update_action(record)],
                 workloads=[name],
                 tasks=[task.id for task in tasks],
                 nodes=[task.node_id for task in tasks],
@@ -40,3 +42,8 @@ def suggest_image_update(record: WorkloadRecord) -> str:
     if is_compose_service(record):
         return "To deploy the registry's current version, run `cloudless compose up -d --pull always`."
     return "To deploy one version, set `image` to a new tag or to NAME@DIGEST, and apply the manifest."
+
+
+def build_update_action(record: WorkloadRecord) -> ProblemAction:
+    arguments = f"{record.spec.image} -n {record.namespace}"
+    return build_action("image update", record.namespace, record.name, arguments=arguments)

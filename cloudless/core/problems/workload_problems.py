@@ -24,7 +24,7 @@ from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.orchestration.workload_planner import WorkloadPlan
 from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.catalog import OBJECTS_MAX, build_problem, join_names
-from cloudless.core.problems.image_problems import suggest_image_update
+from cloudless.core.problems.image_problems import build_update_action, suggest_image_update
 from cloudless.core.problems.release_problems import build_rollback_action
 from cloudless.core.problems.workloads.crashes import (
     CrashSeries,
@@ -205,6 +205,7 @@ class WorkloadAnalysis:
             f"{self._name} cannot start a task, because the registry has deleted {build_reference(self._record.spec)}",
             f"Push that version to the registry again, or replace it. {suggest_image_update(self._record)}",
             self._find_down_since_ms(task.desired.slot for task in tasks),
+            actions=[build_update_action(self._record)],
             tasks=tasks,
         )
 

@@ -30,11 +30,13 @@ from cloudless.core.model import (
     ReleaseSummary,
     ServiceChange,
 )
+from cloudless.core.model.release import SAFE_RELEASES_LEVEL
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.registry_images.rollbacks import reject_pulls
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.core.state.releases import defaults_to_safe_releases, find_project, find_reverted, get_failed_workload
 from cloudless.core.tasks.task_template import same_task_template
+from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict
 
 RELEASES_MAX = 10
@@ -114,6 +116,8 @@ def plan_deployment_release(
 
 def _ends_failure(view: View, namespace: str, applied: Collection[str]) -> bool:
     """Return whether an unchanged `up` shows that the user has reverted the change that was rolled back."""
+    if not has_reached(feature_level_of(view), SAFE_RELEASES_LEVEL):
+        return False
     project = find_project(view, namespace)
     if (failed := find_reverted(project)) is None:
         has_failed = project is not None and project.releases[-1].status is ReleaseStatus.FAILED

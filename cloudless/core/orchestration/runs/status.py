@@ -10,13 +10,12 @@ from cloudless.core.model.run import Run, RunHistory, RunState, RunTrigger
 from cloudless.core.orchestration.node_downtime import REMOVED_S, node_downtime_s
 from cloudless.core.orchestration.revisions import SpecChange, find_revision
 from cloudless.core.orchestration.task_inventory import tasks_of
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.state.releases import is_compose_service
 from cloudless.core.tasks.task_template import same_task_template
 
 LEVEL = "0.9"
-REPLACED = "replaced by run"
-"""Starts the stored message of a run that the overlap policy has stopped, so it must not be reworded."""
 
 
 def uses_runs(view: View, record: WorkloadRecord) -> bool:
@@ -56,7 +55,7 @@ def find_first_unsuccessful(history: RunHistory) -> Run | None:
     for run in reversed(history.runs):
         if run.step or run.state is RunState.SKIPPED or (run.args and not run.active):
             continue
-        if not (run.active or run.failed or run.message.startswith(REPLACED)):
+        if not (run.active or run.failed or ReasonCode.RUN_REPLACED.matches(run.message, run.reason_code)):
             break
         first = run
     return first

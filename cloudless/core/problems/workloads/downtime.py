@@ -57,7 +57,9 @@ def evaluate_downtime(record: WorkloadRecord, tasks: Sequence[Task], *, is_outag
     if is_outage and served is not None and served.wanted and not _was_restarted(served):
         due_ms.append(down_ms + OUTAGE_GRACE_MS)
     elif is_outage and current is not None and (observed := current.observed) is not None:
-        if observed.state is TaskState.BACKOFF or observed.readiness_failure:
+        # A start that makes progress, such as a pull, has a message.
+        is_retrying = observed.state is TaskState.STARTING and observed.attempt > 1 and not observed.message
+        if is_retrying or observed.state is TaskState.BACKOFF or observed.readiness_failure:
             due_ms.append(start_ms + OUTAGE_GRACE_MS)
         elif served is not None and observed.state is TaskState.RUNNING and not observed.ready_since_ms:
             due_ms.append(observed.started_at_ms + _get_start_period_ms(current) + OUTAGE_GRACE_MS)

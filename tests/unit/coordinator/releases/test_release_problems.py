@@ -56,7 +56,7 @@ async def test_the_rollback_of_a_healthy_release_and_a_stopped_service_are_no_pr
 
 @virtually
 async def test_the_rollback_of_one_service_names_both_releases(tmp_path):
-    async with run_shop(tmp_path) as shop:
+    async with run_shop(tmp_path, "0.12") as shop:
         await shop.up(web(1))
         await shop.up(web(2, "crash"), wait_s=700)
         (problem,) = list_problems(shop)

@@ -130,12 +130,12 @@ def test_an_offline_node_shows_its_last_report_instead_of_its_conditions(shop):
     assert [p.message for p in shop.problems().values()] == ["node h3 is offline (last report: the host was shut down)"]
 
 
-def test_network_faults_are_warnings_unless_a_condition_covers_them(shop):
+def test_network_faults_are_listed_unless_a_condition_covers_them(shop):
     network = NodeNetwork(kernel_fault="a", names_fault="b", proxy_fault="c", port_faults={"80/tcp": "d"})
     shop.update_node("h3", network=replace(network, firewall_cures=("ufw allow 80",)))
     kinds = ["nftables-fault", "name-server-fault", "proxy-fault", "port-unpublished", "firewall-blocks"]
     assert [problem.kind for problem in shop.problems().values()] == kinds
-    assert not any(map(degrades_health, shop.problems().values()))
+    assert [problem.kind for problem in shop.problems().values() if degrades_health(problem)] == kinds[:-1]
     shop.update_node("h3", network=replace(network, plain=True, port_faults={}))
     shop.set_condition("h3", PROXY_DOWN, "c")
     assert list(shop.problems()) == ["proxy-down/h3"]
@@ -241,7 +241,7 @@ def test_a_dead_coordinator_has_the_start_time_of_its_event(shop):
     ("change", "problem_id"),
     [
         ({"leader_id": ""}, "no-leader"),
-        ({"voters": frozenset({"h1"})}, "few-voters"),
+        ({"voters": frozenset({"h1", "h2"})}, "few-voters"),
         ({"health_problems": {"h1": "has no working etcd member"}}, "coordinator-unhealthy/h1"),
         ({"space_shortage": "etcd is full"}, "etcd-full"),
         ({"etcd_errors": ("CORRUPT",)}, "etcd-error"),

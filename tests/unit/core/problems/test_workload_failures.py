@@ -186,6 +186,16 @@ def test_a_start_that_stays_blocked_is_an_outage_after_a_minute():
     assert (site.problem.severity, site.problem.since_ms) == ("critical", down_ms)
 
 
+def test_a_replacement_that_lacks_its_secret_stays_an_outage_while_it_retries():
+    site = Site()
+    site.replace_task()
+    site.send(events.StartFailed(1, events.StartFault.AGENT, "waiting to receive secret token"))
+    site.wait(60)
+    assert site.problem.message.endswith("secret token")
+    site.send(events.BackoffOver(1))
+    assert site.problem.severity == "critical"
+
+
 def test_a_planned_replacement_may_pull_its_image_and_use_its_start_period():
     site = Site(readiness_probe=replace(CHECK, start_period_s=30))
     site.replace_task()
