@@ -9,7 +9,7 @@ from typing import Any
 
 from cloudless.core.cluster_problem import CRITICAL, ERROR, WARNING, ClusterProblem
 from cloudless.core.external_access.routes import HostPath, count_ready, routes_of
-from cloudless.core.model import RestartCondition, TaskState, WorkloadRecord
+from cloudless.core.model import WorkloadRecord
 from cloudless.core.model import service_fault as reasons
 from cloudless.core.model.node_condition import (
     DOCKER_FIREWALL_MISSING,
@@ -30,9 +30,9 @@ _CONNECTION_FAILURES = (reasons.REFUSED, reasons.UNREACHABLE)
 _NAME_FAILURES = frozenset({NAME_SERVER_DOWN, "name-server-fault"})
 _HOST_FAILURES = RUNTIME_FAILURES | _NAME_FAILURES | {"node-offline", SHUTTING_DOWN, DOCKER_FIREWALL_MISSING}
 _STATUS_MEANINGS: dict[int, str] = {
-    502: "the application or a server behind it drops the connection",
-    503: "the application is unavailable or overloaded",
-    504: "the application or a server behind it times out",
+    502: "or a server behind it drops the connection",
+    503: "is unavailable or overloaded",
+    504: "or a server behind it times out",
 }
 
 
@@ -46,8 +46,8 @@ class BackendAnalysis:
         self._route_reports = [report for report in facts.list_route_reports(record) if self._is_current(report.fault)]
 
     def find_problem(self) -> ClusterProblem | None:
-        if problem := self._find_exit() or self._find_pause():
-            return problem
+        if paused := self._find_pause():
+            return None if paused.causes else paused  # the workload's own problem already reports a paused container
         closed = self._find_closed_port()
         return closed if closed and closed.severity != WARNING else self._find_failing_requests() or closed
 
@@ -63,27 +63,6 @@ class BackendAnalysis:
     def _select_routes(self, faults: Iterable[ServiceFault]) -> list[HostPath]:
         names = {fault.route for fault in faults}
         return [entry for entry in self._routes if "".join((*entry.route.hosts[:1], *entry.route.paths[:1])) in names]
-
-    def _find_exit(self) -> ClusterProblem | None:
-        record = self._record
-        if record.spec.restart_policy.condition is RestartCondition.ALWAYS:
-            return None
-        tasks = self._facts.list_tasks(record)
-        current = (task.observed for task in tasks if task.desired.task_generation == record.task_generation)
-        completed = [report for report in current if report and report.state is TaskState.COMPLETED]
-        if not completed or any(task.active for task in tasks):
-            return None
-        logs, restart = self._build_action("workload logs"), self._build_action("workload restart")
-        return self._report(
-            "route-failing",
-            f"{self._describe_entrances()} down: {self._name} has exited with code 0 and will not be restarted",
-            f"Run {logs} to see why, and {restart} to start it again. A server must run in the foreground, and should "
-            "have the restart policy `always`.",
-            reason="exited",
-            since_ms=max(report.finished_at_ms for report in completed),
-            actions=[logs, restart],
-            tasks=[report.task_id for report in completed],
-        )
 
     def _find_pause(self) -> ClusterProblem | None:
         if not (reports := [report for report in self._task_reports if report.fault.reason == reasons.PAUSED]):
@@ -165,7 +144,7 @@ class BackendAnalysis:
 
     def _describe_cause(self, fault: ServiceFault, proxies: str, hosts: str) -> str:
         subject = self._name_tasks([fault]) if fault.partial and fault.tasks else self._name
-        meaning = _STATUS_MEANINGS.get(fault.status, "an application error")
+        meaning = _STATUS_MEANINGS.get(fault.status, "reports an application error")
         return {
             reasons.NO_READY_TASK: f"{self._name} has no ready task",
             reasons.REFUSED: f"connections from the proxy on {proxies} to {subject} on {hosts} are refused",
@@ -173,7 +152,7 @@ class BackendAnalysis:
             reasons.MISSING_CONTENT: f"{subject} no longer serves its home page, so its files may be missing",
             reasons.TIMEOUT: f"{subject} accepts connections but does not respond",
             reasons.INVALID_RESPONSE: f"{subject} closes connections without a valid HTTP response",
-        }.get(fault.reason, f"{subject} returns errors ({meaning})")
+        }.get(fault.reason, f"{subject} {meaning}")
 
     def _suggest_fix(self, fault: ServiceFault, url: str) -> tuple[str, list[ProblemAction]]:
         if fault.reason in _CONNECTION_FAILURES:

@@ -14,8 +14,6 @@ from cloudless.core.model import (
     NodeNetwork,
     OwnCertificate,
     Port,
-    RestartCondition,
-    RestartPolicy,
     Route,
     RouteTls,
     SecretVersion,
@@ -126,10 +124,10 @@ def test_a_slow_start_is_reported_only_if_visitors_fail():
     assert find(shop).kind == "route-port-closed"
 
 
-def test_a_server_that_exits_successfully_is_an_outage():
-    shop = build_site(restart_policy=RestartPolicy(condition=RestartCondition.NEVER))
-    shop.report("web", TaskState.COMPLETED, exit_code=0)
-    assert find(shop).reason == "exited"
+def test_a_paused_task_is_reported_without_traffic():
+    shop = build_site()
+    report(shop, "h3", "paused")
+    assert find(shop).message == "http://shop.test is not responding: shop/web is paused on h3"
 
 
 def test_routes_need_one_working_proxy():
