@@ -27,7 +27,7 @@ def load_faults(data_dir: Path) -> tuple[dict[str, Outage], list[ServiceFault]]:
         return {key: _to_outage(entry) for key, entry in saved["routes"].items()}, list(map(_decode, saved["tasks"]))
     except FileNotFoundError:
         pass
-    except (OSError, ValueError, TypeError, KeyError, AttributeError, DecodeError) as error:
+    except (OSError, ValueError, TypeError, KeyError, AttributeError, OverflowError, DecodeError) as error:
         logger.warning("cannot read {}, so failing routes are detected again: {!r}", data_dir / FILE_NAME, error)
     return {}, []
 
