@@ -77,7 +77,6 @@ from cloudless.coordinator.controllers.compose_projects import ComposeProjectCon
 from cloudless.coordinator.controllers.console_hosts import ConsoleHostController
 from cloudless.coordinator.controllers.controller import Controller, supervise_controller
 from cloudless.coordinator.controllers.event_recorder import EventRecorder
-from cloudless.coordinator.controllers.failure_backoff import FailureBackoff
 from cloudless.coordinator.controllers.garbage_collector import GarbageCollector
 from cloudless.coordinator.controllers.image_digests import Adopter, ImageDigestController
 from cloudless.coordinator.controllers.node_liveness import LivenessController
@@ -125,6 +124,7 @@ from cloudless.coordinator.recovery.task_supervision import supervise_task
 from cloudless.coordinator.standbys.fence_updater import FenceUpdater
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.expiry_leases import RecordLeases
+from cloudless.coordinator.state.failure_backoff import FailureBackoff
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.idempotency_record_buffer import UnrecordedRequests
 from cloudless.coordinator.state.metric_counters import CommitCounters, TaskCounters

@@ -61,7 +61,7 @@ class MemberState:
 
     `restarts` counts the restarts since `start`. `last_exit` describes the last exit, and is "" before the first exit.
     `last_words` is the last line that etcd logged before it exited on its own.
-    `requested_restarts` counts those of the restarts that did not follow a crash.
+    `requested_restarts` counts the restarts that did not follow a crash.
     """
 
     phase: Phase = Phase.STOPPED

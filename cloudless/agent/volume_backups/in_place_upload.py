@@ -62,11 +62,11 @@ class InPlaceUpload:
                 await self.repository.forget([self.backup.id])
 
     async def _select_parent(self, marks: ChangeMarks) -> str:
-        return self.draft_id if self.draft_id and await asyncio.to_thread(marks.mark) else ""
+        return self.draft_id if bool(self.draft_id) and await asyncio.to_thread(marks.mark) else ""
 
 
 class InPlaceBackup:
-    """Uploads a group of volumes during one freeze. `frozen_at_ms` is 0 until that freeze has begun."""
+    """Uploads a group of volumes during one freeze. `frozen_at_ms` is 0 until that freeze has started."""
 
     def __init__(self, run_frozen: Callable[[float, Operation], Awaitable[float]], timeout_s: float) -> None:
         self._run_frozen = run_frozen

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 from typing import Protocol
 
-from cloudless.coordinator.controllers.failure_backoff import FailureBackoff, is_unexpected_error
+from cloudless.coordinator.state.failure_backoff import FailureBackoff, is_unexpected_error
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.ports import Clock
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 
-from cloudless.coordinator.controllers.failure_backoff import FailureBackoff
 from cloudless.coordinator.state.cluster_state_replica import Replica
+from cloudless.coordinator.state.failure_backoff import FailureBackoff
 from cloudless.coordinator.workers.planner_thread import MakePlan
 from cloudless.core import keys
 from cloudless.core.model import RolloutRecord, RunHistory, TaskDesired, WorkloadRecord

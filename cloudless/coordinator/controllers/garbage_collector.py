@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from cloudless.coordinator.controllers.failure_backoff import FailureBackoff
 from cloudless.coordinator.state.cluster_state_replica import Replica
+from cloudless.coordinator.state.failure_backoff import FailureBackoff
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core.keys import Kind

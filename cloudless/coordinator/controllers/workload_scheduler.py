@@ -24,11 +24,11 @@ from loguru import logger
 
 from cloudless.coordinator.controllers.controller import wait_for_event
 from cloudless.coordinator.controllers.failing_workloads import FailingWorkloads, Ref, workload_of
-from cloudless.coordinator.controllers.failure_backoff import FailureBackoff
 from cloudless.coordinator.controllers.rebalancer import Rebalancer
 from cloudless.coordinator.standbys.release_gate import ReleaseGate
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.commit_tracing import SchedulingSpans
+from cloudless.coordinator.state.failure_backoff import FailureBackoff
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.coordinator.workers.planner_thread import MakePlan, plan_inline

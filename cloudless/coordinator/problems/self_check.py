@@ -10,9 +10,9 @@ from pathlib import Path
 
 from cloudless.adapters.etcd_process.supervisor import MemberState
 from cloudless.adapters.host.disk_stats import DiskSpace, measure_space
-from cloudless.coordinator.controllers.failure_backoff import FailureBackoff
 from cloudless.coordinator.maintenance.quota import QuotaMonitor
 from cloudless.coordinator.peers.problem_exchange import RETENTION_S, ProblemExchange
+from cloudless.coordinator.state.failure_backoff import FailureBackoff
 from cloudless.core.identity.certificate_renewal import Validity
 from cloudless.core.problems.coordinator_checks import (
     ETCD_RESTARTS_WINDOW_S,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from typing import Any
 
 from cloudless.core.cluster_problem import ERROR, WARNING, ClusterProblem
 from cloudless.core.external_access.node_network_status import redact_faults
@@ -62,7 +63,7 @@ def blocks_tasks(problem: ClusterProblem) -> bool:
     return problem.kind in _BLOCKING_KINDS and problem.severity != WARNING
 
 
-def _list_affected(node_id: str, contents: NodeContents) -> dict[str, list[str]]:
+def _list_affected(node_id: str, contents: NodeContents) -> dict[str, Any]:
     return {
         "nodes": [node_id],
         "workloads": [f"{task.namespace}/{task.workload}" for task in contents.tasks],

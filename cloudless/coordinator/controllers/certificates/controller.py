@@ -14,7 +14,7 @@ from cloudless.coordinator.agents.proxy_secrets import affects_proxy_secrets
 from cloudless.coordinator.controllers.certificates.certificate_store import CertificateDependencies, CertificateStore
 from cloudless.coordinator.controllers.certificates.issuance import CertificateIssuance, OpenSession, WaitApplied
 from cloudless.coordinator.controllers.controller import wait_for_event
-from cloudless.coordinator.controllers.failure_backoff import FailureBackoff
+from cloudless.coordinator.state.failure_backoff import FailureBackoff
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core.keys import Kind

@@ -10,9 +10,9 @@ from cloudless.coordinator.agents.proxy_secrets import ProxySecretsBuilder
 from cloudless.coordinator.api.secrets.certificates import CertificateHandlers
 from cloudless.coordinator.controllers.certificates.certificate_store import CertificateDependencies
 from cloudless.coordinator.controllers.certificates.controller import RouteCertificateController
-from cloudless.coordinator.controllers.failure_backoff import FailureBackoff
 from cloudless.coordinator.identity.secret_encryption import decrypt_value
 from cloudless.coordinator.state.expiry_leases import RollingLease
+from cloudless.coordinator.state.failure_backoff import FailureBackoff
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, NetworkRecord, NodeNetwork, Route, ServiceSpec
 from cloudless.core.network.certificates.status import find_certificate_status

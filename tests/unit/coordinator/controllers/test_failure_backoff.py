@@ -11,9 +11,9 @@ import pytest
 
 from cloudless.coordinator.controllers import garbage_collector
 from cloudless.coordinator.controllers.controller import supervise_controller
-from cloudless.coordinator.controllers.failure_backoff import DELAY_MAX_S, FailureBackoff
 from cloudless.coordinator.controllers.garbage_collector import GarbageCollector
 from cloudless.coordinator.controllers.workload_scheduler import WorkloadScheduler
+from cloudless.coordinator.state.failure_backoff import DELAY_MAX_S, FailureBackoff
 from cloudless.core import keys
 from cloudless.core.model import Rollout, RolloutRecord, TaskState
 from cloudless.errors import Fenced, Unavailable

@@ -8,9 +8,9 @@ import pytest
 from cloudless.adapters.etcd_process.supervisor import MemberState
 from cloudless.adapters.host.disk_stats import DiskSpace
 from cloudless.agent.state.self_check import SelfCheck as AgentSelfCheck
-from cloudless.coordinator.controllers.failure_backoff import FailureBackoff
 from cloudless.coordinator.peers.problem_exchange import ProblemExchange
 from cloudless.coordinator.problems import self_check
+from cloudless.coordinator.state.failure_backoff import FailureBackoff
 from cloudless.core.diagnosis import has_trouble
 from cloudless.core.diagnosis.problem_rules import merge_problems
 from cloudless.core.identity.certificate_renewal import Validity

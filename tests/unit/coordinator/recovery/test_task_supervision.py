@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from cloudless.coordinator.controllers.failure_backoff import FailureBackoff
 from cloudless.coordinator.maintenance.leaderless_compaction import maintain_without_leader
 from cloudless.coordinator.recovery.process_restart import RestartHistory, RestartRequired
 from cloudless.coordinator.recovery.task_supervision import supervise_task
+from cloudless.coordinator.state.failure_backoff import FailureBackoff
 from cloudless.errors import CloudlessError, DataLost, InvariantBroken, MemberRemoved
 from tests.harness.virtual_time import VirtualClock, eventually, running, virtually
 
