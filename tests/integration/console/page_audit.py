@@ -48,13 +48,13 @@ def audit(page, name):
     if not page.evaluate("'axe' in window"):
         page.evaluate(AXE.read_text())
     faults = []
-    for width, theme in product((390, 1400), ("dark", "light")):
+    for width, theme in product((390, 1366), ("dark", "light")):
         page.set_viewport_size({"width": width, "height": 900})
         page.emulate_media(color_scheme=theme, reduced_motion="reduce")
         if directory := os.environ.get("CONSOLE_SCREENSHOTS"):
             file_name = re.sub(r"\W+", "-", f"{name} {width} {theme}")
             page.screenshot(path=Path(directory, f"{file_name}.png"), full_page=not page.get_by_role("dialog").count())
-        if (width, theme) in ((390, "dark"), (1400, "light")):
+        if (width, theme) in ((390, "dark"), (1366, "light")):
             faults += page.evaluate(_RUN_AXE)
         if page.evaluate(_OVERFLOWS):
             faults.append(f"the content is wider than {width} pixels")
