@@ -6,15 +6,14 @@ therefore uses the manifest only to validate the new values.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 
 from cloudless.core.artifacts.references import pin_newest
+from cloudless.core.compose.edited_settings import WorkloadEdit
 from cloudless.core.compose.names import STOPPED_ANNOTATION
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
 from cloudless.core.external_access.route_edits import (
     RouteAction,
-    RouteEdit,
     build_missing_port,
     edit_ingress,
     follow_routed_ports,
@@ -26,18 +25,6 @@ from cloudless.core.orchestration import SpecChange, change_spec
 from cloudless.core.registry_images.selection import pin_tags
 from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.errors import Conflict
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class WorkloadEdit:
-    """The settings to change. None keeps the current value. `registry_digest` is the resolved digest of `image`."""
-
-    set_env: Mapping[str, str] = field(default_factory=dict)
-    remove_env: frozenset[str] = frozenset()
-    image: str | None = None
-    registry_digest: str = ""
-    replicas: int | None = None
-    route: RouteEdit | None = None
 
 
 def plan_edit(view: View, existing: WorkloadRecord, edit: WorkloadEdit, now_ms: int) -> SpecChange | None:

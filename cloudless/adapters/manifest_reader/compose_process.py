@@ -10,9 +10,9 @@ import pickle
 from typing import Any
 
 from cloudless.adapters.manifest_reader.process import ReaderProcess, WorkerKind
+from cloudless.core.compose.edited_settings import WorkloadEdit
 from cloudless.core.compose.self_contained.inputs_and_outputs import ConvertedProject, NamespaceFacts, SubmittedProject
 from cloudless.core.compose.self_contained.source_edits import EditedSource
-from cloudless.core.workload_edits import WorkloadEdit
 
 _COMPOSE = WorkerKind(
     module="cloudless.adapters.manifest_reader.compose_worker",

@@ -36,7 +36,7 @@ export class PasswordMask {
     for (const name of text.matchAll(NAME)) {
       if (name.index < end || !isSecretName(name[1])) continue;
       const start = name.index + name[0].length;
-      const value = VALUE.exec(text.slice(start))?.[0] ?? "";
+      const value = readValue(text.slice(text.lastIndexOf("\n", name.index) + 1, start), text.slice(start));
       if (NOT_A_VALUE.test(value)) continue;
       result += this.#hideUrls(text.slice(end, start)) + this.#store(value);
       end = start + value.length;
@@ -66,6 +66,18 @@ export class PasswordMask {
   #store(value) {
     return value.replace(/\S.*/g, (line) => `${MASK}${this.#values.push(line)}${MASK}`);
   }
+}
+
+/**
+ * Return the value at the start of `rest`, without the end of an enclosing string or YAML flow collection.
+ * @param {string} prefix The part of the line before the value.
+ * @param {string} rest
+ */
+function readValue(prefix, rest) {
+  const quote = /(["'])[\w.-]+=$/.exec(prefix)?.[1];
+  if (quote) return VALUE.exec(quote + rest)?.[0].slice(1, -1) ?? "";
+  const isInFlow = /[:-] +[[{]/.test(prefix) && !/^["'$]|^\[redacted\]/.test(rest);
+  return (isInFlow ? /^[^,\]}\n]*/ : VALUE).exec(rest)?.[0] ?? "";
 }
 
 /** @param {(isShown: boolean) => void} onChange */

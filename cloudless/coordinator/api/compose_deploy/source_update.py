@@ -10,6 +10,7 @@ from cloudless.coordinator.api.compose_deploy import project_store
 from cloudless.coordinator.api.compose_plan.observation import observe_namespace
 from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.coordinator.state.release_transactions import fits, merge
+from cloudless.core.compose.edited_settings import WorkloadEdit
 from cloudless.core.compose.plan.view_observation import observe_project
 from cloudless.core.compose.releases.services import get_service_name
 from cloudless.core.compose.self_contained.inputs_and_outputs import ENV_FILE, MAIN_FILE, SubmittedProject
@@ -20,7 +21,6 @@ from cloudless.core.compose_labels import SOURCE_CONFIG
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.plan import Change
 from cloudless.core.state import View
-from cloudless.core.workload_edits import WorkloadEdit
 from cloudless.errors import Conflict, TooLarge
 
 

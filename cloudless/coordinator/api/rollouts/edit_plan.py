@@ -16,6 +16,7 @@ from cloudless.coordinator.api.storage.data_loss_warnings import find_scale_warn
 from cloudless.coordinator.api.workload_admission import authorize_updates
 from cloudless.coordinator.identity.caller import current_actor, may_see
 from cloudless.core.compose.console_edits import build_compose_fragment, record_edits
+from cloudless.core.compose.edited_settings import WorkloadEdit
 from cloudless.core.compose.releases.services import is_stopped, list_services
 from cloudless.core.compose.releases.stop_and_start import plan_service_start, plan_service_stop, predict_start
 from cloudless.core.external_access.route_edits import list_route_warnings
@@ -25,7 +26,7 @@ from cloudless.core.orchestration import SpecChange
 from cloudless.core.plan import PutRecord
 from cloudless.core.state import View, Workload
 from cloudless.core.state.releases import is_compose_service, stores_releases
-from cloudless.core.workload_edits import WorkloadEdit, plan_edit
+from cloudless.core.workload_edits import plan_edit
 from cloudless.core.workload_transactions import build_transaction, guard_updates
 from cloudless.errors import Conflict
 

@@ -22,6 +22,7 @@ from cloudless.coordinator.identity.caller import current_actor, may_see
 from cloudless.coordinator.workers.fair_queue import FairQueue
 from cloudless.coordinator.workers.planner_thread import check_task_limit
 from cloudless.core.artifacts.references import require_pushed
+from cloudless.core.compose.edited_settings import WorkloadEdit
 from cloudless.core.manifest import WorkloadManifest
 from cloudless.core.orchestration import SpecChange, count_planned
 from cloudless.core.orchestration.rollout_operations import restart, undo
@@ -31,7 +32,6 @@ from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.state.releases import is_compose_service
 from cloudless.core.tasks.image_name import find_image_name_error
 from cloudless.core.versions import has_reached
-from cloudless.core.workload_edits import WorkloadEdit
 from cloudless.core.workload_transactions import guard_updates
 from cloudless.errors import Conflict, InvalidSpec, Problem
 from cloudless.rpc.v1 import edit_pb2 as pb

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Protocol
 
+from cloudless.core.compose.edited_settings import WorkloadEdit
 from cloudless.core.compose.resolve.dotenv import remove_variable, set_variable
 from cloudless.core.compose.resolve.interpolation import escape_values, list_references
 from cloudless.core.compose.self_contained.inputs_and_outputs import (
@@ -22,7 +23,6 @@ from cloudless.core.compose.self_contained.inputs_and_outputs import (
 from cloudless.core.external_access.route_edits import RouteEdit, build_missing_port, edit_ingress
 from cloudless.core.manifest import parse_manifest
 from cloudless.core.redaction import REDACTED
-from cloudless.core.workload_edits import WorkloadEdit
 from cloudless.errors import Conflict
 
 _ONLY_REFERENCE = re.compile(r"\$([A-Za-z_]\w*)|\$\{(\w+)(?::?[-?][^{}]*)?\}", re.ASCII)
