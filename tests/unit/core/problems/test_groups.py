@@ -6,7 +6,7 @@ import pytest
 
 from cloudless.core import keys
 from cloudless.core.cluster_problem import CRITICAL, ERROR, WARNING
-from cloudless.core.model import AutopilotStatus, Route, Silence, SilenceList
+from cloudless.core.model import AutopilotStatus, Route, RouteTls, Silence, SilenceList
 from cloudless.core.problem_groups.arrangement import arrange_problems, truncate_problems
 from cloudless.core.problem_groups.silences import SILENCES_PER_NAMESPACE_MAX, add_silence, build_silence
 from cloudless.errors import Conflict
@@ -36,7 +36,7 @@ def list_unsilenced(shop, *problems):
 
 def test_a_dead_host_is_one_entry_that_names_the_site_and_comes_first(shop):
     record = shop.view.workloads["shop", "db"].record
-    service = replace(record.spec.service, routes=(Route(hosts=("db.example.com",)),))
+    service = replace(record.spec.service, routes=(Route(hosts=("db.example.com",), tls=RouteTls.NONE),))
     shop.cluster.add_workload(replace(record, spec=replace(record.spec, service=service)))
     shop.cut_power("h1")
     older = replace(problem("run-failed", "shop/report"), since_ms=1)
