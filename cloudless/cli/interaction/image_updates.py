@@ -74,7 +74,8 @@ def _show_advice(images: Sequence[DeployedImage]) -> None:
     lines += (f"{image.image} in {image.namespace}: {note}" for image in images for note in image.notes)
     if commands := dict.fromkeys(f"  {image.update_command}" for image in images if image.update_command):
         lines += ["", "To deploy an update, run:", *commands]
-    click.echo("\n".join(map(escape_controls, lines)), err=True)
+    for line in lines:
+        click.echo(escape_controls(line), err=True)
 
 
 def _show_plan(response: UpdateImageResponse) -> None:

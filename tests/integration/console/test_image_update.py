@@ -3,7 +3,7 @@
 import json
 from contextlib import closing
 
-from cloudless.errors import Denied
+from cloudless.errors import Denied, outcome_of
 from tests.distribution_registry import PASSWORD, USER, DistributionRegistry
 from tests.integration.cloudless_cli import run_cli
 from tests.integration.console.dialog_steps import click, close_after, submit, wait_for_text
@@ -21,9 +21,9 @@ def check_as_viewer(team, directory, image):
     wait_for_text(page, "update available")
     assert page.get_by_role("button", name="Deploy update").count() == 0
     listing = run_cli(team.cluster, "image", "outdated", "-n", "shop", **viewer)
-    assert f"cloudless image update {image} -n shop" in listing.stdout
+    assert f"cloudless image update {image} -n shop" in listing.text
     for command in ("outdated -n default", f"update {image} -n shop --dry-run"):
-        assert run_cli(team.cluster, "image", *command.split(), **viewer).returncode == Denied.exit_code
+        assert run_cli(team.cluster, "image", *command.split(), **viewer).code == outcome_of(Denied).exit_code
     page.close()
 
 
@@ -82,6 +82,6 @@ def test_an_update_of_a_project_from_the_cli_is_found_deployed_and_rolled_back(t
 
         registry.push("web:1", "")
         failure = run_cli(team.cluster, "image", "update", image, "-n", "shop", "--yes")
-        assert (failure.returncode, "release 5 was rolled back" in failure.stdout) == (10, True), failure.stdout
+        assert (failure.code, "release 5 was rolled back" in failure.text) == (10, True), failure.text
         registry.freeze()
-        assert team.read_json("image outdated")[0]["state"] == "unknown"
+        team.cluster.until(lambda: "1 unknown" in team.run("image outdated"), "the frozen registry is reported")
