@@ -46,8 +46,8 @@ class YamlEditor:
 
     def __init__(self, text: str) -> None:
         self._prefix = _BOM if text.startswith(_BOM) else ""
-        self._newline = "\r\n" if "\r\n" in text else "\n"
-        self._load(text.removeprefix(_BOM).replace("\r\n", "\n"))
+        self._newline = next((newline for newline in ("\r\n", "\n", "\r") if newline in text), "\n")
+        self._load(re.sub(r"\r\n?", "\n", text.removeprefix(_BOM)))
 
     @property
     def text(self) -> str:

@@ -72,11 +72,27 @@ function fieldValue(value, side, path) {
 
 // A mapping such as `env` becomes one row for each entry that differs.
 function splitField({ path, before, after }) {
+  const listRow = ["ingress", "ports"].includes(path) && diffLists(path, before, after);
+  if (listRow) return [listRow];
   const [current, planned] = [before, after].map(parseMapping);
   if (!current || !planned) return [{ path, before: before || undefined, after: after || undefined }];
   return [...new Set([...current.keys(), ...planned.keys()])].sort()
     .map((name) => ({ path: `${path}.${name}`, before: current.get(name), after: planned.get(name) }))
     .filter((row) => JSON.stringify(row.before) !== JSON.stringify(row.after));
+}
+
+// Return a row with only the entries that differ, or null if there are none or a value is not a complete list.
+function diffLists(path, before, after) {
+  const format = (entry) => Object.entries(entry).filter(([, value]) => value !== 0)
+    .map(([name, value]) => `${name}: ${typeof value === "string" ? value : JSON.stringify(value)}`).join("\n");
+  const subtract = (entries, others) => entries.filter((entry) => !others.includes(entry)).join("\n\n") || undefined;
+  try {
+    const [current, planned] = [before, after].map((text) => JSON.parse(text || "[]").map(format));
+    const row = { path: `${path}[]`, before: subtract(current, planned), after: subtract(planned, current) };
+    return row.before || row.after ? row : null;
+  } catch {
+    return null;
+  }
 }
 
 function parseMapping(text) {

@@ -11,7 +11,7 @@ from tests.integration.console.page_audit import audit
 from tests.integration.console_page import go
 
 pytestmark = [pytest.mark.integration, pytest.mark.docker]
-HOST = "shop.team.localhost"
+HOST = "www.shop.localhost"
 COMPOSE_FILE = f"""\
 # The storefront
 services:
@@ -100,7 +100,7 @@ def correct_port_and_replace_certificate(page, authority):
     upload(page, "Replace", *authority.issue())
     close_after(page, "Another user has changed the certificates")
     click(page, f"Replace certificate {HOST}")
-    upload(page, "Replace", *authority.issue("*.team.localhost"))
+    upload(page, "Replace", *authority.issue("*.shop.localhost"))
     close_after(page, f"It is used for {HOST}")
 
 
@@ -168,7 +168,7 @@ def test_a_site_is_repaired_in_the_console(published):
     apply_plan(page, "Start")
     wait_for_site(published, authority)
     assert published.proxy.request(HOST, authority.root).text == "new$canary\n"
-    assert "replicas: 2" in published.run("workload get shop/web -o yaml")
+    wait_for_text(page, "2 of 2")
 
     go(page, "projects/shop/routes")
     page.get_by_role("button", name="Remove").click()

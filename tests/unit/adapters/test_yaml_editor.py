@@ -14,6 +14,7 @@ from cloudless.adapters.yaml_editor import YamlEditor
         ("# é😀\na:   'x'  # why\n", "no", '# é😀\na:   "no"  # why\n'),
         ("\ufeffa:\r\n    b: c # d\r\n", {"b": "c", "e": 1}, "\ufeffa:\r\n    b: c # d\r\n    e: 1\r\n"),
         ("a: |\n  x\n\n# next\nb: 1.10", "z", "a: z\n\n# next\nb: 1.10"),
+        ("a:\r- x\r", ["x", "z"], "a:\r- x\r- z\r"),
         ("a: # empty\n", ["x"], "a: [x] # empty\n"),
         ("a:\n- x\n# keep\n- 'z' # too\n", ["z"], "a:\n# keep\n- 'z' # too\n"),
         ("a:\n- x\nb: c", [], "a: []\nb: c"),
