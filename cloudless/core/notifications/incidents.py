@@ -9,12 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from cloudless.core.cluster_problem import CRITICAL
+from cloudless.core.cluster_problem import CRITICAL, WARNING
 from cloudless.core.model import NotifiedProblem
 from cloudless.core.notifications.messages import shorten
-from cloudless.core.notifications.node_outages import list_namespaces
+from cloudless.core.notifications.node_outages import list_namespaces, outage_key_of
 from cloudless.core.problem_groups.faults import DEPLOYMENT_KINDS, WORKLOAD, is_node_outage, is_worse, key_of
 from cloudless.core.problem_groups.grouping import ProblemGroup
+from cloudless.core.problems.rule_guard import RULE_FAILED
 
 DOWN = "down:"
 RECURRENCE_MS = 3_600_000
@@ -42,8 +43,20 @@ def _continues(group: ProblemGroup, incident: NotifiedProblem, groups: Mapping[s
         is_recent = root.since_ms < incident.notified_at_ms + RECURRENCE_MS
         return key in incident.included and incident.key in groups and is_recent
     # A cause that is found later explains the incident. A node that fails later is a new incident.
-    is_explanation = bool(root.namespace) or 0 < root.since_ms <= incident.notified_at_ms
+    is_older = 0 < root.since_ms <= incident.notified_at_ms
+    is_explanation = is_older or (bool(root.namespace) and incident.severity != WARNING)
     return key in incident.included or (is_explanation and not is_node_outage(key) and not incident.residual)
+
+
+def list_masking_keys(key: str) -> list[str]:
+    """Return the faults during which the given fault cannot be detected, so that its absence proves nothing."""
+    kind, _, subject = key.partition("/")
+    keys = [f"{RULE_FAILED}/", outage_key_of(key)]
+    if kind.startswith(("coordinator-", "etcd-")):
+        keys.append(f"coordinator-down/{subject}")
+    if kind == "route-port-closed":
+        keys.append(f"{WORKLOAD}/{subject}")
+    return keys
 
 
 def list_down_keys(group: ProblemGroup) -> list[str]:

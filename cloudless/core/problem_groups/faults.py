@@ -24,7 +24,8 @@ _EQUIVALENT_KINDS = {
 
 
 def key_of(problem: ClusterProblem) -> str:
-    if problem.kind in SYMPTOM_KINDS and not is_rollback(problem):
+    """A rollback or an unused port can be listed for months, so it does not belong to the fault of its workload."""
+    if problem.kind in SYMPTOM_KINDS and problem.severity != WARNING:
         return f"{WORKLOAD}/{problem.workloads[0] if len(problem.workloads) == 1 else problem.subject}"
     return normalize_key(problem.id)
 
