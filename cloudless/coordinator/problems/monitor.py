@@ -29,6 +29,7 @@ from cloudless.core.problems.problem_list import (
     find_workload_problems,
     list_problems,
 )
+from cloudless.core.problems.rule_guard import RuleGuard, report_failed_rules
 from cloudless.ports import Clock
 
 REFRESH_PERIOD_S = 5.0
@@ -57,6 +58,9 @@ class ProblemMonitor:
         self._analyzed_at_s = 0.0
         self._reuse_until_s = 0.0
         self._since_ms: dict[str, int] = {}
+        self._scan_errors: dict[str, Exception] = {}
+        self._analysis_errors: dict[str, Exception] = {}
+        self._logged_rules: set[str] = set()
 
     async def run(self) -> None:
         """Record the start times of new problems periodically."""
@@ -93,8 +97,17 @@ class ProblemMonitor:
         view, now_ms = self._replica.machine, self._clock.wall_ms()
         workloads = self._analyze_workloads(now_ms)
         is_visible = may_see if restricted else lambda namespace: True
-        problems = list_problems(view, self._observe(), workloads, now_ms, is_visible, restricted=restricted)
-        return arrange_problems(view, [self._add_start_time(problem) for problem in problems], now_ms)
+        errors = self._scan_errors | self._analysis_errors
+        guard = RuleGuard(errors)
+        found = list_problems(view, self._observe(), workloads, now_ms, is_visible, restricted=restricted, guard=guard)
+        if errors:
+            found.append(report_failed_rules(errors))
+        problems = [self._add_start_time(problem) for problem in found]
+        problems = guard.run(arrange_problems, view, problems, now_ms) or problems
+        for rule in errors.keys() - self._logged_rules:
+            logger.opt(exception=errors[rule]).error("cannot list all problems, because {} failed", rule)
+            self._logged_rules.add(rule)
+        return problems
 
     def _add_start_time(self, problem: ClusterProblem) -> ClusterProblem:
         if problem.since_ms:
@@ -107,14 +120,17 @@ class ProblemMonitor:
         if now_s < self._reuse_until_s:
             return self._workloads
         if state_version != self._state_version:
-            self._suspects = find_suspects(view)
+            self._scan_errors.clear()
+            self._suspects = find_suspects(view, RuleGuard(self._scan_errors))
         elif now_s - self._analyzed_at_s < ANALYSIS_MAX_AGE_S:
             return self._workloads
+        self._analysis_errors.clear()
+        guard = RuleGuard(self._analysis_errors)
         try:
-            self._workloads = find_workload_problems(view, self._suspects, now_ms)
+            self._workloads = find_workload_problems(view, self._suspects, now_ms, guard=guard)
         except Exception as error:  # a workload that the scheduler cannot plan must not hide all other problems
             logger.debug("cannot plan the workloads to find unplaced tasks: {!r}", error)
-            self._workloads = find_workload_problems(view, self._suspects, now_ms, plan=False)
+            self._workloads = find_workload_problems(view, self._suspects, now_ms, plan=False, guard=guard)
         self._state_version, self._analyzed_at_s = state_version, now_s
         if (finished_s := self._clock.monotonic_s()) - now_s > SLOW_ANALYSIS_S:
             self._reuse_until_s = finished_s + SLOW_ANALYSIS_REUSE_S

@@ -57,6 +57,7 @@ _COORDINATORS = (
     ProblemKind("authority-expiring", WARNING, "A certificate authority of the cluster expires within 30 days."),
     ProblemKind("controller-failing", ERROR,
         "A coordinator has failed three times in a row to process an object or to run a background task."),
+    ProblemKind("rule-failed", ERROR, "Some problems cannot be detected because of an internal error."),
     ProblemKind("notification-failing", ERROR, "The last notification or heartbeat to a destination has failed."),
     ProblemKind("console-unavailable", ERROR, "The console is published, but no node serves it."),
     ProblemKind("console-degraded", WARNING,

@@ -27,6 +27,7 @@ from cloudless.core.problems.notification_problems import find_notification_prob
 from cloudless.core.problems.recovery_problems import find_recovery_problems
 from cloudless.core.problems.release_problems import find_release_problems
 from cloudless.core.problems.routes.route_problems import find_route_problems
+from cloudless.core.problems.rule_guard import UNGUARDED, RuleGuard
 from cloudless.core.problems.stuck_operations import find_stuck_drains, find_stuck_moves
 from cloudless.core.problems.workload_problems import Blockers, WorkloadAnalysis
 from cloudless.core.problems.workload_scan import Ref, scan_workloads
@@ -62,29 +63,40 @@ class WorkloadProblems:
     all_planned: bool = True
 
 
-def find_suspects(view: View) -> Suspects:
+def find_suspects(view: View, guard: RuleGuard = UNGUARDED) -> Suspects:
     """Find the workloads that may have a problem. The result is valid until the cluster state changes."""
     blockers = {
         node.id: problems
         for node in view.nodes.values()
-        if (problems := list(filter(blocks_tasks, find_node_problems(node, lambda _: NodeContents()))))
+        if (problems := list(filter(blocks_tasks, guard.run(find_node_problems, node, lambda _: NodeContents()))))
     }
-    return Suspects(blockers, scan_workloads(view, blockers), tuple(find_mixed_versions(view)))
+
+    def scan() -> Iterable[tuple[Ref, int]]:
+        return scan_workloads(view, blockers).items()
+
+    return Suspects(blockers, dict(guard.run(scan)), tuple(guard.run(find_mixed_versions, view)))
 
 
-def find_workload_problems(view: View, suspects: Suspects, now_ms: int, *, plan: bool = True) -> WorkloadProblems:
+def find_workload_problems(
+    view: View, suspects: Suspects, now_ms: int, *, plan: bool = True, guard: RuleGuard = UNGUARDED
+) -> WorkloadProblems:
     """Analyze the suspected workloads. If `plan` is false, the scheduler is not asked why tasks have no node."""
     if view.cluster is not None and view.cluster.recovering:  # All workloads wait, which is a single problem.
         return WorkloadProblems()
     refs = sort_by_priority(view, sorted(ref for ref, due_ms in suspects.due_ms.items() if due_ms <= now_ms))
     plans = _plan_within_budget(view, refs, now_ms) if plan else {}
-    analyses = (WorkloadAnalysis(view, view.workloads[ref], suspects.blockers, plans.get(ref), now_ms) for ref in refs)
-    problems = [problem for analysis in analyses if (problem := analysis.find_problem())]
+
+    def analyze_workload(ref: Ref) -> Iterable[ClusterProblem]:
+        analysis = WorkloadAnalysis(view, view.workloads[ref], suspects.blockers, plans.get(ref), now_ms)
+        if problem := analysis.find_problem():
+            yield problem
+
+    problems = [problem for ref in refs for problem in guard.run(analyze_workload, ref)]
     problems += suspects.mixed_versions
     if view.entries_of(Kind.RUNS):
         from cloudless.core.problems.run_problems import find_run_problems
 
-        problems += find_run_problems(view, suspects.blockers, now_ms)
+        problems += guard.run(find_run_problems, view, suspects.blockers, now_ms)
     return WorkloadProblems(
         tuple(sorted(problems, key=lambda problem: problem.subject)),
         sum(len(workload_plan.unplaced) for workload_plan in plans.values()),
@@ -118,6 +130,7 @@ def list_problems(
     may_see: Callable[[str], bool],
     *,
     restricted: bool = False,
+    guard: RuleGuard = UNGUARDED,
 ) -> list[ClusterProblem]:
     """Return the problems that a caller may see. Causes precede their consequences, and warnings come last.
 
@@ -127,37 +140,37 @@ def list_problems(
     nodes = [
         problem
         for _, node in sorted(view.nodes.items())
-        for problem in find_node_problems(node, contents.get, restricted=restricted)
+        for problem in guard.run(find_node_problems, node, contents.get, restricted=restricted)
     ]
-    coordinators = [_link_to_host(p, nodes) for p in find_coordinator_problems(view, observed, contents.get)]
+    coordinators = [_link_to_host(p, nodes) for p in guard.run(find_coordinator_problems, view, observed, contents.get)]
     host_ids = {cause for problem in coordinators for cause in problem.causes}
     problems = [
         *(problem for problem in nodes if problem.id in host_ids),
         *coordinators,
         *(problem for problem in nodes if problem.id not in host_ids),
-        *list_self_reported(observed, [*nodes, *coordinators], restricted=restricted),
-        *find_authority_problems(view, now_ms),
-        *find_stuck_drains(view, now_ms, may_see),
-        *find_stuck_moves(view, now_ms, may_see),
-        *find_artifact_problems(view, now_ms, may_see),
-        *find_recovery_problems(view, now_ms, restricted=restricted),
-        *find_release_problems(view, may_see),
+        *guard.run(list_self_reported, observed, [*nodes, *coordinators], restricted=restricted),
+        *guard.run(find_authority_problems, view, now_ms),
+        *guard.run(find_stuck_drains, view, now_ms, may_see),
+        *guard.run(find_stuck_moves, view, now_ms, may_see),
+        *guard.run(find_artifact_problems, view, now_ms, may_see),
+        *guard.run(find_recovery_problems, view, now_ms, restricted=restricted),
+        *guard.run(find_release_problems, view, may_see),
         *(problem for problem in workloads.problems if may_see(problem.subject.partition("/")[0])),
-        *(() if restricted else find_notification_problems(view)),
+        *(() if restricted else guard.run(find_notification_problems, view)),
         *_find_unattributed_tasks(observed, workloads),
-        *find_backup_problems(view, observed, now_ms),
-        *_find_volume_backup_problems(view, now_ms, may_see),
+        *guard.run(find_backup_problems, view, observed, now_ms),
+        *guard.run(_find_volume_backup_problems, view, now_ms, may_see),
     ]
-    problems = link_workload_causes(view, problems)
-    problems += find_route_problems(view, problems, now_ms, may_see)
+    problems = guard.run(link_workload_causes, view, problems) or problems
+    problems += guard.run(find_route_problems, view, problems, now_ms, may_see)
     if view.entries_of(Kind.PUBLISHED_CONSOLE) and not restricted:
         from cloudless.core.problems.console_problems import find_console_problems
 
-        problems += find_console_problems(view, now_ms)
+        problems += guard.run(find_console_problems, view, now_ms)
     if uses_standbys(view):  # other clusters do not load the standby code
         from cloudless.core.problems.standby_problems import find_standby_problems
 
-        problems += find_standby_problems(view, now_ms, may_see, nodes)
+        problems += guard.run(find_standby_problems, view, now_ms, may_see, nodes)
     return sorted(problems, key=lambda problem: problem.severity == WARNING)
 
 

@@ -88,3 +88,27 @@ def test_a_deleted_backup_is_reported_by_the_coordinator_that_can_see_its_locati
             assert await list_missing() == {}
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize("rule", ["scan_workloads", "WorkloadAnalysis", "find_route_problems", "link_workload_causes"])
+@virtually
+async def test_a_rule_that_raises_an_exception_is_reported_and_hides_no_other_problem(monkeypatch, rule):
+    def fail(*args):
+        raise KeyError("private/name")
+
+    async with leading() as cluster:
+        await cluster.add_node("n1")
+        await cluster.add_workload(build_workload())
+        await cluster.add_task("t1", "n1")
+        await cluster.put(keys.node_status("n1"), NodeStatus(reachability=Reachability.UNREACHABLE))
+        await cluster.replica.linearize(timeout_s=1)
+        monitor = ProblemMonitor(cluster.replica, CLOCK)
+        monkeypatch.setattr(f"cloudless.core.problems.problem_list.{rule}", fail)
+        for _ in range(2):  # the second call uses the cache
+            problems = {problem.kind: problem for problem in monitor.list_all()}
+            assert {"node-offline", "rule-failed"} <= problems.keys()
+            assert "private" not in problems["rule-failed"].message
+        monkeypatch.undo()
+        await cluster.add_node("n2")
+        await cluster.replica.linearize(timeout_s=1)
+        assert "rule-failed" not in {problem.kind for problem in monitor.list_all()}
