@@ -54,6 +54,7 @@ def find_stuck_moves(view: View, now_ms: int, may_see: Callable[[str], bool]) ->
         if now_ms < due_ms + GRACE_MS or not may_see(record.namespace):
             continue
         names = [f"{volume.record.namespace}/{volume.record.name}" for volume in volumes]
+        nodes = view.nodes.get(record.node_id), view.nodes.get(moves[0].node_id)
         show = build_action("volume get", record.namespace, record.name)
         cancel = f"volume move {qualified(record.namespace, record.name)} --cancel"
         yield build_problem(
@@ -64,6 +65,7 @@ def find_stuck_moves(view: View, now_ms: int, may_see: Callable[[str], bool]) ->
             f"Run {show}, and check the disks and the network of both nodes. To keep the volume on {record.node_id}, "
             f"run `cloudless {f'node uncordon {record.node_id}' if moves[0].for_drain else cancel}`.",
             since_ms=due_ms,
+            causes=(f"node-offline/{node.id}" for node in nodes if node is not None and not node.reachable),
             actions=[show],
             nodes=[record.node_id, moves[0].node_id],
             volumes=names,

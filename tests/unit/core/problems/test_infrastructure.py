@@ -48,6 +48,9 @@ def test_a_long_move_is_stuck_only_without_progress(shop, copied_gib, is_stuck):
     shop.now_ms += 60 * MINUTE_MS
     assert ("volume-move-stuck/shop/db-data" in shop.problems()) == is_stuck
     assert "volume-move-stuck" not in list_kinds(shop, "other")
+    shop.cut_power("h3")
+    shop.now_ms += 120 * MINUTE_MS
+    assert shop.problems()["volume-move-stuck/shop/db-data"].causes == ("node-offline/h3",)
 
 
 def test_a_pushed_image_needs_copies_while_a_workload_uses_it(shop):
