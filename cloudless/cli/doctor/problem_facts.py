@@ -11,6 +11,7 @@ from cloudless.core.model import NodeInfo, NodeStatus, Reachability
 from cloudless.core.problems.catalog import build_problem
 from cloudless.core.problems.node_contents import NodeContents
 from cloudless.core.problems.node_problems import find_node_problems
+from cloudless.core.problems.rule_guard import RULE_FAILED
 from cloudless.core.state import Node
 from cloudless.core.versions import has_reached, level_of, parse_version
 from cloudless.rpc.codec import from_message
@@ -39,6 +40,8 @@ def count_omitted_problems(statuses: Iterable[GetStatusResponse]) -> int:
 
 def is_list_complete(coordinators: Iterable[CoordinatorFacts], statuses: Sequence[GetStatusResponse]) -> bool:
     """Return whether every responding coordinator checks itself and contributes to the list of problems."""
+    if any(problem.kind == RULE_FAILED for status in statuses for problem in status.cluster_problems):
+        return False
     return not count_omitted_problems(statuses) and all(
         coordinator.health in ("ok", "degraded") and has_reached(level_of(coordinator.version), "0.12")
         for coordinator in coordinators

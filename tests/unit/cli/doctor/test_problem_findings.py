@@ -10,6 +10,7 @@ from cloudless.cli.doctor.problem_facts import is_list_complete
 from cloudless.core.diagnosis import Facts, diagnose, has_trouble
 from cloudless.core.diagnosis.problem_rules import FALLBACK_FINDINGS, merge_problems
 from cloudless.core.problems.catalog import KINDS, build_problem
+from cloudless.rpc.v1.cluster_pb2 import GetStatusResponse
 from tests.unit.core.test_diagnosis import PLANTED, codes, coordinator, silent
 
 
@@ -33,6 +34,10 @@ def test_the_list_is_incomplete_with_an_older_or_isolated_coordinator():
     assert is_list_complete([coordinator(1), silent(2)], [])
     assert not is_list_complete([coordinator(1), coordinator(2, version="0.11.0")], [])
     assert not is_list_complete([coordinator(1), coordinator(2, health="unavailable")], [])
+
+
+def test_the_list_is_incomplete_if_a_rule_has_failed():
+    assert not is_list_complete([coordinator(1)], [GetStatusResponse(cluster_problems=[{"kind": "rule-failed"}])])
 
 
 def test_an_expired_certificate_keeps_its_finding_and_exit_code():
