@@ -6,6 +6,7 @@ import socket
 import ssl
 import threading
 from contextlib import closing, suppress
+from dataclasses import replace
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
 from urllib.parse import quote, urljoin, urlsplit
@@ -13,6 +14,7 @@ from urllib.parse import quote, urljoin, urlsplit
 from cloudless.adapters.http.probes import BODY_BYTES_MAX, DRAIN_S
 from cloudless.core.model import Route, RouteProtocol, RouteTls
 from cloudless.core.model.service_fault import APPLICATION_ERROR, INVALID_RESPONSE, REFUSED, TIMEOUT, UNREACHABLE
+from cloudless.core.network.proxy.request_log import hash_page
 from cloudless.core.network.route_health.detector import ProbeResult
 from cloudless.core.network.route_health.traffic import is_failure
 from cloudless.core.text.urls import is_below
@@ -43,6 +45,8 @@ class PageProbe:
             target = self._prefix
             for _ in range(REDIRECTS_MAX + 1):
                 result, location = self._request(target)
+                if target != self._prefix:
+                    result = replace(result, redirected_to=hash_page(quote(target, _URL_PUNCTUATION)))
                 if not (target := self._find_redirect(target, result.status, location)):
                     break
             return result

@@ -24,6 +24,8 @@ PORT_STARTING = "starting"
 PORT_NEVER_OPENED = "never-opened"
 PORT_CLOSED = "closed"
 PAUSED = "paused"
+BACKUP_FREEZE = "backup-freeze"
+"""Not a problem by itself, but it explains failing requests."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

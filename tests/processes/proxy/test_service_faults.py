@@ -19,7 +19,7 @@ from cloudless.agent.network.service_faults.fault_file import FILE_NAME, load_fa
 from cloudless.agent.network.service_faults.route_watcher import RouteWatcher
 from cloudless.agent.network.service_faults.task_watcher import TaskWatcher
 from cloudless.core.model import Desired, ExecutorKind, Port, RouteProtocol, TaskState
-from cloudless.core.network.proxy.request_log import list_home_pages
+from cloudless.core.network.proxy.request_log import hash_page, list_home_pages
 from cloudless.core.network.route_health.detector import ProbeResult
 from cloudless.core.network.route_health.traffic import ABANDONED
 from cloudless.core.network.service_map import ServiceMap
@@ -117,7 +117,8 @@ async def test_a_probe_follows_redirects_only_within_the_route(node, location, s
         return web.Response(status=302 if request.path == "/" else 500, headers={"Location": location})
 
     node._answer = respond
-    assert (await asyncio.to_thread(PageProbe(ROUTE, (HOST, await node.start_task())).run)).status == status
+    result = await asyncio.to_thread(PageProbe(ROUTE, (HOST, await node.start_task())).run)
+    assert (result.status, result.redirected_to) == (status, hash_page(location) if status == 500 else "")
 
 
 async def test_a_slow_start_a_closed_port_and_a_pause_are_distinguished():
@@ -141,8 +142,9 @@ async def test_a_slow_start_a_closed_port_and_a_pause_are_distinguished():
         try:
             process.send_signal(signal.SIGSTOP)
             os.waitpid(process.pid, os.WUNTRACED)
-            assert await watch(60, is_backup_freezing=True) == []
+            assert await watch(60, is_backup_freezing=True) == ["backup-freeze"]
             assert await watch(40) == ["paused"]
+            assert await watch(60, is_backup_freezing=True) == ["paused"]
         finally:
             process.send_signal(signal.SIGCONT)
         server.shutdown(socket.SHUT_RDWR)

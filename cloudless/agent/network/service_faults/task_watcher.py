@@ -13,7 +13,14 @@ from math import inf
 from cloudless.adapters.host.procfs import is_paused
 from cloudless.agent.tasks.port_checks import PortFailure, check_port, is_visible, list_open_ports
 from cloudless.core.model import Port, PortProtocol, TaskState
-from cloudless.core.model.service_fault import PAUSED, PORT_CLOSED, PORT_NEVER_OPENED, PORT_STARTING, ServiceFault
+from cloudless.core.model.service_fault import (
+    BACKUP_FREEZE,
+    PAUSED,
+    PORT_CLOSED,
+    PORT_NEVER_OPENED,
+    PORT_STARTING,
+    ServiceFault,
+)
 from cloudless.core.network.service_map import MappedService, ServiceMap
 from cloudless.core.tasks.readiness_budget import CLOSED_PORT_S, WRONG_PORT_S
 from cloudless.core.tasks.state_machine_types import LocalTask
@@ -74,9 +81,9 @@ class TaskWatcher:
     async def _check(self, task: LocalTask, service: MappedService | None, is_backup_freezing: bool) -> None:
         watched, now_s, visible = self._watched[task.id], self._clock.monotonic_s(), is_visible(task)
         blank = ServiceFault(workload=f"{task.desired.namespace}/{task.desired.workload}", tasks=(task.id,), reason="")
-        found = {}
-        if visible and not is_backup_freezing and is_paused(task.pid):
-            found[""] = replace(blank, reason=PAUSED)
+        found: dict[str, ServiceFault] = {}
+        if visible and is_paused(task.pid):
+            found = watched.faults | {"": replace(blank, reason=BACKUP_FREEZE if is_backup_freezing else PAUSED)}
         # Without the socket tables, every check is a connection. Some databases block a client that keeps doing that.
         elif service and (ports := list(_list_exposed_ports(task, service, include_published=visible))):
             for name, failure in (await self._find_closed_ports(task, ports)).items():
@@ -98,8 +105,8 @@ class TaskWatcher:
         for key, fault in found.items():
             failing_s = now_s - watched.failing_since_s[key]
             if (previous := reported.get(key)) is not None:
-                has_started = previous.reason == PORT_STARTING != fault.reason
-                watched.faults[key] = replace(fault, since_ms=previous.since_ms) if has_started else previous
+                has_changed = previous.reason in (PORT_STARTING, BACKUP_FREEZE) and previous.reason != fault.reason
+                watched.faults[key] = replace(fault, since_ms=previous.since_ms) if has_changed else previous
             elif failing_s >= CONFIRMATION_S:
                 watched.faults[key] = replace(fault, since_ms=self._clock.wall_ms() - round(failing_s * 1000))
         is_settled = all(now_s - since_s > CLOSED_PORT_S for since_s in watched.failing_since_s.values())

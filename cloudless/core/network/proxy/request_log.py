@@ -48,10 +48,14 @@ def get_route_id(served: ServedRoute) -> str:
     return hashlib.sha256(f"{served.owner} {get_route_name(served)}".encode()).hexdigest()[:16]
 
 
+def hash_page(uri: str) -> str:
+    return hashlib.sha256(uri.encode()).hexdigest()[:8]
+
+
 def list_home_pages(route: Route) -> frozenset[str]:
     """Return the hashes that Caddy logs for the route's first path, with and without a trailing slash."""
     prefix = "".join(route.paths[:1]).rstrip("/")
-    return frozenset(hashlib.sha256(path.encode()).hexdigest()[:8] for path in (prefix or "/", f"{prefix}/"))
+    return frozenset(map(hash_page, (prefix or "/", f"{prefix}/")))
 
 
 def log_route_id(served: ServedRoute) -> Json:

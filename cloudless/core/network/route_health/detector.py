@@ -35,6 +35,8 @@ from cloudless.core.network.route_health.traffic import (
 
 _MISSING = (403, 404)
 """A web server returns these statuses for a lost document root. They count only if an earlier probe got the page."""
+_REJECTED = (401, 403, 405, 413, 429)
+"""These requests are rejected before the page runs, so they do not show that it works again."""
 PROBE_PAUSE_S = 25.0
 """The minimum time between probes while the home page works."""
 NO_TASK_S = 60.0
@@ -50,10 +52,14 @@ UPDATE_PERIOD_S = 60.0
 
 @dataclass(frozen=True, slots=True)
 class ProbeResult:
-    """`reason` is empty if the task responded normally. `status` is 0 if there was no HTTP response."""
+    """`reason` is empty if the task responded normally. `status` is 0 if there was no HTTP response.
+
+    `redirected_to` is the page that produced the result, unless that is the home page.
+    """
 
     reason: str = ""
     status: int = 0
+    redirected_to: str = ""
 
 
 @dataclass(slots=True)
@@ -155,9 +161,11 @@ class RouteDetector:
             self._successes += 1
 
     def _needs_probe(self, responses: Responses) -> bool:
-        """The first visit to the home page also causes a probe, with which later probes are compared."""
+        """The first successful visit to the home page also causes a probe, with which later probes are compared."""
         home, pages = _select(responses, self._home), {key: count for key, count in responses.items() if key[0]}
-        if any(self._probed_at_s == -inf or (self._expects_home_page and status in _MISSING) for _, status in home):
+        if self._probed_at_s == -inf and any(status in SUCCESSES for _, status in home):
+            return True
+        if self._expects_home_page and any(status in _MISSING for _, status in home):
             return True
         return _is_suspicious(home) or _is_suspicious(pages or responses)
 
@@ -167,9 +175,13 @@ class RouteDetector:
             return True
         if result.reason == MISSING_CONTENT:
             return not self._traffic.has_any_success(since_s)
-        if self._traffic.has_succeeded(self._home, since_s):
+        if self._traffic.has_succeeded([result.redirected_to] if result.redirected_to else self._home, since_s):
             return False
-        return self._has_passed_probe or not self._traffic.works_without_home_page()
+        if self._has_passed_probe:
+            return True
+        if self._traffic.has_served_home_since_last_failure():
+            return self.outage is not None and self.outage.is_probed
+        return not self._traffic.works_without_home_page()
 
     def _update_unserved(self, responses: Responses, now_s: float) -> None:
         """The first start of a workload is not an outage. Coordinators ignore this fault after a deliberate stop."""
@@ -185,7 +197,9 @@ class RouteDetector:
             self._failed_at_s, self._successes, outage.task_ids = now_s, 0, self._task_ids
             return
         calm_s = now_s - self._failed_at_s
-        self._successes += sum(count for (_, status), count in relevant.items() if not is_failure(status))
+        self._successes += sum(
+            n for (_, status), n in relevant.items() if not (is_failure(status) or status in _REJECTED)
+        )
         if calm_s >= UNUSED_PAGES_S:
             self._successes += sum(n for (page, status), n in responses.items() if page and status in SUCCESSES)
         is_replaced = not outage.is_probed and set(outage.task_ids).isdisjoint(self._task_ids)

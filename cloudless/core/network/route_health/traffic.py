@@ -59,6 +59,7 @@ class Traffic:
 
     def __init__(self, home: frozenset[str]) -> None:
         self._home = home
+        self._failed_at_s = float("-inf")
         self._succeeded_at_s: dict[str, float] = {}
         self._samples: deque[_Sample] = deque(maxlen=SAMPLES_MAX)
 
@@ -66,6 +67,7 @@ class Traffic:
         sample, failures = _Sample(now_s), []
         for (page, status), count in responses.items():
             if page and is_failure(status):
+                self._failed_at_s = now_s
                 failures.append((self._should_work(page), count, (page, status)))
             elif page and status not in SUCCESSES:
                 sample.rejections += count
@@ -92,6 +94,9 @@ class Traffic:
 
     def has_any_success(self, after_s: float) -> bool:
         return self.has_succeeded(self._succeeded_at_s, after_s)
+
+    def has_served_home_since_last_failure(self) -> bool:
+        return self.has_succeeded(self._home, self._failed_at_s)
 
     def works_without_home_page(self) -> bool:
         """Return whether clients successfully use only other pages, as they do with many APIs."""

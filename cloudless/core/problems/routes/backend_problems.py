@@ -21,7 +21,7 @@ from cloudless.core.model.node_condition import (
 from cloudless.core.model.service_fault import ServiceFault
 from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.catalog import build_problem, join_names
-from cloudless.core.problems.routes.dependencies import find_unavailable_dependencies
+from cloudless.core.problems.routes.dependencies import find_frozen_workload, find_unavailable_dependencies
 from cloudless.core.problems.routes.route_facts import Report, RouteFacts, name_of, to_sentence
 
 START_GRACE_MS = 60_000
@@ -177,7 +177,7 @@ class BackendAnalysis:
     def _add_dependency(self, problem: ClusterProblem) -> ClusterProblem:
         dependency = next(find_unavailable_dependencies(self._facts, self._record, problem.since_ms), None)
         if dependency is None:
-            return problem
+            return self._add_freeze(problem)
         link = "its dependency" if dependency.is_declared else "a possible cause is that"
         first_step = f"First run {dependency.action}." if dependency.action else f"First check {dependency.name}."
         return replace(
@@ -186,6 +186,18 @@ class BackendAnalysis:
             fix=f"{first_step} {problem.fix}",
             causes=(*problem.causes, *([dependency.problem.id] if dependency.problem else [])),
             actions=(*filter(None, [dependency.action]), *problem.actions),
+        )
+
+    def _add_freeze(self, problem: ClusterProblem) -> ClusterProblem:
+        if problem.causes or not (frozen := find_frozen_workload(self._facts, self._record, problem.since_ms)):
+            return problem
+        logs = self._build_action("workload logs")
+        return replace(
+            problem,
+            message=f"{problem.message}; a backup has frozen {frozen}",
+            fix=f"Wait for the freeze to end, and run {logs} if requests still fail. To avoid long freezes, change "
+            "the volume's backup method.",
+            actions=(logs,),
         )
 
     def _report(self, kind: str, message: str, fix: str, causes: Sequence[str] = (), **fields: Any) -> ClusterProblem:

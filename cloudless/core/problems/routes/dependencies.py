@@ -8,13 +8,15 @@ from typing import NamedTuple
 from cloudless.core.cluster_problem import CRITICAL, ClusterProblem
 from cloudless.core.compose_labels import SERVICE_ANNOTATION, STOPPED_ANNOTATION
 from cloudless.core.model import StartCondition, TaskState, WorkloadRecord
-from cloudless.core.model.service_fault import PAUSED, PORT_CLOSED
+from cloudless.core.model.service_fault import BACKUP_FREEZE, PAUSED, PORT_CLOSED
 from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.routes.route_facts import RouteFacts, is_scaled_to_zero, name_of
 from cloudless.core.text.qualified_names import qualified
 
 COINCIDENCE_MS = 300_000
 """An undeclared dependency is suspected only if it became unavailable within this time of the route's failure."""
+FREEZE_DETECTION_MS = 60_000
+"""A freeze does not explain a failure that began more than this long before an agent detected the freeze."""
 
 
 class UnavailableDependency(NamedTuple):
@@ -32,11 +34,7 @@ def find_unavailable_dependencies(
     facts: RouteFacts, record: WorkloadRecord, since_ms: int
 ) -> Iterator[UnavailableDependency]:
     """Many projects omit `depends_on`, so the other unrouted workloads of the namespace are also considered."""
-    neighbors = {
-        name: workload.record
-        for (namespace, name), workload in facts.view.workloads.items()
-        if namespace == record.namespace and name != record.name and not workload.record.deleted_at_ms
-    }
+    neighbors = _map_neighbors(facts, record)
     declared = _list_declared(record, neighbors)
     for name in declared:
         if name not in neighbors:
@@ -48,6 +46,26 @@ def find_unavailable_dependencies(
         dependency = _examine(facts, other) if is_candidate else None
         if dependency and abs(dependency.since_ms - since_ms) <= COINCIDENCE_MS:
             yield dependency
+
+
+def find_frozen_workload(facts: RouteFacts, record: WorkloadRecord, since_ms: int) -> str:
+    """Return the name of the workload, or of a possible dependency, if a backup has frozen it. Otherwise return ""."""
+    neighbors = _map_neighbors(facts, record)
+    declared = _list_declared(record, neighbors)
+    others = [other for name, other in sorted(neighbors.items()) if name in declared or not other.spec.service.routes]
+    for other in (record, *others):
+        for _, fault in facts.list_task_reports(other):
+            if fault.reason == BACKUP_FREEZE and fault.since_ms <= since_ms + FREEZE_DETECTION_MS:
+                return name_of(other)
+    return ""
+
+
+def _map_neighbors(facts: RouteFacts, record: WorkloadRecord) -> dict[str, WorkloadRecord]:
+    return {
+        name: workload.record
+        for (namespace, name), workload in facts.view.workloads.items()
+        if namespace == record.namespace and name != record.name and not workload.record.deleted_at_ms
+    }
 
 
 def _list_declared(record: WorkloadRecord, neighbors: dict[str, WorkloadRecord]) -> list[str]:

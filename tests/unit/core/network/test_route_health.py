@@ -174,3 +174,35 @@ def test_a_route_without_tasks_is_reported_unless_it_is_new():
         site.tasks = tasks
         site.run(70, PAGES)
         assert (site.fault and site.fault.reason) == reason
+
+
+@pytest.mark.parametrize("build", [Site, working_site])
+def test_a_working_redirect_does_not_hide_a_failing_landing_page(build):
+    site = build()
+    site.respond = lambda page, task: 302 if page == "/" else 500
+    site.probe = lambda task: ProbeResult("application-error", 500, redirected_to="/a")
+    for _ in range(12):
+        site.run(5)
+        site.detector.update({("/", 302): 1, ("/a", 500): 1}, site.tasks, site.now_s, site.now_s * 1000)
+    assert site.fault
+    site.run(900, ["/"], 10)
+    assert len(site.reports) == 2
+
+
+@pytest.mark.parametrize("result", [ProbeResult("timeout"), ProbeResult("application-error", 500, "/a")])
+def test_a_quiet_site_that_fails_only_the_probe_is_ignored(result):
+    site = Site()
+    site.probe = lambda task: result
+    site.run(900, ["/"], 300)
+    assert site.reports == [None]
+
+
+def test_a_visitor_without_a_password_causes_neither_a_probe_nor_an_all_clear():
+    site = Site()
+    site.fail(*PAGES, status=401)
+    site.run(60, PAGES)
+    assert not site.probes
+    for status in (200, 500, 401):
+        site.fail("/a", "/b", status=status)
+        site.run(60, PAGES)
+    assert site.fault.status == 500

@@ -130,6 +130,16 @@ def test_a_paused_task_is_reported_without_traffic():
     assert find(shop).message == "http://shop.test is not responding: shop/web is paused on h3"
 
 
+@pytest.mark.parametrize(("node_id", "name"), [("h3", "web"), ("h1", "db")])
+def test_a_backup_freeze_is_named_only_if_visitors_fail(node_id, name):
+    shop = build_site()
+    report(shop, node_id, "backup-freeze", name)
+    assert not find(shop)
+    report(shop, "h2", "timeout", route=HOST)
+    assert find(shop).message.endswith(f"a backup has frozen shop/{name}")
+    assert "restart" not in find(shop).fix
+
+
 def test_routes_need_one_working_proxy():
     shop = build_site()
     shop.cut_power("h1")
