@@ -106,6 +106,8 @@ def _describe_outcome(
             target = f"release {number}" if number else "its previous version"
             reason = FAILED if rollout.phase is RolloutPhase.FAILED else ROLLED_BACK
             return f", and {record.name} was rolled back to {target}: {rollout.cause}", reason
+    if len(project.releases) == 1:
+        return f": {cause}", FAILED
     return f" and has not been rolled back: {cause}", FAILED
 
 

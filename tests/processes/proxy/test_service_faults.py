@@ -151,6 +151,17 @@ async def test_a_slow_start_a_closed_port_and_a_pause_are_distinguished():
         assert await watch(40) == ["closed"]
 
 
+async def test_a_failure_is_confirmed_promptly_among_many_tasks(monkeypatch):
+    monkeypatch.setattr(f"{TaskWatcher.__module__}.is_paused", lambda pid: pid == 0)
+    watcher, spec = TaskWatcher(HOST, clock := Clock()), SimpleNamespace(executor=ExecutorKind.PROCESS)
+    desire = partial(SimpleNamespace, namespace="shop", workload="web", run=0, desired=Desired.RUNNING, spec=spec)
+    tasks = [LocalTask(desired=desire(id=f"t{n}"), state=TaskState.RUNNING, pid=n, ports={"a": 1}) for n in range(200)]
+    for _ in range(4):
+        clock.now_s += 5
+        await watcher.update(tasks, ServiceMap(), is_backup_freezing=False)
+    assert [fault.tasks for fault in watcher.list_faults()] == [("t0",)]
+
+
 @pytest.mark.parametrize(
     "content", [b"", b"[]", b"\xff", b'{"routes": {"a": 1}}', b'{"routes": {}, "tasks": ["////"]}']
 )

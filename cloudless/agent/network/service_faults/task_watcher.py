@@ -43,6 +43,11 @@ class _Watched:
     failing_since_s: dict[str, float] = field(default_factory=dict)
     faults: dict[str, ServiceFault] = field(default_factory=dict)
 
+    @property
+    def check_order(self) -> tuple[bool, float]:
+        """Unconfirmed failures come first, because a pass over all tasks can take minutes."""
+        return self.failing_since_s.keys() <= self.faults.keys(), self.due_s
+
 
 class TaskWatcher:
     """`host` is the IP address of the tasks' ports."""
@@ -67,7 +72,7 @@ class TaskWatcher:
         due = [task for task in running if self._watched[task.id].due_s <= self._clock.monotonic_s()]
         checks = (
             self._check(task, by_name.get((task.desired.namespace, task.desired.workload)), is_backup_freezing)
-            for task in sorted(due, key=lambda task: self._watched[task.id].due_s)[:CHECKS_PER_UPDATE_MAX]
+            for task in sorted(due, key=lambda task: self._watched[task.id].check_order)[:CHECKS_PER_UPDATE_MAX]
         )
         await asyncio.gather(*checks)
 

@@ -22,7 +22,7 @@ from cloudless.core.model.service_fault import ServiceFault
 from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.catalog import build_problem, join_names
 from cloudless.core.problems.routes.dependencies import find_frozen_workload, find_unavailable_dependencies
-from cloudless.core.problems.routes.route_facts import Report, RouteFacts, name_of, to_sentence
+from cloudless.core.problems.routes.route_facts import Report, RouteFacts, join_urls, name_of, to_sentence
 
 START_GRACE_MS = 60_000
 """How long a stopped workload may take to start before the 503 responses of its routes count as an outage."""
@@ -93,7 +93,7 @@ class BackendAnalysis:
         published = {port.name: port.published for port in self._record.spec.service.ports if port.published}
         routes = [entry for entry in self._routes if entry.route.port == fault.port]
         urls = self._facts.list_urls(routes)
-        target = join_names(urls) or f"its published port {published.get(fault.port, fault.port)}"
+        target = join_urls(urls) or f"its published port {published.get(fault.port, fault.port)}"
         is_partial = len(reports) < len(self._facts.list_serving_tasks(self._record))
         subject = self._name_tasks(report.fault for report in reports) if is_partial else self._name
         severity = ERROR if is_partial and not failing else CRITICAL
@@ -132,7 +132,7 @@ class BackendAnalysis:
             summary["since_ms"] = max(summary["since_ms"], self._record.updated_at_ms)
         problem = self._report(
             "route-failing",
-            f"{'some ' * fault.partial}requests to {join_names(urls)} {effect}: {cause}",
+            f"{'some ' * fault.partial}requests to {join_urls(urls)} {effect}: {cause}",
             fix,
             severity=ERROR if is_retried else CRITICAL,
             causes=self._list_node_causes(fault, proxies, hosts),
@@ -208,7 +208,7 @@ class BackendAnalysis:
     def _describe_entrances(self) -> str:
         ports = [f"published port {port.published}" for port in self._record.spec.service.ports if port.published]
         names = self._facts.list_urls(self._routes) or ports
-        return f"{join_names(names)} {'are' if len(names) > 1 else 'is'}"
+        return f"{join_urls(names)} {'are' if len(names) > 1 else 'is'}"
 
     def _name_tasks(self, faults: Iterable[ServiceFault]) -> str:
         tasks = sorted({task_id for fault in faults for task_id in fault.tasks})

@@ -12,6 +12,7 @@ from cloudless.core.external_access.node_network_status import NetworkNode, list
 from cloudless.core.external_access.routes import HostPath, build_url
 from cloudless.core.model import TaskState, WorkloadMode, WorkloadRecord
 from cloudless.core.model.service_fault import ServiceFault
+from cloudless.core.problems.catalog import join_names
 from cloudless.core.state.cluster_view import Task, View
 
 
@@ -74,6 +75,11 @@ def name_of(record: WorkloadRecord) -> str:
 
 def is_scaled_to_zero(record: WorkloadRecord) -> bool:
     return record.spec.mode is WorkloadMode.REPLICATED and not record.spec.replicas and not record.spec.schedule
+
+
+def join_urls(urls: Iterable[str]) -> str:
+    """Omit the schemes, which notifications would escape."""
+    return join_names([url.split("://", 1)[-1] for url in urls])
 
 
 def to_sentence(hint: str) -> str:

@@ -12,7 +12,7 @@ from cloudless.core.problem_actions import build_action
 from cloudless.core.problems.catalog import NAMES_SHOWN_MAX, build_problem, join_names
 from cloudless.core.problems.routes.backend_problems import BackendAnalysis
 from cloudless.core.problems.routes.certificate_problems import find_certificate_problems
-from cloudless.core.problems.routes.route_facts import RouteFacts, is_scaled_to_zero, name_of
+from cloudless.core.problems.routes.route_facts import RouteFacts, is_scaled_to_zero, join_urls, name_of
 from cloudless.core.state.cluster_view import View
 
 _PROXY_FAILURES = frozenset({"node-offline", SHUTTING_DOWN, PROXY_DOWN, "proxy-fault"})
@@ -59,7 +59,7 @@ def _find_missing_proxy(facts: RouteFacts, routes: Sequence[HostPath]) -> Cluste
     return build_problem(
         "route-no-proxy",
         "all",
-        f"no proxy serves {join_names(urls)}: {cause}",
+        f"no proxy serves {join_urls(urls)}: {cause}",
         fix,
         since_ms=max((cause.since_ms for cause in causes), default=0),
         causes=[cause.id for cause in sorted(causes, key=lambda cause: -cause.since_ms)],

@@ -67,7 +67,7 @@ def test_a_failing_route_is_visible_only_in_its_namespace_and_until_it_is_stoppe
     report(shop, "h1", "application-error", route=HOST, status=500)
     problem = find(shop)
     assert (problem.id, problem.severity, problem.since_ms) == ("route-failing/shop/web", "critical", NOW_MS)
-    assert "http://shop.test fail with status 500" in problem.message
+    assert "requests to shop.test fail with status 500" in problem.message
     assert not find(shop, "other")
     assert not redact_faults(shop.view.nodes["h1"].info.network).service_faults
     scale_to_zero(shop, "web")
@@ -127,7 +127,7 @@ def test_a_slow_start_is_reported_only_if_visitors_fail():
 def test_a_paused_task_is_reported_without_traffic():
     shop = build_site()
     report(shop, "h3", "paused")
-    assert find(shop).message == "http://shop.test is not responding: shop/web is paused on h3"
+    assert find(shop).message == "shop.test is not responding: shop/web is paused on h3"
 
 
 @pytest.mark.parametrize(("node_id", "name"), [("h3", "web"), ("h1", "db")])
