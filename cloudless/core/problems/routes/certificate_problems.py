@@ -57,7 +57,7 @@ def _diagnose(
     if status.state is CertificateState.EXPIRED:
         cause = f", because it could not be renewed{detail}" if status.hint and not is_custom else ""
         return "certificate-expired", "", f"{certificate} has expired{cause}"
-    is_failing = status.state is CertificateState.FAILING and not _is_brief_outage(view, status)
+    is_failing = _is_failing(view, status)
     if not status.usable:
         if status.state is CertificateState.MISSING:
             reason = "not-covered" if is_custom else "order-blocked"
@@ -80,11 +80,15 @@ def _diagnose(
     return ("certificate-expiring", "", expiry) if status.state is CertificateState.EXPIRING else None
 
 
-def _is_brief_outage(view: View, status: CertificateStatus) -> bool:
-    record = find_issued(view, status.host)
-    if record is None or (order := record.order) is None or order.error != status.problem:
-        return False
-    return not (order.refusals or order.retry_after_ms) and order.attempts < UNANSWERED_ATTEMPTS_MIN
+def _is_failing(view: View, status: CertificateStatus) -> bool:
+    """A failed order still counts while its retry waits for a proxy."""
+    record, is_failing = find_issued(view, status.host), status.state is CertificateState.FAILING
+    if record is None or (order := record.order) is None or not order.error:
+        return is_failing
+    is_waiting = status.problem and status.state in (CertificateState.RENEWING, CertificateState.PENDING)
+    if is_waiting or order.error == status.problem:
+        return bool(order.refusals or order.retry_after_ms) or order.attempts >= UNANSWERED_ATTEMPTS_MIN
+    return is_failing
 
 
 def _suggest_fix(status: CertificateStatus) -> tuple[str, list[ProblemAction]]:

@@ -25,6 +25,7 @@ from cloudless.core.model import (
 from cloudless.core.model.service_fault import ServiceFault
 from cloudless.core.network.certificates.certificate_catalog import INTERNAL, key_of
 from cloudless.core.network.certificates.issuance import DAY_MS
+from cloudless.core.network.certificates.status import OrderBlocker
 from cloudless.core.problems.routes.route_problems import find_route_problems
 from tests.unit.core.problems.shop import HOSTS, NOW_MS, Shop
 
@@ -188,10 +189,13 @@ def test_custom_certificates(chain, kind):
         (build_chain(-1), {"refusals": 1, "error": "caa"}, "certificate-expired"),
     ],
 )
-def test_ordered_certificates(chain, order, kind):
+def test_ordered_certificates(monkeypatch, chain, order, kind):
     shop = build_site(RouteTls.INTERNAL)
     record = IssuedCertificate(host=HOST, chain=chain, order=CertificateOrder(directory=INTERNAL, **order))
     shop.cluster.put(key_of(record), record)
     problem = find(shop)
     assert (problem and problem.kind) == kind
     assert not problem or order.get("error", "") in problem.message
+    blocker = OrderBlocker("no proxy is listening", "", passing=True)
+    monkeypatch.setattr(f"{OrderBlocker.__module__}.find_order_blocker", lambda *args: blocker)
+    assert (find(shop) and find(shop).kind) == kind
