@@ -90,6 +90,8 @@ class DeliveryLoop:
         self._planner.update(self._status, problems, now_s)
         if is_sender and now_s >= self._next_attempt_s:
             report, delivered = self._planner.plan(self._clock.wall_ms(), is_leader=is_leader)
+            if len(self._dependencies.observe().voters) == 1:  # Release 0.11 sent this warning for every single server.
+                report = replace(report, resolved=tuple(p for p in report.resolved if p.key != "few-voters/"))
             if report.is_empty:
                 self._status = delivered
             else:

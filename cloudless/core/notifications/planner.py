@@ -18,11 +18,12 @@ from cloudless.core.notifications.incidents import (
     include_keys,
     is_rollback_incident,
     list_down_keys,
+    list_masking_keys,
     match_incidents,
     needs_all_clear,
 )
 from cloudless.core.notifications.messages import Report, shorten
-from cloudless.core.notifications.node_outages import FAILED_ATTEMPTS, may_result_from, outage_key_of
+from cloudless.core.notifications.node_outages import FAILED_ATTEMPTS, may_result_from
 from cloudless.core.problem_groups.faults import is_node_outage, is_rollback, is_worse, key_of, normalize_key
 from cloudless.core.problem_groups.grouping import ProblemGroup, group_by_cause
 
@@ -170,8 +171,8 @@ class NotificationPlanner:
         return [key, *outages] if has_repeated or has_worsened else outages
 
     def _is_active(self, notified: NotifiedProblem, present: set[str]) -> bool:
-        """Return whether an all-clear would be premature. The other problems of an offline node are unknown."""
-        if notified.key in present or outage_key_of(notified.key) in present:
+        """Return whether an all-clear would be premature."""
+        if notified.key in present or not present.isdisjoint(list_masking_keys(notified.key)):
             return True
         ongoing = (group.root for group in self._unsent.values() if group.root.kind not in _OUTLASTING_KINDS)
         return is_node_outage(notified.key) and any(may_result_from(problem, notified) for problem in ongoing)

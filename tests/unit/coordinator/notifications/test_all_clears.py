@@ -1,0 +1,45 @@
+"""An all-clear is sent only if the fault is known to have ended."""
+
+from dataclasses import replace
+
+import pytest
+
+from cloudless.core import keys
+from cloudless.core.cluster_problem import WARNING
+from cloudless.core.model import NotificationStatus, NotifiedProblem
+from tests.harness.virtual_time import virtually
+from tests.unit.coordinator.notifications.cluster import notifying
+from tests.unit.core.notifications.test_planner import CRASH, FAILING, Destination, labels, problem
+
+
+@pytest.mark.parametrize(
+    ("fault", "mask"),
+    [
+        (CRASH, problem("rule-failed", "")),
+        (problem("coordinator-disk-low", "h1"), problem("coordinator-down", "h1")),
+        (problem("etcd-restarting", "h1"), problem("coordinator-down", "h1")),
+    ],
+)
+def test_a_fault_is_not_resolved_while_it_cannot_be_detected(fault, mask):
+    ops = Destination()
+    ops.run(200, fault)
+    assert ops.run(600, mask) == [f"Error: {mask.message}"]
+    assert ops.run(200, fault) == [f"Resolved: {mask.message}"]
+
+
+def test_a_warning_about_an_unused_port_hides_no_failure_or_all_clear_of_its_workload():
+    ops, unused = Destination(), problem("route-port-closed", "shop/web", WARNING, workloads=["shop/web"])
+    for stage in ([unused], [FAILING], [unused], [CRASH, replace(unused, causes=(CRASH.id,))], [unused]):
+        ops.run(700, *stage)
+    assert labels(ops) == ["Warning", "Critical", "Resolved", "Error", "Resolved"]
+
+
+@pytest.mark.parametrize(("voters", "titles"), [({"h1"}, []), ({"h1", "h2", "h3"}, ["Resolved: 1 voter"])])
+@virtually
+async def test_the_upgrade_of_a_single_server_does_not_resolve_its_lack_of_voters(tmp_path, voters, titles):
+    async with notifying(tmp_path, "ops") as cluster:
+        cluster.observe(leader_id="h1", voters=frozenset(voters))
+        sent = NotifiedProblem(key="few-voters/", severity=WARNING, summary="1 voter")
+        await cluster.service.cluster.put(keys.notification_status("ops"), NotificationStatus(problems=(sent,)))
+        await cluster.settle()
+        assert cluster.received["ops"] == titles
