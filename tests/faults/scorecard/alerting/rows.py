@@ -11,7 +11,12 @@ _OUT_OF_MEMORY = rf"(?=.*(out of memory|OOM|memory limit)).*\b{faults.MEMORY_LIM
 
 SERVER_ERRORS = FaultRow("server-errors", "Every response is 500", faults.fail_all_requests, r"\b(5xx|500)\b")
 FAULT_ROWS = (
-    FaultRow("expired-certificate", "A custom certificate expires", faults.expire_certificate, r"certificate.*expired"),
+    FaultRow(
+        "expired-certificate",
+        "A custom certificate expires",
+        faults.expire_certificate,
+        r"[Cc]ertificate .*has expired",
+    ),
     FaultRow(
         "failing-acme-order",
         "The CA rejects an order, because the domain points to another server",
