@@ -11,7 +11,20 @@ import asyncio
 from dataclasses import dataclass, field, replace
 
 from cloudless.core.model import TaskObserved
+from cloudless.core.tasks.state_machine_types import Adopted, Event, Exited, Probed, Started, StartFailed, StartFault
 from cloudless.observability.secret_filter import redact_registered
+
+
+def redact_failure(event: Event) -> Event:
+    """Redact the error of a start, exit or probe before the crash history truncates it and the journal stores it."""
+    match event:
+        case StartFailed() if event.fault is not StartFault.AGENT:
+            return replace(event, message=redact_registered(event.message))
+        case Started(instance) | Exited(instance) | Adopted(instance) if instance and instance.message:
+            return replace(event, instance=replace(instance, message=redact_registered(instance.message)))
+        case Probed() if event.words or event.failure:
+            return replace(event, words=redact_registered(event.words), failure=redact_registered(event.failure))
+    return event
 
 
 class ReportBuffer:

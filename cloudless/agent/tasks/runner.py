@@ -45,7 +45,7 @@ from cloudless.agent.tasks.mount_sources import TaskMounts
 from cloudless.agent.tasks.port_allocator import ResolvePorts, resolve_ports
 from cloudless.agent.tasks.port_discovery import PortDiscovery
 from cloudless.agent.tasks.probes import Prober, ProbeTarget
-from cloudless.agent.tasks.report_buffer import ReportBuffer
+from cloudless.agent.tasks.report_buffer import ReportBuffer, redact_failure
 from cloudless.agent.tasks.rollout_overlap import OverlapGuard
 from cloudless.agent.tasks.sidecars import Sidecars, build_interruption
 from cloudless.agent.tasks.start_blockers import StartBlockers
@@ -518,7 +518,7 @@ class TaskRunner:
         before = self._tasks.get(task_id)
         if before is None or self._detached:
             return
-        after, actions = step(before, event, self._now())
+        after, actions = step(before, redact_failure(event), self._now())
         if after == before and not actions:
             return
         if after != before and not await self._journal.save(after) and any(isinstance(a, Start) for a in actions):

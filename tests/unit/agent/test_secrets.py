@@ -14,6 +14,8 @@ from cloudless.agent.tasks.file_injection import TaskFiles
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import ConfigFile, ExecutorKind, Port, SecretUse, TaskState
+from cloudless.core.tasks.crash_history import MESSAGE_LENGTH_MAX
+from cloudless.core.tasks.state_machine_types import Probed, ProbePurpose
 from cloudless.errors import ExecutorUnavailable, PermanentError
 from cloudless.observability.secret_filter import redact_registered
 from cloudless.ports import StartRequest
@@ -235,3 +237,24 @@ async def test_a_task_whose_journal_was_lost_keeps_its_files_while_it_runs(tmp_p
     await until(lambda: not os.path.exists(kept))
     second.detach()
     journal.close()
+
+
+@pytest.mark.parametrize("padding", [0, MESSAGE_LENGTH_MAX - 10])
+@pytest.mark.parametrize("failure", ["start", "exit", "probe"])
+async def test_the_crash_history_contains_no_part_of_a_secret(tmp_path, failure, padding):
+    executor, reports, journal = FakeExecutor(), ReportBuffer(), Journal(tmp_path, threads_max=2)
+    settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1", data_dir=tmp_path)
+    runner = TaskRunner(settings, AgentLimits(), {"process": executor}, journal, reports, SystemClock())
+    await runner.recover((), incarnation=1)
+    message = "." * padding + "lion-in-the-tank"
+    executor.machine.refuse = [PermanentError(message)] if failure == "start" else []
+    runner.assign(build_task(env={"PASSWORD": "lion-in-the-tank"}))
+    await until(lambda: runner.tasks["t1"].state in (TaskState.RUNNING, TaskState.FAILED))
+    if failure == "exit":
+        executor.machine.end("t1", 1, exit_code=1, message=message)
+    elif failure == "probe":
+        runner.post_observation("t1", Probed(1, ProbePurpose.LIVENESS, False, message))
+    await until(lambda: reports.all()[0].crash_history)
+    runner.detach()
+    journal.close()
+    assert "lion" not in repr(reports.all())
