@@ -40,6 +40,7 @@ class ImageRegistry:
         self.layers_asked = 0
         self.login = ""
         self.realm = ""
+        self.redirect_url = ""
         self.asked: list[str] = []
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), _handler(self))
         self._server.daemon_threads = True
@@ -135,6 +136,11 @@ def _handler(registry: ImageRegistry) -> type[BaseHTTPRequestHandler]:
             self._answer(with_body=False)
 
         def _answer(self, *, with_body: bool) -> None:
+            if registry.redirect_url:
+                self.send_response(307)
+                self.send_header("Location", registry.redirect_url + self.path)
+                self.send_header("Content-Length", "0")
+                return self.end_headers()
             for prefix, body in registry.forbidden.items():
                 if self.path.startswith(prefix):
                     return self._send(403, body, "application/json", with_body=with_body)

@@ -73,6 +73,15 @@ async def test_a_login_is_exchanged_for_a_token_and_public_images_get_an_anonymo
             await look_up_tag(INFO, registry.image, {})
 
 
+async def test_the_target_of_a_redirect_gets_an_anonymous_token_instead_of_the_login():
+    with ImageRegistry(b"") as alias, ImageRegistry(b"layer") as target, ImageRegistry(b"") as issuer:
+        alias.redirect_url, authorizations = f"http://{target.address}", []
+        target.login, target.realm = "other:login", f"http://{issuer.address}/token"
+        issuer.admits = lambda path, authorization: authorizations.append(authorization) or True
+        assert await look_up_tag(INFO, alias.image, LOGIN) == await look_up_tag(INFO, target.image, {})
+        assert authorizations == ["", ""]
+
+
 async def test_an_official_image_is_looked_up_in_the_mirror_first(tmp_path, monkeypatch):
     with closing(DistributionRegistry(tmp_path)) as mirror, ImageRegistry(b"") as hub:
         monkeypatch.setattr(registry_endpoints, "_DOCKER_HUB_URL", f"http://{hub.address}")

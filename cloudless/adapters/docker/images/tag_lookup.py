@@ -69,14 +69,15 @@ def _send_head(info: EngineInfo, endpoint: Endpoint, path: str, credentials: Cre
     with open_session(info, endpoint) as session:
         response = session.head(url, headers=headers, allow_redirects=True)
         uses_token = response.headers.get("WWW-Authenticate", "").lower().startswith("bearer")
-        password = credentials.get("password")
+        # After a redirect to another host, that host sends the challenge. It may get a token, but not the login.
+        password = None if session.should_strip_auth(url, response.url) else credentials.get("password")
         if response.status_code != HTTPStatus.UNAUTHORIZED or not (uses_token or password):
             return response
         backend = get_auth_backend("token" if uses_token else "basic", session)
         if password:
             backend.set_basic_auth(credentials.get("username", ""), password)
         headers, is_authenticated = backend.authenticate_request(response, headers)
-        return session.head(url, headers=headers, allow_redirects=True) if is_authenticated else response
+        return session.head(response.url, headers=headers, allow_redirects=True) if is_authenticated else response
 
 
 def _describe_status(status: int, registry: str, credentials: Credentials) -> str:
