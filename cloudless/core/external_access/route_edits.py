@@ -125,6 +125,17 @@ def _build_entry(spec: WorkloadSpec, edit: RouteEdit, port: str) -> dict[str, An
         "port": _refer_to(spec, port),
         "tls": "" if edit.tls is RouteTls.AUTO else edit.tls.name.lower(),
         "protocol": next((route.protocol.name for route in siblings if route.protocol is not RouteProtocol.HTTP), ""),
-        "basicAuth": next((route.basic_auth for route in siblings if edit.path.lower() in route.prefixes), ""),
+        "basicAuth": _find_password_secret(siblings, edit),
     }
     return {key: value for key, value in entry.items() if value}
+
+
+def _find_password_secret(routes: Sequence[Route], edit: RouteEdit) -> str:
+    """Prefer the route that receives these requests now, then the longest path, and then a route with a password."""
+    candidates = [
+        (edit.host in route.hosts, len(prefix), route.basic_auth)
+        for route in routes
+        for prefix in route.prefixes
+        if f"{edit.path.lower()}/".startswith(f"{prefix.rstrip('/')}/")
+    ]
+    return max(candidates)[-1] if candidates else ""

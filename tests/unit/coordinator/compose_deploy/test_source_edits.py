@@ -138,6 +138,14 @@ async def test_a_second_domain_keeps_the_password_and_the_tasks(shop):
     assert shop["web"].task_generation == 1
 
 
+@pytest.mark.parametrize(("path", "secret"), [("/admin/users", "logins"), ("/administrators", "")])
+async def test_a_route_below_a_protected_path_keeps_the_password(shop, path, secret):
+    await shop.set_secret("logins", b"user:password")
+    await deploy(shop, ROUTED[0], "x-cloudless: {ingress: [a.test, {host: a.test, path: /admin, basicAuth: logins}]}")
+    await edit_and_redeploy(shop, route={"action": "ADD", "host": "a.test", "path": path, "port": "3000"})
+    assert shop["web"].spec.service.routes[-1].basic_auth == secret
+
+
 async def test_a_project_from_a_checkout_gets_the_text_for_its_file(shop):
     await deploy(shop, *ROUTED)
     await shop.change_metadata(origins=(Origin(host="laptop", directory="/shop", user="ann"),))
