@@ -189,7 +189,7 @@ class CrashHistory(Evolving):
     """The latest series of crashes and failed starts of a task (`core.tasks.crash_history`).
 
     `loop_since_ms` is the first of the latest consecutive crashes. `incidents_ms` has the times of the latest crashes,
-    except those of a program that was still starting. `reason`, `message` and `ran_s` describe the last crash.
+    except while the program was still starting. `reason`, `message` and `ran_s` describe the last crash.
     """
 
     count: int = 0

@@ -1,6 +1,6 @@
 """Identify the fault behind a problem.
 
-One fault can pass through several kinds of problems, or appear as several at once. Its key stays the same. Keys are
+One fault can pass through several kinds of problems, or appear as several of them. Its key stays the same. Keys are
 stored in silences and in the delivery state of notifications.
 """
 
@@ -33,6 +33,8 @@ def key_of(problem: ClusterProblem) -> str:
 def normalize_key(key: str) -> str:
     """Return the fault key for a problem ID, or for a key that an earlier release has stored."""
     kind, _, subject = key.partition("/")
+    if kind == "workload-mixed-images":  # this warning can last, and must not delay the all-clear of an outage
+        return key
     family = kind.partition("-")[0]
     return f"{family if family in (WORKLOAD, 'certificate') else _EQUIVALENT_KINDS.get(kind, kind)}/{subject}"
 

@@ -14,7 +14,7 @@ from cloudless.core.reason_codes import ReasonCode
 WINDOW_MS = 3_600_000
 INCIDENTS_MAX = 8
 INCIDENT_GAP_MS = 15_000
-"""Crashes that are closer together, such as those of all replicas at once, are one incident."""
+"""Crashes that are closer together, such as simultaneous crashes of all replicas, are one incident."""
 MESSAGE_LENGTH_MAX = 400
 
 

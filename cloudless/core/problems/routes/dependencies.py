@@ -16,7 +16,7 @@ from cloudless.core.text.qualified_names import qualified
 COINCIDENCE_MS = 300_000
 """An undeclared dependency is suspected only if it became unavailable within this time of the route's failure."""
 FREEZE_DETECTION_MS = 60_000
-"""A freeze does not explain a failure that began more than this long before an agent detected the freeze."""
+"""A freeze does not explain a failure that started more than this long before an agent detected the freeze."""
 
 
 class UnavailableDependency(NamedTuple):

@@ -53,7 +53,7 @@ class _CauseGraph:
 
 
 def _link_deployment(graph: _CauseGraph, deployment: ClusterProblem) -> None:
-    """A release causes the failures that began with it. Older failures, and those with another cause, explain it."""
+    """A release causes the failures that started with it. Older failures, and any with another cause, explain it."""
     failures = graph.list_failures(deployment.workloads)
     if deployment.kind == "release-failed":
         for failure in failures:
