@@ -11,7 +11,7 @@ coordinator is reachable. The leader replaces tasks that the agent no longer res
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
 
 from cloudless.core.model.container import ContainerSettings
@@ -182,6 +182,12 @@ class TaskDesired(Evolving):
     run: int = 0
     protected_volume_ids: tuple[str, ...] = ()
     fence: VolumeFence | None = None
+
+    def give_up(self, reason: str, now_ms: int) -> TaskDesired:
+        """Stop the task without waiting for its node. This replaces the reason of an earlier stop."""
+        return replace(
+            self, desired=Desired.STOPPED, given_up=True, reason=reason, reason_code="", stopped_at_ms=now_ms
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

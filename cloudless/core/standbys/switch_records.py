@@ -11,7 +11,6 @@ from cloudless.core import keys
 from cloudless.core.keys import Kind
 from cloudless.core.model import (
     BackupRepository,
-    Desired,
     SwitchKind,
     SwitchPhase,
     VolumeFailover,
@@ -147,7 +146,7 @@ def _give_up_tasks(view: View, group: VolumeGroup, now_ms: int) -> Change:
     puts, preconditions = [], []
     for task in list_group_tasks(view, group):
         key = keys.task_desired(task.id)
-        stopped = replace(task.desired, desired=Desired.STOPPED, given_up=True, reason=reason, stopped_at_ms=now_ms)
+        stopped = task.desired.give_up(reason, now_ms)
         puts.append(PutRecord(key, stopped))
         preconditions.append(Precondition(key, task.desired_revision))
     return Change(puts=tuple(puts), preconditions=tuple(preconditions))

@@ -7,10 +7,10 @@ declare them.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from cloudless.core import keys
-from cloudless.core.model import Desired, TaskDesired, Volume, WorkloadMode
+from cloudless.core.model import TaskDesired, Volume, WorkloadMode
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import Task, View, Workload
 from cloudless.core.tasks.network_drives import fill_slot
@@ -88,7 +88,7 @@ def build_deletion_error(drive: DriveVolume) -> Conflict:
 
 def _abandon_task(task: Task, volume: str, now_ms: int) -> TaskDesired:
     reason = f"a user released volume {volume}"
-    return replace(task.desired, desired=Desired.STOPPED, given_up=True, reason=reason, stopped_at_ms=now_ms)
+    return task.desired.give_up(reason, now_ms)
 
 
 def _list_workload_volumes(view: View, workload: Workload) -> Iterator[DriveVolume]:

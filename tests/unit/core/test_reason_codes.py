@@ -1,10 +1,13 @@
 """Reason codes stay compatible with the messages that earlier releases write and parse."""
 
+from dataclasses import replace
+
 import pytest
 
 from cloudless.core.legacy_messages import parse_folder_warning
 from cloudless.core.reason_codes import ReasonCode, to_stored_code
 from cloudless.core.volumes.write_conflicts import Holder, describe_block
+from tests.unit.agent.test_probes import build_task
 
 RELEASED_MESSAGES = {
     ReasonCode.OUT_OF_MEMORY: ("ran out of memory", "the task was killed because it ran out of memory (limit 24 MB)"),
@@ -59,3 +62,8 @@ def test_the_folder_warning_of_an_older_agent_is_found_in_its_message():
 
 def test_a_code_is_stored_only_after_the_upgrade():
     assert [to_stored_code("exited", level) for level in ("0.11", "0.12")] == ["", "exited"]
+
+
+def test_a_task_that_is_given_up_loses_the_code_of_an_earlier_stop():
+    task = replace(build_task(), reason_code=ReasonCode.STOPS_FIRST).give_up("volume data failed over", 1)
+    assert not ReasonCode.STOPS_FIRST.matches(task.reason, task.reason_code)
