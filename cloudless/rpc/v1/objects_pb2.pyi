@@ -5330,7 +5330,7 @@ class CrashHistory(_message.Message):
     """How long the task ran before the last crash."""
     @_builtins.property
     def incidents_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """The times of the latest crashes, except those of a program that was still starting."""
+        """The times of the latest crashes, except crashes while the program was still starting."""
 
     def __init__(
         self,
