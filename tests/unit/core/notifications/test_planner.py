@@ -221,6 +221,13 @@ def test_a_site_that_passes_through_several_kinds_is_one_message_and_one_all_cle
     assert labels(ops) == ["Critical", "Resolved"]
 
 
+def test_a_warning_about_mixed_images_does_not_delay_the_all_clear_of_an_outage(ops):
+    mixed = problem("workload-mixed-images", "shop/web", WARNING)
+    for stage in ([mixed], [mixed, FAILING], [mixed]):
+        ops.run(200, *stage)
+    assert labels(ops) == ["Warning", "Critical", "Resolved"]
+
+
 def test_a_certificate_is_sent_again_only_when_it_expires(ops):
     for kind, severity in (("failing", WARNING), ("expiring", WARNING), ("expired", CRITICAL), ("missing", CRITICAL)):
         ops.run(200, problem(f"certificate-{kind}", "shop/shop.example.com", severity))
