@@ -24,6 +24,7 @@ SINGLE = (
     Kind.AUTOPILOT,
     Kind.AUTOPILOT_STATUS,
     Kind.SCHEDULER,
+    Kind.SILENCES,
     Kind.KEY_ROTATION,
     Kind.OIDC_PROVIDER,
     Kind.NETWORK,
