@@ -13,6 +13,7 @@ from cloudless.adapters.host.disk_stats import DiskSpace, measure_space
 from cloudless.coordinator.maintenance.quota import QuotaMonitor
 from cloudless.coordinator.peers.problem_exchange import RETENTION_S, ProblemExchange
 from cloudless.coordinator.state.failure_backoff import FailureBackoff
+from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.identity.certificate_renewal import Validity
 from cloudless.core.problems.coordinator_checks import (
     ETCD_RESTARTS_WINDOW_S,
@@ -37,6 +38,7 @@ class SelfCheck:
     backoff: FailureBackoff
     get_member: Callable[[], MemberState]
     find_certificate: Callable[[], Validity | None]
+    list_access_problems: Callable[[], list[ClusterProblem]] = list
     _restart_totals: deque[tuple[float, int]] = field(default_factory=deque)
     _failures: Mapping[str, str] = field(default_factory=dict)
     _failed_at_s: float = 0.0
@@ -67,7 +69,7 @@ class SelfCheck:
             clock_skew=self.exchange.clocks.describe_skew(now_s),
             failures=self._list_failures(now_s),
         )
-        self.exchange.publish(check_coordinator(measured, self.clock.wall_ms()))
+        self.exchange.publish([*check_coordinator(measured, self.clock.wall_ms()), *self.list_access_problems()])
 
     def _count_recent_restarts(self, total: int, now_s: float) -> int:
         self._restart_totals.append((now_s, total))

@@ -71,6 +71,7 @@ _FINDING_BY_KIND = {
     "drain-stuck": "node-warning",
     "volume-move-stuck": "node-warning",
     "route-no-proxy": "proxy-fails",
+    "proxy-port-blocked": "proxy-fails",
 }
 _WORKLOAD_PREFIXES = ("workload-", "route-", "rollout-", "release-", "artifact-")
 _WORKLOADS_SHOWN_MAX = 8

@@ -209,6 +209,9 @@ _ROUTES = (
         "A running task does not listen on a routed port or a published TCP port. This is a warning for a published "
         "port that has never been open, if the workload serves another port."),
     ProblemKind("route-no-proxy", CRITICAL, "Routes exist, but no node has a working proxy."),
+    ProblemKind("proxy-port-blocked", CRITICAL,
+        "A port of a running proxy is no longer reachable, probably because of a firewall. This is an error if HTTPS "
+        "routes lose only the HTTP port, and a warning behind a load balancer."),
     ProblemKind("certificate-missing", CRITICAL,
         "No valid certificate covers a route's host, or the first order for the host has failed."),
     ProblemKind("certificate-expired", CRITICAL, "The certificate of a route's host has expired."),

@@ -13,6 +13,7 @@ from cloudless.core.model.node_condition import CLOCK_SKEW, DISK_PRESSURE, INODE
 from cloudless.core.problems.catalog import build_problem, join_names
 from cloudless.core.problems.coordinator_checks import describe_expiry
 from cloudless.core.problems.node_contents import NodeContents
+from cloudless.core.problems.routes.access_problems import ACCESS_KINDS
 from cloudless.core.state.cluster_view import View
 
 AUTHORITY_WARNING_MS = 30 * 86_400_000
@@ -36,7 +37,7 @@ class Observations:
     - `space_shortage` is the reason why writes from users are rejected, or "".
     - `tasks_unplaced` is the leader's count of the tasks that fit on no node.
     - `missing_backups` maps coordinator IDs to the name of the backup that the coordinator did not find.
-    - `self_reported` lists the results of `coordinator_checks` on all coordinators.
+    - `self_reported` lists the results of `coordinator_checks` and `access_problems` on all coordinators.
     """
 
     leader_id: str = ""
@@ -97,7 +98,7 @@ def list_self_reported(
     for problem in observed.self_reported:
         if restricted and problem.kind == "controller-failing":  # The error can name objects of any namespace.
             yield replace(problem, message="a coordinator keeps failing to process some objects")
-        else:
+        elif problem.kind not in ACCESS_KINDS:
             cause = (_CAUSE_BY_KIND.get(problem.kind), problem.subject)
             yield replace(problem, causes=tuple(other.id for other in others if (other.kind, other.subject) == cause))
 

@@ -162,7 +162,7 @@ def list_problems(
         *guard.run(_find_volume_backup_problems, view, now_ms, may_see),
     ]
     problems = guard.run(link_workload_causes, view, problems) or problems
-    problems += guard.run(find_route_problems, view, problems, now_ms, may_see)
+    problems += guard.run(find_route_problems, view, problems, now_ms, may_see, observed.self_reported)
     if view.entries_of(Kind.PUBLISHED_CONSOLE) and not restricted:
         from cloudless.core.problems.console_problems import find_console_problems
 

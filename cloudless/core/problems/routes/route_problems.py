@@ -10,6 +10,7 @@ from cloudless.core.model import WorkloadRecord
 from cloudless.core.model.node_condition import PROXY_DOWN, SHUTTING_DOWN
 from cloudless.core.problem_actions import build_action
 from cloudless.core.problems.catalog import NAMES_SHOWN_MAX, build_problem, join_names
+from cloudless.core.problems.routes.access_problems import find_access_problems
 from cloudless.core.problems.routes.backend_problems import BackendAnalysis
 from cloudless.core.problems.routes.certificate_problems import find_certificate_problems
 from cloudless.core.problems.routes.route_facts import RouteFacts, is_scaled_to_zero, join_urls, name_of
@@ -19,9 +20,13 @@ _PROXY_FAILURES = frozenset({"node-offline", SHUTTING_DOWN, PROXY_DOWN, "proxy-f
 
 
 def find_route_problems(
-    view: View, others: Sequence[ClusterProblem], now_ms: int, may_see: Callable[[str], bool]
+    view: View,
+    others: Sequence[ClusterProblem],
+    now_ms: int,
+    may_see: Callable[[str], bool],
+    reports: Sequence[ClusterProblem] = (),
 ) -> list[ClusterProblem]:
-    """`others` are the problems of nodes and workloads that the caller may see."""
+    """`others` are the problems of nodes and workloads that the caller may see. `reports` come from coordinators."""
     stored = (workload.record for workload in view.workloads.values())
     exposed = (record for record in stored if record.spec.service.routes or _has_backends(record))
     records = sorted((r for r in exposed if not r.deleted_at_ms and may_see(r.namespace)), key=name_of)
@@ -31,7 +36,11 @@ def find_route_problems(
     routes = [entry for r in records for entry in routes_of(r) if entry.route.redirect or not is_scaled_to_zero(r)]
     no_proxy = _find_missing_proxy(facts, routes) if routes else None
     backends = (BackendAnalysis(facts, record).find_problem() for record in records if _has_backends(record))
-    return [*filter(None, (no_proxy, *backends)), *find_certificate_problems(facts, routes, no_proxy)]
+    return [
+        *filter(None, (no_proxy, *backends)),
+        *find_access_problems(facts, routes, reports),
+        *find_certificate_problems(facts, routes, no_proxy),
+    ]
 
 
 def _has_backends(record: WorkloadRecord) -> bool:

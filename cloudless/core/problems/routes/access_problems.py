@@ -1,0 +1,74 @@
+"""Report the faults that keep visitors from reaching a proxy.
+
+Coordinators find them with probes and share them in heartbeats. A shared report names no routes, because the visible
+routes depend on the caller.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from cloudless.core.cluster_problem import CRITICAL, ERROR, WARNING, ClusterProblem
+from cloudless.core.external_access.routes import HostPath
+from cloudless.core.model import RouteTls
+from cloudless.core.model.node_condition import PROXY_DOWN, SHUTTING_DOWN
+from cloudless.core.problems.catalog import OBJECTS_MAX, build_problem, join_names
+from cloudless.core.problems.routes.route_facts import RouteFacts, name_of
+from cloudless.core.state.cluster_view import Node
+
+PORT_BLOCKED = "proxy-port-blocked"
+ACCESS_KINDS = (PORT_BLOCKED,)
+
+
+def map_open_ports(node: Node) -> dict[str, int]:
+    """Return the ports on which the node's proxy should now accept connections, by URL scheme."""
+    info = node.info
+    if not (info and info.network and node.reachable) or info.restarting or info.stale or node.spec.draining:
+        return {}
+    if any(condition.kind in (PROXY_DOWN, SHUTTING_DOWN) for condition in info.conditions):
+        return {}
+    ports = {"http": info.network.http_port, "https": info.network.https_port}
+    return {scheme: port for scheme, port in ports.items() if port}
+
+
+def report_blocked_ports(node_id: str, ports: Mapping[str, int], observer_id: str) -> ClusterProblem:
+    named = f"port{'s' * (len(ports) > 1)} {join_names([str(port) for port in ports.values()])}"
+    return build_problem(
+        PORT_BLOCKED,
+        node_id,
+        f"a firewall probably blocks {named} of {node_id}: its proxy is running, but coordinator {observer_id} can no "
+        "longer connect to it",
+        f"Allow TCP {named} in the firewall of {node_id} (see `nft list ruleset` or `iptables -S`) and in your "
+        "provider's firewall. If you restrict access deliberately, allow the coordinators too.",
+        reason="-and-".join(ports),
+        nodes=[node_id],
+    )
+
+
+def find_access_problems(
+    facts: RouteFacts, routes: Sequence[HostPath], reports: Iterable[ClusterProblem]
+) -> Iterator[ClusterProblem]:
+    for report in reports:
+        if report.kind == PORT_BLOCKED:
+            yield from _assess_blocked_ports(facts, routes, report)
+
+
+def _assess_blocked_ports(
+    facts: RouteFacts, routes: Sequence[HostPath], report: ClusterProblem
+) -> Iterator[ClusterProblem]:
+    """An HTTPS route needs the HTTP port only for redirects and certificates."""
+    node = next((node for node in facts.proxy_nodes if node.id == report.subject), None)
+    schemes = report.reason.split("-and-")
+    down = [entry for entry in routes if ("http" if entry.route.tls is RouteTls.NONE else "https") in schemes]
+    affected = down or (routes if "http" in schemes else ())
+    if node and affected and map_open_ports(facts.view.nodes[node.id]):
+        # Behind a load balancer, it is common to admit only the load balancer.
+        severity = WARNING if node.has_load_balancers else CRITICAL if down else ERROR
+        causes = tuple(other.id for other in facts.list_problems([node.id]) if other.kind == "firewall-blocks")
+        yield _add_routes(facts, affected, replace(report, severity=severity, causes=causes))
+
+
+def _add_routes(facts: RouteFacts, routes: Sequence[HostPath], report: ClusterProblem) -> ClusterProblem:
+    workloads = tuple(sorted({name_of(entry.workload) for entry in routes}))
+    return replace(report, workloads=workloads, routes=tuple(sorted(facts.list_urls(routes[:OBJECTS_MAX]))))
