@@ -118,6 +118,7 @@ from cloudless.coordinator.problems.backup_presence import BackupPresence
 from cloudless.coordinator.problems.monitor import ProblemMonitor
 from cloudless.coordinator.problems.observations import observe_cluster
 from cloudless.coordinator.problems.proxy_port_check import ProxyPortCheck
+from cloudless.coordinator.problems.route_dns_check import RouteDnsCheck
 from cloudless.coordinator.problems.self_check import SelfCheck
 from cloudless.coordinator.recovery.process_restart import SHUTDOWN_TIMEOUT_S, read_restarts, schedule_restart
 from cloudless.coordinator.recovery.replica_watchdog import ReplicaWatchdog
@@ -295,6 +296,7 @@ class Components:
             "backup-presence": self.backup_presence.run,
             "self-check": self._build_self_check().run,
             "proxy-port-check": self._port_check.run,
+            "route-dns-check": self._dns_check.run,
             # agents
             "sessions": self.sessions.run,
             "service-map": self.sessions.maps.run,
@@ -566,6 +568,7 @@ class Components:
             get_view=lambda: self.replica.machine,
             is_linked=self.peers.linked,
         )
+        self._dns_check = RouteDnsCheck(clock=self.clock, get_view=lambda: self.replica.machine)
         observe = partial(observe_cluster, self.replica, self.members, self.peers, self.quota)
         self.problems = ProblemMonitor(self.replica, self.clock, observe)
         self._notifier_dependencies = NotifierDependencies(
@@ -589,7 +592,7 @@ class Components:
             backoff=self.backoff,
             get_member=lambda: self.supervisor.state,
             find_certificate=lambda: self.credentials.validity,
-            list_access_problems=lambda: self._port_check.problems,
+            list_access_problems=lambda: self._port_check.problems + self._dns_check.problems,
         )
 
     def _build_sessions(self) -> None:

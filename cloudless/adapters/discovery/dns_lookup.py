@@ -58,6 +58,10 @@ class LookupFailed(Exception):
     """Raised when a name lookup fails. The message contains a human-readable reason."""
 
 
+class NameNotFound(LookupFailed):
+    """The resolver works, and reports that the name does not exist or has no address."""
+
+
 class Lookup(Protocol):
     async def resolve(self, name: str, kind: LookupKind) -> LookupResult:
         """Look up the DNS records for a host name. Raises LookupFailed on an error or after `LOOKUP_TIMEOUT_S`."""
@@ -97,7 +101,7 @@ class NetworkLookup:
             # Explicitly configured servers are meant for these exact names, so do not apply the host's search domains.
             answer = await resolver.resolve(name, kind.value, search=not self._servers, raise_on_no_answer=False)
         except dns.resolver.NXDOMAIN:
-            raise LookupFailed("the name does not exist") from None
+            raise NameNotFound("the name does not exist") from None
         except dns.resolver.NoNameservers:
             raise LookupFailed("none of the DNS servers could answer the query") from None
         except dns.exception.Timeout:
@@ -160,7 +164,8 @@ class SystemResolver:
             addresses = dict.fromkeys(str(answer[4][0]) for answer in answers)
             result = LookupResult(tuple(LookupRecord(address) for address in addresses), SYSTEM_TTL_S)
         except (OSError, UnicodeError) as error:
-            result = LookupFailed(getattr(error, "strerror", None) or str(error))
+            is_missing = isinstance(error, socket.gaierror) and error.errno in (socket.EAI_NONAME, socket.EAI_NODATA)
+            result = (NameNotFound if is_missing else LookupFailed)(getattr(error, "strerror", None) or str(error))
         with contextlib.suppress(RuntimeError):  # the event loop has closed in the meantime
             loop.call_soon_threadsafe(self._set_result, name, pending, result)
 

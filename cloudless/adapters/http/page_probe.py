@@ -13,7 +13,14 @@ from urllib.parse import quote, urljoin, urlsplit
 
 from cloudless.adapters.http.probes import BODY_BYTES_MAX, DRAIN_S
 from cloudless.core.model import Route, RouteProtocol, RouteTls
-from cloudless.core.model.service_fault import APPLICATION_ERROR, INVALID_RESPONSE, REFUSED, TIMEOUT, UNREACHABLE
+from cloudless.core.model.service_fault import (
+    APPLICATION_ERROR,
+    INVALID_RESPONSE,
+    REDIRECT_LOOP,
+    REFUSED,
+    TIMEOUT,
+    UNREACHABLE,
+)
 from cloudless.core.network.proxy.request_log import hash_page
 from cloudless.core.network.route_health.detector import ProbeResult
 from cloudless.core.network.route_health.traffic import is_failure
@@ -22,6 +29,8 @@ from cloudless.core.text.urls import is_below
 CONNECT_TIMEOUT_S = 2.0
 RESPONSE_TIMEOUT_S = 9.0
 REDIRECTS_MAX = 2
+VISITS_MAX = 2
+"""A page may redirect to itself once to set a cookie."""
 _URL_PUNCTUATION = "%/?=&:@!$'()*+,;"
 
 
@@ -36,14 +45,19 @@ class PageProbe:
         self._prefix = route.paths[0] if route.paths else "/"
         self._socket: socket.socket | None = None
         self._is_aborted = False
+        self._cookies: dict[str, str] = {}
 
     def run(self) -> ProbeResult:
         """This call blocks. For a gRPC route, it only opens a connection."""
         deadline = threading.Timer(self._timeout_s, self.abort)  # a socket timeout does not limit a trickling response
         deadline.start()
         try:
-            target = self._prefix
-            for _ in range(REDIRECTS_MAX + 1):
+            target, result = self._prefix, ProbeResult()
+            visited: list[str] = []
+            while len({*visited, target}) <= REDIRECTS_MAX + 1:
+                if visited.count(target) == VISITS_MAX:
+                    return replace(result, reason=REDIRECT_LOOP) if target == self._prefix else result
+                visited.append(target)
                 result, location = self._request(target)
                 if target != self._prefix:
                     result = replace(result, redirected_to=hash_page(quote(target, _URL_PUNCTUATION)))
@@ -90,6 +104,8 @@ class PageProbe:
                 with suppress(OSError, HTTPException):  # servers log an error if a client disconnects early
                     stream.settimeout(DRAIN_S)
                     response.read(BODY_BYTES_MAX)
+                for cookie in response.headers.get_all("Set-Cookie", ()):
+                    self._cookies[cookie.partition("=")[0]] = cookie.partition(";")[0]
                 reason = APPLICATION_ERROR if is_failure(response.status) else ""
                 return ProbeResult(reason, response.status), response.getheader("Location", "")
 
@@ -99,6 +115,7 @@ class PageProbe:
             "User-Agent": "cloudless-probe",
             "Accept": "*/*",
             "Connection": "close",
+            "Cookie": "; ".join(self._cookies.values()),
             "X-Forwarded-Host": self._host,
             "X-Forwarded-Proto": "http" if self._route.tls is RouteTls.NONE else "https",
             "X-Forwarded-Prefix": quote(self._prefix.rstrip("/")) if self._route.strip_path else "",
@@ -110,6 +127,6 @@ class PageProbe:
         if location and HTTPStatus.MULTIPLE_CHOICES <= status < HTTPStatus.BAD_REQUEST:
             with suppress(ValueError):
                 url = urlsplit(urljoin(f"http://{self._host}{target}", location))
-                if url.hostname == self._host and is_below(url.path, self._prefix):
-                    return f"{url.path}?{url.query}".removesuffix("?")
+                if url.hostname == self._host and is_below(path := url.path or "/", self._prefix):
+                    return f"{path}?{url.query}".removesuffix("?")
         return ""

@@ -13,6 +13,7 @@ FAULT_TASKS_MAX = 8
 # The reasons that a proxy node reports for a route.
 APPLICATION_ERROR = "application-error"
 MISSING_CONTENT = "missing-content"
+REDIRECT_LOOP = "redirect-loop"
 REFUSED = "connection-refused"
 INVALID_RESPONSE = "invalid-response"
 UNREACHABLE = "unreachable"

@@ -204,7 +204,7 @@ _WORKLOADS = (
 )
 _ROUTES = (
     ProblemKind("route-failing", CRITICAL,
-        "Requests to a workload's routes keep failing with a 5xx status or get no response."),
+        "Requests to a workload's routes keep failing with a 5xx status, redirect in a loop or get no response."),
     ProblemKind("route-port-closed", CRITICAL,
         "A running task does not listen on a routed port or a published TCP port. This is a warning for a published "
         "port that has never been open, if the workload serves another port."),
@@ -212,6 +212,8 @@ _ROUTES = (
     ProblemKind("proxy-port-blocked", CRITICAL,
         "A port of a running proxy is no longer reachable, probably because of a firewall. This is an error if HTTPS "
         "routes lose only the HTTP port, and a warning behind a load balancer."),
+    ProblemKind("route-dns-missing", CRITICAL, "A route's host name used to resolve, but now has no address."),
+    ProblemKind("route-dns-moved", WARNING, "A route's host name stopped pointing to a proxy node in the last hour."),
     ProblemKind("certificate-missing", CRITICAL,
         "No valid certificate covers a route's host, or the first order for the host has failed."),
     ProblemKind("certificate-expired", CRITICAL, "The certificate of a route's host has expired."),

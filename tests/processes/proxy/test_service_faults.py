@@ -168,3 +168,13 @@ async def test_a_failure_is_confirmed_promptly_among_many_tasks(monkeypatch):
 def test_a_damaged_file_is_ignored(tmp_path, content):
     (tmp_path / FILE_NAME).write_bytes(content)
     assert load_faults(tmp_path) == ({}, [])
+
+
+@pytest.mark.parametrize(("cookie", "reason"), [("session=1", "redirect-loop"), ("seen=1; Path=/", "")])
+async def test_a_probe_distinguishes_a_redirect_loop_from_a_cookie_check(node, cookie, reason):
+    async def respond(request):
+        headers = {"Location": f"https://{request.host}", "Set-Cookie": cookie}
+        return web.Response(status=200 if "seen" in request.cookies else 301, headers=headers)
+
+    node._answer = respond
+    assert (await asyncio.to_thread(PageProbe(ROUTE, (HOST, await node.start_task())).run)).reason == reason

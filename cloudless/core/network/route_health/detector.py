@@ -16,6 +16,7 @@ from cloudless.core.model.service_fault import (
     FAULT_TASKS_MAX,
     MISSING_CONTENT,
     NO_READY_TASK,
+    REDIRECT_LOOP,
     REFUSED,
     TIMEOUT,
     UNREACHABLE,
@@ -37,6 +38,8 @@ _MISSING = (403, 404)
 """A web server returns these statuses for a lost document root. They count only if an earlier probe got the page."""
 _REJECTED = (401, 403, 405, 413, 429)
 """These requests are rejected before the page runs, so they do not show that it works again."""
+_REDIRECTS = (301, 302, 303, 307, 308)
+LOOP_REDIRECTS_MIN = 5
 PROBE_PAUSE_S = 25.0
 """The minimum time between probes while the home page works."""
 NO_TASK_S = 60.0
@@ -92,7 +95,7 @@ class RouteDetector:
         self._traffic = Traffic(home)
         self._task_ids: tuple[str, ...] = ()
         self._had_tasks = self._is_suspected = self._has_passed_probe = self._is_home_working = False
-        self._expects_home_page = False
+        self._expects_home_page = self._are_visitors_looping = False
         self._failing: dict[str, _FailingTask] = {}
         self._unserved_since_s: float | None = None
         self._probed_at_s = self._probe_failed_at_s = self._failed_at_s = self._updated_at_s = -inf
@@ -103,6 +106,7 @@ class RouteDetector:
         """Continue an outage that was reported before the agent restarted."""
         self.outage, self._failed_at_s, self._updated_at_s = outage, now_s, now_s
         self._expects_home_page = outage.fault.reason == MISSING_CONTENT
+        self._are_visitors_looping = outage.fault.reason == REDIRECT_LOOP
         for page in outage.pages:
             self._traffic.record_success(page, now_s - SUSTAINED_S)
 
@@ -122,6 +126,7 @@ class RouteDetector:
         self._had_tasks, self._unserved_since_s = True, None
         self._traffic.record(responses, now_s)
         self._is_suspected |= self._needs_probe(responses)
+        self._track_redirects(responses)
         if self.outage is not None:
             self._update_recovery(self.outage, responses, now_s)
         has_failures = any(is_failure(status) for _, status in responses)
@@ -169,10 +174,25 @@ class RouteDetector:
             return True
         return _is_suspicious(home) or _is_suspicious(pages or responses)
 
+    def _track_redirects(self, responses: Responses) -> None:
+        """A visitor in a loop causes a burst of redirects, whereas a normal redirect is followed by a page."""
+        redirects = sum(n for (_, status), n in _select(responses, self._home).items() if status in _REDIRECTS)
+        served = {
+            (page, status): n
+            for (page, status), n in responses.items()
+            if page and status in SUCCESSES and status not in _REDIRECTS
+        }
+        if _select(served, self._home) or 0 < redirects <= sum(served.values()):
+            self._are_visitors_looping = False
+        elif redirects >= max(LOOP_REDIRECTS_MIN, 2 * sum(served.values())):
+            self._are_visitors_looping = self._is_suspected = True
+
     def _affects_visitors(self, result: ProbeResult, since_s: float) -> bool:
         """An application may reject only the probe, or have no home page."""
         if result.reason in (REFUSED, UNREACHABLE):
             return True
+        if result.reason == REDIRECT_LOOP:
+            return self._are_visitors_looping
         if result.reason == MISSING_CONTENT:
             return not self._traffic.has_any_success(since_s)
         if self._traffic.has_succeeded([result.redirected_to] if result.redirected_to else self._home, since_s):

@@ -18,7 +18,9 @@ from cloudless.core.problems.routes.route_facts import RouteFacts, name_of
 from cloudless.core.state.cluster_view import Node
 
 PORT_BLOCKED = "proxy-port-blocked"
-ACCESS_KINDS = (PORT_BLOCKED,)
+DNS_MISSING = "route-dns-missing"
+DNS_MOVED = "route-dns-moved"
+ACCESS_KINDS = (PORT_BLOCKED, DNS_MISSING, DNS_MOVED)
 
 
 def map_open_ports(node: Node) -> dict[str, int]:
@@ -46,12 +48,36 @@ def report_blocked_ports(node_id: str, ports: Mapping[str, int], observer_id: st
     )
 
 
+def report_missing_name(host: str) -> ClusterProblem:
+    return build_problem(
+        DNS_MISSING,
+        host,
+        f"the DNS name {host} no longer resolves to an address",
+        "Restore its A, AAAA or CNAME record, and check that the domain has not expired. If you no longer use the "
+        "name, remove it from its routes.",
+    )
+
+
+def report_moved_name(host: str, addresses: Sequence[str]) -> ClusterProblem:
+    return build_problem(
+        DNS_MOVED,
+        host,
+        f"the DNS name {host} now points to {join_names(addresses)} instead of a proxy node",
+        "Restore its DNS records, unless you have added a CDN or a load balancer. This warning ends after an hour.",
+    )
+
+
 def find_access_problems(
     facts: RouteFacts, routes: Sequence[HostPath], reports: Iterable[ClusterProblem]
 ) -> Iterator[ClusterProblem]:
     for report in reports:
         if report.kind == PORT_BLOCKED:
             yield from _assess_blocked_ports(facts, routes, report)
+        elif report.kind in ACCESS_KINDS:
+            affected = [entry for entry in routes if entry.host == report.subject]
+            for namespace in sorted({entry.workload.namespace for entry in affected}):
+                own = [entry for entry in affected if entry.workload.namespace == namespace]
+                yield _add_routes(facts, own, replace(report, id=f"{report.kind}/{namespace}/{report.subject}"))
 
 
 def _assess_blocked_ports(

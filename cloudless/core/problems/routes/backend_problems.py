@@ -150,6 +150,7 @@ class BackendAnalysis:
             reasons.REFUSED: f"connections from the proxy on {proxies} to {subject} on {hosts} are refused",
             reasons.UNREACHABLE: f"the proxy on {proxies} cannot reach {subject} on {hosts}",
             reasons.MISSING_CONTENT: f"{subject} no longer serves its home page, so its files may be missing",
+            reasons.REDIRECT_LOOP: f"{subject} redirects its home page in a loop",
             reasons.TIMEOUT: f"{subject} accepts connections but does not respond",
             reasons.INVALID_RESPONSE: f"{subject} closes connections without a valid HTTP response",
         }.get(fault.reason, f"{subject} {meaning}")
@@ -164,6 +165,10 @@ class BackendAnalysis:
         logs, restart = self._build_action("workload logs"), self._build_action("workload restart")
         if fault.reason == reasons.TIMEOUT:
             return f"Run {logs} to find the cause. If the application hangs, run {restart}.", [logs, restart]
+        if fault.reason == reasons.REDIRECT_LOOP:
+            return f"Check the application's base URL, and make it trust the X-Forwarded-Proto header. See {logs}.", [
+                logs
+            ]
         protocol = " Check the route's `port` and `protocol`." * (fault.reason == reasons.INVALID_RESPONSE)
         return f"Run {logs} to find the cause.{protocol}", [logs]
 
@@ -224,7 +229,7 @@ class BackendAnalysis:
 def _describe_effect(fault: ServiceFault) -> str:
     if fault.reason == reasons.TIMEOUT:
         return "time out"
-    if fault.reason == reasons.UNREACHABLE:
+    if fault.reason in (reasons.UNREACHABLE, reasons.REDIRECT_LOOP):
         return "fail"
     return f"fail with status {fault.status or 502}"
 

@@ -5,7 +5,14 @@ from dataclasses import replace
 
 import pytest
 
+from cloudless.adapters.discovery.dns_lookup import SystemResolver
 from cloudless.coordinator.problems.proxy_port_check import FAILURES_MIN, RETENTION_S, ProxyPortCheck, can_connect
+from cloudless.coordinator.problems.route_dns_check import (
+    CONFIRMATIONS_MIN,
+    LOOKUP_PERIOD_S,
+    MOVED_WARNING_S,
+    RouteDnsCheck,
+)
 from cloudless.core.model import NodeNetwork, RouteTls
 from cloudless.core.problems.routes.access_problems import ACCESS_KINDS
 from tests.unit.core.problems.test_route_problems import HOST, build_site
@@ -23,6 +30,22 @@ class Site:
         self.ports = ProxyPortCheck(
             own_id="h1", clock=self, get_view=lambda: self.shop.view, is_linked=lambda _: False, connect=self.connect
         )
+        self.dns = RouteDnsCheck(clock=self, get_view=lambda: self.shop.view, lookup=self, ignored_suffixes=())
+        self.queries = []
+
+    async def resolve(self, name, kind):
+        self.queries.append(name)
+        return await SystemResolver(self.getaddrinfo).resolve(name)
+
+    def getaddrinfo(self, *_, **__):
+        if isinstance(self.answer, int):
+            raise socket.gaierror(self.answer, "failed")
+        return [(0, 0, 0, "", (self.answer, 0))]
+
+    async def set_dns(self, answer, rounds=CONFIRMATIONS_MIN):
+        self.answer = answer
+        self.now_s += LOOKUP_PERIOD_S
+        return await self.run(self.dns, rounds)
 
     def monotonic_s(self):
         return self.now_s
@@ -99,3 +122,32 @@ async def test_only_a_listening_port_is_reachable():
         assert not await can_connect(*server.getsockname())
         server.listen()
         assert await can_connect(*server.getsockname())
+
+
+@pytest.mark.parametrize("missing", [socket.EAI_NONAME, socket.EAI_NODATA])
+async def test_a_name_is_missing_only_if_it_has_resolved_and_the_resolver_works(missing):
+    site = Site()
+    for answer in (missing, "198.51.100.1", socket.EAI_AGAIN):
+        assert not await site.set_dns(answer)
+    assert site.queries == [f"{HOST}."] * 3
+    assert not await site.set_dns(missing, CONFIRMATIONS_MIN - 1)
+    [problem] = await site.set_dns(missing, 1)
+    assert (problem.id, problem.severity) == (f"route-dns-missing/shop/{HOST}", "critical")
+    assert not site.list_problems("other")
+    assert await site.set_dns(socket.EAI_AGAIN) == [problem]
+    assert not await site.set_dns(PROXY, 1)
+
+
+async def test_the_warning_about_a_moved_name_expires():
+    site = Site()
+    assert not await site.set_dns(PROXY)
+    [problem] = await site.set_dns("198.51.100.1")
+    assert (problem.kind, problem.severity) == ("route-dns-moved", "warning")
+    site.now_s += MOVED_WARNING_S
+    assert not await site.set_dns("198.51.100.1")
+
+
+async def test_reserved_names_are_not_resolved():
+    site = Site()
+    await RouteDnsCheck(clock=site, get_view=lambda: site.shop.view, lookup=site).check()
+    assert not site.queries

@@ -47,7 +47,7 @@ class Site:
     def probe(self, task):
         self.probes += 1
         status = self.respond("/", task)
-        return ProbeResult({0: "timeout", 500: "application-error"}.get(status, ""), status)
+        return ProbeResult({0: "timeout", 301: "redirect-loop", 500: "application-error"}.get(status, ""), status)
 
 
 def working_site(*tasks):
@@ -206,3 +206,22 @@ def test_a_visitor_without_a_password_causes_neither_a_probe_nor_an_all_clear():
         site.fail("/a", "/b", status=status)
         site.run(60, PAGES)
     assert site.fault.status == 500
+
+
+def test_a_redirect_loop_is_reported_after_one_visit_and_ends_without_visitors():
+    site = working_site()
+    site.fail("/", status=301)
+    site.run(10, ["/"], every_s=0.25)
+    site.run(35)
+    assert site.fault.reason == "redirect-loop"
+    site.run(600, ["/a"])
+    site.fail()
+    site.run(25)
+    assert site.reports[2:] == [None]
+
+
+def test_a_loop_that_affects_only_the_probe_is_ignored():
+    site = Site()
+    site.fail("/", status=301)
+    site.run(600, ["/", "/login"], every_s=0.1)
+    assert site.reports == [None]

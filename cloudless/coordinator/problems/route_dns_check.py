@@ -1,0 +1,95 @@
+"""Resolve the host names of routes periodically, and report those that have disappeared or left the proxies."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from math import inf
+
+from cloudless.adapters.discovery.dns_lookup import Lookup, LookupFailed, LookupKind, NameNotFound, NetworkLookup
+from cloudless.core.cluster_problem import ClusterProblem
+from cloudless.core.external_access.node_network_status import list_nodes
+from cloudless.core.external_access.routes import list_routes
+from cloudless.core.problems.routes.access_problems import report_missing_name, report_moved_name
+from cloudless.core.state.cluster_view import View
+from cloudless.ports import Clock
+
+CHECK_PERIOD_S = 10.0
+LOOKUP_PERIOD_S = 50.0
+LOOKUPS_MAX = 4
+CONFIRMATIONS_MIN = 3
+MOVED_WARNING_S = 3600.0
+PROBLEMS_MAX = 16
+"""Limits the size of the heartbeats that carry the problems."""
+_RESERVED_SUFFIXES = tuple(".test .example .invalid .local .localhost .example.com .example.net .example.org".split())
+
+
+@dataclass(slots=True)
+class _History:
+    """`changes` counts the consecutive lookups that found a missing or moved name."""
+
+    due_s: float = -inf
+    at_proxy_s: float = -inf
+    has_resolved: bool = False
+    changes: int = 0
+    problem: ClusterProblem | None = None
+
+
+@dataclass(slots=True, kw_only=True)
+class RouteDnsCheck:
+    clock: Clock
+    get_view: Callable[[], View]
+    lookup: Lookup = field(default_factory=NetworkLookup)
+    ignored_suffixes: tuple[str, ...] = _RESERVED_SUFFIXES
+    _hosts: dict[str, _History] = field(default_factory=dict)
+
+    @property
+    def problems(self) -> list[ClusterProblem]:
+        problems = (history.problem for history in self._hosts.values() if history.problem)
+        return sorted(problems, key=lambda problem: problem.id)[:PROBLEMS_MAX]
+
+    async def run(self) -> None:
+        while True:
+            await self.clock.sleep(CHECK_PERIOD_S)
+            await self.check()
+
+    async def check(self) -> None:
+        view, now_s = self.get_view(), self.clock.monotonic_s()
+        hosts = filter(self._is_checked, (entry.host for entry in list_routes(view)))
+        self._hosts = {host: self._hosts.get(host) or _History() for host in hosts}
+        if due := sorted((history.due_s, host) for host, history in self._hosts.items() if history.due_s <= now_s):
+            nodes = [node for node in list_nodes(view, restricted=False) if node.proxy]
+            proxies = {address for node in nodes for address in (node.host, *node.network.addresses)}
+            await asyncio.gather(*(self._check_host(host, proxies, now_s) for _, host in due[:LOOKUPS_MAX]))
+
+    def _is_checked(self, host: str) -> bool:
+        is_name = "*" not in host and "." in host and not host.rpartition(".")[2].isdigit()
+        return is_name and not f".{host}".endswith(self.ignored_suffixes)
+
+    async def _check_host(self, host: str, proxies: set[str], now_s: float) -> None:
+        history = self._hosts[host]
+        history.due_s = now_s + LOOKUP_PERIOD_S
+        try:
+            result = await self.lookup.resolve(f"{host}.", LookupKind.MACHINE)  # the dot disables search domains
+            addresses = sorted(record.host for record in result.records)
+        except NameNotFound:
+            addresses = []
+        except LookupFailed:
+            return
+        history.has_resolved |= bool(addresses)
+        problem = None
+        if proxies.intersection(addresses):
+            history.at_proxy_s = now_s
+        elif not addresses and history.has_resolved:
+            problem = report_missing_name(host)
+        elif now_s - history.at_proxy_s < MOVED_WARNING_S:
+            problem = report_moved_name(host, addresses)
+        if problem is None or (history.problem and history.problem.id != problem.id):
+            history.changes, history.problem = 0, None
+        if problem:
+            history.changes += 1
+            if history.changes >= CONFIRMATIONS_MIN:
+                history.problem = problem
+            else:
+                history.due_s = -inf
