@@ -21,6 +21,7 @@ PORT_BLOCKED = "proxy-port-blocked"
 DNS_MISSING = "route-dns-missing"
 DNS_MOVED = "route-dns-moved"
 ACCESS_KINDS = (PORT_BLOCKED, DNS_MISSING, DNS_MOVED)
+_BOTH_PORTS = "http-and-https"
 
 
 def map_open_ports(node: Node) -> dict[str, int]:
@@ -43,7 +44,7 @@ def report_blocked_ports(node_id: str, ports: Mapping[str, int], observer_id: st
         "longer connect to it",
         f"Allow TCP {named} in the firewall of {node_id} (see `nft list ruleset` or `iptables -S`) and in your "
         "provider's firewall. If you restrict access deliberately, allow the coordinators too.",
-        reason="-and-".join(ports),
+        reason=_BOTH_PORTS if len(ports) > 1 else next(iter(ports)),
         nodes=[node_id],
     )
 
@@ -85,7 +86,7 @@ def _assess_blocked_ports(
 ) -> Iterator[ClusterProblem]:
     """An HTTPS route needs the HTTP port only for redirects and certificates."""
     node = next((node for node in facts.proxy_nodes if node.id == report.subject), None)
-    schemes = report.reason.split("-and-")
+    schemes = ("http", "https") if report.reason == _BOTH_PORTS else (report.reason,)
     down = [entry for entry in routes if ("http" if entry.route.tls is RouteTls.NONE else "https") in schemes]
     affected = down or (routes if "http" in schemes else ())
     if node and affected and map_open_ports(facts.view.nodes[node.id]):
