@@ -21,7 +21,11 @@ from cloudless.core.model.node_condition import (
 from cloudless.core.model.service_fault import ServiceFault
 from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.catalog import build_problem, join_names
-from cloudless.core.problems.routes.dependencies import find_frozen_workload, find_unavailable_dependencies
+from cloudless.core.problems.routes.dependencies import (
+    find_frozen_workload,
+    find_unavailable_dependencies,
+    list_dependencies,
+)
 from cloudless.core.problems.routes.route_facts import Report, RouteFacts, join_urls, name_of, to_sentence
 
 START_GRACE_MS = 60_000
@@ -145,11 +149,12 @@ class BackendAnalysis:
     def _describe_cause(self, fault: ServiceFault, proxies: str, hosts: str) -> str:
         subject = self._name_tasks([fault]) if fault.partial and fault.tasks else self._name
         meaning = _STATUS_MEANINGS.get(fault.status, "reports an application error")
+        loss = "unreadable or missing" if fault.status == 403 else "missing"
         return {
             reasons.NO_READY_TASK: f"{self._name} has no ready task",
             reasons.REFUSED: f"connections from the proxy on {proxies} to {subject} on {hosts} are refused",
             reasons.UNREACHABLE: f"the proxy on {proxies} cannot reach {subject} on {hosts}",
-            reasons.MISSING_CONTENT: f"{subject} no longer serves its home page, so its files may be missing",
+            reasons.MISSING_CONTENT: f"{subject} no longer serves its home page, so its files may be {loss}",
             reasons.REDIRECT_LOOP: f"{subject} redirects its home page in a loop",
             reasons.TIMEOUT: f"{subject} accepts connections but does not respond",
             reasons.INVALID_RESPONSE: f"{subject} closes connections without a valid HTTP response",
@@ -163,12 +168,15 @@ class BackendAnalysis:
             explain = self._build_action("workload explain")
             return f"Run {explain} to see why.", [explain]
         logs, restart = self._build_action("workload logs"), self._build_action("workload restart")
+        backends = list_dependencies(self._facts, self._record)
+        also = f" Also check {join_names(backends)}, on which it depends." if backends else ""
+        if fault.reason == reasons.APPLICATION_ERROR:
+            return f"Run {logs} to find the cause.{also}", [logs]
         if fault.reason == reasons.TIMEOUT:
-            return f"Run {logs} to find the cause. If the application hangs, run {restart}.", [logs, restart]
+            return f"Run {logs} to find the cause.{also} If the application hangs, run {restart}.", [logs, restart]
         if fault.reason == reasons.REDIRECT_LOOP:
-            return f"Check the application's base URL, and make it trust the X-Forwarded-Proto header. See {logs}.", [
-                logs
-            ]
+            check = "Check the application's base URL, and make it trust the X-Forwarded-Proto header."
+            return f"{check} See {logs}.", [logs]
         protocol = " Check the route's `port` and `protocol`." * (fault.reason == reasons.INVALID_RESPONSE)
         return f"Run {logs} to find the cause.{protocol}", [logs]
 

@@ -48,6 +48,13 @@ def find_unavailable_dependencies(
             yield dependency
 
 
+def list_dependencies(facts: RouteFacts, record: WorkloadRecord) -> list[str]:
+    """Return the declared dependencies that appear to work. A lock or a changed password leaves a database ready."""
+    neighbors = _map_neighbors(facts, record)
+    declared = (neighbors[name] for name in _list_declared(record, neighbors) if name in neighbors)
+    return [name_of(other) for other in declared if _examine(facts, other) is None]
+
+
 def find_frozen_workload(facts: RouteFacts, record: WorkloadRecord, since_ms: int) -> str:
     """Return the name of the workload, or of a possible dependency, if a backup has frozen it. Otherwise return ""."""
     neighbors = _map_neighbors(facts, record)

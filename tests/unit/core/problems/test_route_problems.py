@@ -99,6 +99,13 @@ def test_an_unavailable_database_is_named(disable, text, causes):
     assert find(shop).causes == causes
 
 
+@pytest.mark.parametrize("reason", ["application-error", "timeout"])
+def test_the_fix_names_a_database_that_appears_to_work(reason):
+    shop = build_site(after=(StartAfter(workload="db"),))
+    report(shop, "h2", reason, route=HOST, status=500)
+    assert "Also check shop/db" in find(shop).fix
+
+
 def test_a_service_that_was_stopped_long_ago_is_not_blamed():
     shop = build_site()
     scale_to_zero(shop, "db")
