@@ -38,6 +38,7 @@ from cloudless.coordinator.api.events import EventHandlers
 from cloudless.coordinator.api.identity import IdentityAdmin
 from cloudless.coordinator.api.lazy_handlers import HandlerContext, LazyHandlers
 from cloudless.coordinator.api.logs.handlers import LogHandlers
+from cloudless.coordinator.api.logs.recent_output import read_recent_output
 from cloudless.coordinator.api.maintenance import MaintenanceHandlers
 from cloudless.coordinator.api.members import MemberHandlers
 from cloudless.coordinator.api.namespaces import NamespaceHandlers
@@ -115,6 +116,7 @@ from cloudless.coordinator.peers.heartbeat_stream import grpc_dial
 from cloudless.coordinator.peers.one_shot_rpc import query_bootstrap_status
 from cloudless.coordinator.peers.store_health import describe_health_problem
 from cloudless.coordinator.problems.backup_presence import BackupPresence
+from cloudless.coordinator.problems.log_check import LogCheck
 from cloudless.coordinator.problems.monitor import ProblemMonitor
 from cloudless.coordinator.problems.observations import observe_cluster
 from cloudless.coordinator.problems.proxy_port_check import ProxyPortCheck
@@ -297,6 +299,7 @@ class Components:
             "self-check": self._build_self_check().run,
             "proxy-port-check": self._port_check.run,
             "route-dns-check": self._dns_check.run,
+            "log-check": self._log_check.run,
             # agents
             "sessions": self.sessions.run,
             "service-map": self.sessions.maps.run,
@@ -570,7 +573,12 @@ class Components:
         )
         self._dns_check = RouteDnsCheck(clock=self.clock, get_view=lambda: self.replica.machine)
         observe = partial(observe_cluster, self.replica, self.members, self.peers, self.quota)
-        self.problems = ProblemMonitor(self.replica, self.clock, observe)
+        self._log_check = LogCheck(
+            self.clock,
+            lambda: self.replica.machine,
+            lambda *request: read_recent_output(self.replica.machine, self.credentials.dialler, *request),
+        )
+        self.problems = ProblemMonitor(self.replica, self.clock, observe, self._log_check)
         self._notifier_dependencies = NotifierDependencies(
             self.settings.node_id,
             self.replica,

@@ -15,6 +15,7 @@ from dataclasses import replace
 from loguru import logger
 
 from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
+from cloudless.coordinator.problems.log_check import LogCheck
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.problem_groups.arrangement import arrange_problems
@@ -48,7 +49,14 @@ class ProblemMonitor:
     `observe` returns the facts that are not stored in etcd. Without it, the coordinators are assumed to be healthy.
     """
 
-    def __init__(self, replica: Replica, clock: Clock, observe: Callable[[], Observations] | None = None) -> None:
+    def __init__(
+        self,
+        replica: Replica,
+        clock: Clock,
+        observe: Callable[[], Observations] | None = None,
+        logs: LogCheck | None = None,
+    ) -> None:
+        self._logs = logs
         self._replica = replica
         self._clock = clock
         self._observe = observe or (lambda: Observations(leader_id="unknown"))
@@ -73,6 +81,8 @@ class ProblemMonitor:
         """Return the problems of all namespaces."""
         problems = self._list(restricted=False)
         self._since_ms = {problem.id: problem.since_ms for problem in problems}
+        if self._logs is not None:
+            self._logs.track(problems)
         return problems
 
     def list_visible(self) -> list[ClusterProblem]:
@@ -102,7 +112,7 @@ class ProblemMonitor:
         found = list_problems(view, self._observe(), workloads, now_ms, is_visible, restricted=restricted, guard=guard)
         if errors:
             found.append(report_failed_rules(errors))
-        problems = [self._add_start_time(problem) for problem in found]
+        problems = [self._add_start_time(self._logs.annotate(problem) if self._logs else problem) for problem in found]
         problems = guard.run(arrange_problems, view, problems, now_ms) or problems
         for rule in errors.keys() - self._logged_rules:
             logger.opt(exception=errors[rule]).error("cannot list all problems, because {} failed", rule)

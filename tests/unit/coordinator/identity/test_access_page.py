@@ -68,9 +68,10 @@ BY_ID = {
     *(f"TaskService/{name}" for name in ("ExecTaskAsUser", "CopyTaskFiles", "ListTaskProcesses", "GetTaskImage")),
     *(f"TaskService/{name}" for name in ("SignalTask", "SetTaskStopTimeout")),
     "NetworkService/ExplainRoute",
+    *(f"NotificationService/{name}" for name in ("SilenceProblem", "UnsilenceProblem")),
 }
-"""These methods specify no namespace. The authorizer admits them, and their handlers return "not found" for objects
-in other namespaces (see `test_visibility`, `test_task_commands` and `test_network`)."""
+"""These methods specify no namespace. The authorizer admits them, and their handlers reject objects
+in other namespaces (see `test_visibility`, `test_task_commands`, `test_silences` and `test_network`)."""
 REFUSED = {grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNAUTHENTICATED}
 
 

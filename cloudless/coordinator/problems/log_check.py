@@ -1,0 +1,72 @@
+"""Read the recent output of failing workloads, and add the errors that it shows to their problems."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from math import inf
+
+from cloudless.core.cluster_problem import ClusterProblem
+from cloudless.core.problems.workloads.logged_errors import CRASH_KINDS, classify_output, select_tasks
+from cloudless.core.state import Task, View
+from cloudless.errors import CloudlessError
+from cloudless.ports import Clock
+
+PERIOD_S = 5.0
+REFRESH_S = 30.0
+PROBLEMS_PER_PERIOD = 4
+LEAD_TIME_S = 15.0
+"""The first error can be logged this long before a probe detects the failure."""
+
+ReadOutput = Callable[[Task, float, bool], Awaitable[str]]
+"""Takes a task, the maximum age of the output or 0, and whether to read the previous attempt."""
+
+
+class LogCheck:
+    def __init__(self, clock: Clock, get_view: Callable[[], View], read_output: ReadOutput) -> None:
+        self._clock = clock
+        self._get_view = get_view
+        self._read_output = read_output
+        self._problems: dict[str, ClusterProblem] = {}
+        self._notes: dict[str, str] = {}
+        self._read_at_s: dict[str, float] = {}
+
+    def track(self, problems: Sequence[ClusterProblem]) -> None:
+        """Set the current problems of all namespaces."""
+        self._problems = {problem.id: problem for problem in problems}
+        for problem_id in self._read_at_s.keys() - self._problems.keys():
+            del self._read_at_s[problem_id]
+            self._notes.pop(problem_id, None)
+
+    def annotate(self, problem: ClusterProblem) -> ClusterProblem:
+        note = self._notes.get(problem.id)
+        return replace(problem, message=f"{problem.message}; {note}") if note else problem
+
+    async def run(self) -> None:
+        while True:
+            await self._clock.sleep(PERIOD_S)
+            await self.check()
+
+    async def check(self) -> None:
+        view, now_s = self._get_view(), self._clock.monotonic_s()
+        reads: list[Awaitable[None]] = []
+        for problem in sorted(self._problems.values(), key=lambda problem: self._read_at_s.get(problem.id, -inf)):
+            if len(reads) == PROBLEMS_PER_PERIOD or now_s - self._read_at_s.get(problem.id, -inf) < REFRESH_S:
+                break
+            if tasks := select_tasks(view, problem):
+                self._read_at_s[problem.id] = now_s
+                reads.append(self._update_note(problem, tasks))
+        await asyncio.gather(*reads)
+
+    async def _update_note(self, problem: ClusterProblem, tasks: Sequence[Task]) -> None:
+        """An earlier note remains if its error has left the end of the log."""
+        is_crash = problem.kind in CRASH_KINDS
+        age_s = 0.0 if is_crash else max(0, self._clock.wall_ms() - problem.since_ms) / 1000 + LEAD_TIME_S
+        for task in tasks:
+            with suppress(CloudlessError):
+                output = await self._read_output(task, age_s, is_crash and not task.ended)
+                if (error := classify_output(output)) and problem.id in self._read_at_s:
+                    self._notes[problem.id] = f"the log of {problem.namespace}/{task.desired.workload} mentions {error}"
+                    return
