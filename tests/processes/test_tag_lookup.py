@@ -7,6 +7,7 @@ from base64 import b64encode
 from contextlib import closing
 
 import pytest
+import requests
 
 from cloudless.adapters.docker.images import registry_endpoints
 from cloudless.adapters.docker.images.registry_auth import read_node_credentials
@@ -71,6 +72,19 @@ async def test_a_login_is_exchanged_for_a_token_and_public_images_get_an_anonymo
         public_issuer.find = lambda path: (b"<html>", "text/html")
         with pytest.raises(TemporaryError, match="invalid response"):
             await look_up_tag(INFO, registry.image, {})
+
+
+@pytest.mark.parametrize("info", [{}, INFO])
+async def test_the_login_of_an_https_registry_is_not_sent_to_a_plaintext_token_server(monkeypatch, info):
+    with ImageRegistry(b"") as issuer:
+        challenge, authorizations = requests.Response(), []
+        challenge.status_code, challenge.url = 401, f"https://{issuer.address}/v2/"
+        challenge.headers["WWW-Authenticate"] = f'Bearer realm="http://{issuer.address}/token"'
+        monkeypatch.setattr(requests.Session, "head", lambda *_, **__: challenge)
+        issuer.admits = lambda path, authorization: authorizations.append(authorization) or True
+        with pytest.raises(TemporaryError, match="plain HTTP"):
+            await look_up_tag(info, issuer.image, LOGIN)
+        assert authorizations == []
 
 
 async def test_the_target_of_a_redirect_gets_an_anonymous_token_instead_of_the_login():

@@ -25,6 +25,10 @@ EngineInfo = Mapping[str, Any]
 """The engine's response to `GET /info`."""
 
 
+class PlaintextLoginError(requests.RequestException):
+    """A request would have sent the credentials of an HTTPS registry without TLS."""
+
+
 class Endpoint(NamedTuple):
     url: str
     is_insecure: bool = False
@@ -64,6 +68,9 @@ class _EngineAdapter(HTTPAdapter):
         return host, {**pool, "ssl_context": _build_tls_context(self._endpoint)} if host["scheme"] == "https" else pool
 
     def send(self, request: requests.PreparedRequest, *_: Any, **__: Any) -> requests.Response:
+        is_downgrade = self._endpoint.url.startswith("https:") and urlsplit(str(request.url)).scheme != "https"
+        if is_downgrade and "Authorization" in request.headers:
+            raise PlaintextLoginError
         proxies = _select_proxies(self._info, str(request.url))
         return super().send(request, timeout=REQUEST_TIMEOUT_S, verify=not self._endpoint.is_insecure, proxies=proxies)
 

@@ -15,7 +15,13 @@ import requests
 from docker.auth import resolve_repository_name
 from oras.auth import get_auth_backend
 
-from cloudless.adapters.docker.images.registry_endpoints import Endpoint, EngineInfo, list_endpoints, open_session
+from cloudless.adapters.docker.images.registry_endpoints import (
+    Endpoint,
+    EngineInfo,
+    PlaintextLoginError,
+    list_endpoints,
+    open_session,
+)
 from cloudless.core.tasks.image_name import DOCKER_HUB, normalize_image, registry_of
 from cloudless.core.tasks.registry_digests import DIGEST
 from cloudless.errors import TemporaryError
@@ -45,6 +51,11 @@ def _try_endpoints(info: EngineInfo, image: str, credentials: Credentials) -> Ta
     for endpoint in list_endpoints(info, registry):
         try:
             response = _send_head(info, endpoint, _build_path(image), {} if endpoint.is_mirror else credentials)
+        except PlaintextLoginError:
+            reason = "requests credentials over plain HTTP, so they were not sent; use HTTPS for its token server"
+            if endpoint.is_mirror:
+                continue
+            break
         except (OSError, ValueError, AttributeError) as error:  # ORAS does not validate challenges and tokens.
             reason = _describe_error(error)
             continue
