@@ -14,12 +14,13 @@ from cloudless.core.compose.self_contained.stored_source import StoredSource, de
 from cloudless.core.compose_labels import NAME_ANNOTATION, SOURCE_CONFIG
 from cloudless.core.keys import Kind
 from cloudless.core.membership.membership_queries import revision_of
-from cloudless.core.model import SecretVersion
+from cloudless.core.model import ReleaseRecord, SecretVersion
 from cloudless.core.orchestration import SpecChange
 from cloudless.core.plan import Change, Precondition
 from cloudless.core.secrets import LIMITS, find_secret
 from cloudless.core.state import View
-from cloudless.core.state.releases import find_project
+from cloudless.core.state.releases import find_project, find_release
+from cloudless.core.tasks.registry_digests import with_digests
 from cloudless.core.workload_transactions import build_transaction
 from cloudless.errors import Conflict, TooLarge
 from cloudless.rpc.v1.common_pb2 import WriteOptions
@@ -46,7 +47,15 @@ def is_outdated(view: View, namespace: str, source: StoredSource) -> bool:
     """Return whether the project's newest release differs from the release of the stored files."""
     if (project := find_project(view, namespace)) is None:
         return False
-    return source.release not in (project.releases[-1].number, project.releases[-1].restored_number)
+    if source.release in (project.releases[-1].number, project.releases[-1].restored_number):
+        return False
+    deployed, newest = (find_release(view, namespace, n) for n in (source.release, project.releases[-1].number))
+    return deployed is None or newest is None or _list_settings(deployed) != _list_settings(newest)
+
+
+def _list_settings(release: ReleaseRecord) -> list[object]:
+    """Omit the digests of tags, because a Compose file does not contain them."""
+    return [(service.name, service.labels, with_digests(service.spec, {})) for service in release.services]
 
 
 def choose_project_name(observed: ObservedProject, record: ProjectRecord) -> str:

@@ -5,9 +5,11 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from cloudless.coordinator.api.compose_deploy.project_store import is_outdated
 from cloudless.coordinator.api.registry_images import handlers
 from cloudless.coordinator.workers.planner_thread import RequestPlanner
 from cloudless.core import keys
+from cloudless.core.compose.self_contained.stored_source import StoredSource
 from cloudless.core.model import RegistryLogin, SecretVersion
 from cloudless.core.registry_images.deployed_images import ROLLED_BACK_NOTE
 from cloudless.errors import Conflict, InvalidSpec, NotFound
@@ -182,3 +184,13 @@ async def test_the_tag_of_a_hook_is_updated_on_its_own_and_hooks_and_jobs_run_ag
         await update(shop, digest=(await update(shop, dry_run=True)).digest)
         assert shop.get_record("web").spec.pre_deploy[0].registry_digest == NEW
         assert (sorted(shop.started)[:2], list_running(shop)) == (["job", "web"], [OLD])
+
+
+@virtually
+async def test_only_a_change_other_than_a_digest_outdates_the_stored_compose_file(tmp_path):
+    async with run_outdated(tmp_path, service()) as shop:
+        source = StoredSource("", "", release=1)
+        assert (await update(shop, digest=NEW)).release == 2
+        assert not is_outdated(shop.view, "shop", source)
+        await up(shop, service(replicas=3))
+        assert is_outdated(shop.view, "shop", source)
