@@ -16,8 +16,8 @@ from cloudless.core.cluster_problem import CRITICAL, ERROR
 from cloudless.core.diagnosis import Finding, Severity, has_trouble
 from cloudless.core.text.control_characters import escape_controls
 
-_COLORS = {"trouble": "red", CRITICAL: "red", ERROR: "red", "warning": "yellow", "note": "cyan"}
-_LABELS = (CRITICAL, "trouble", ERROR, "warning", "note")
+_COLORS = {CRITICAL: "red", ERROR: "red", "warning": "yellow", "note": "cyan"}
+_LABELS = tuple(_COLORS)
 _WIDTH = max(map(len, _COLORS)) + 1
 
 
@@ -38,10 +38,10 @@ def show_findings(options: Options, findings: Sequence[Finding], sources: Sequen
 
 
 def _get_severity_label(finding: Finding) -> str:
-    """Return the severity to display. A warning is not shown as less severe than its problem in `cluster status`."""
-    if finding.severity is Severity.WARNING and finding.problem_severity in (CRITICAL, ERROR):
+    """Return the severity in the terms of `cloudless status`. A finding is never less severe than its problem."""
+    if finding.severity is not Severity.NOTE and finding.problem_severity in (CRITICAL, ERROR):
         return finding.problem_severity
-    return finding.severity.value
+    return ERROR if finding.severity is Severity.TROUBLE else finding.severity.value
 
 
 def _group_findings(findings: Sequence[Finding]) -> list[list[Finding]]:
@@ -69,6 +69,8 @@ def _print_group(options: Options, group: Sequence[Finding]) -> None:
     click.echo(f"{label_text}{root.says}  [{root.code}]")
     for line in _list_details(root):
         click.echo(indent + line)
+    if root.problem and root.problem.group:  # Coordinators before 0.12 have neither groups nor silences.
+        click.echo(f"{indent}problem ID: {escape_controls(root.problem_id)}")
     for finding in consequences:
         click.echo(f"{indent}also: {finding.says}  [{finding.code}]")
         for line in _list_details(finding):
@@ -87,7 +89,7 @@ def _list_details(finding: Finding) -> Iterator[str]:
 
 
 def summarize_findings(findings: Sequence[Finding]) -> str:
-    counted = Counter(map(_get_severity_label, findings))
+    counted = Counter(map(_get_group_label, _group_findings(findings)))
     counts = [f"{counted[label]} {label}{'s' * (counted[label] > 1 and label != CRITICAL)}" for label in _COLORS]
     return ", ".join(count for count in counts if not count.startswith("0 ")) or "no problems found"
 

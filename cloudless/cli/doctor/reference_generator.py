@@ -35,7 +35,8 @@ has one of three severities:
 Some problems that `cloudless status` rates as `critical` or `error`, such as a failing workload or an offline node,
 count as warnings for the exit code and in the JSON output. The text output shows them with the same severity as
 `cloudless status`. It also lists consequences under their cause, and silenced problems last. A silence does not change
-the exit code.
+the exit code. The text shows `trouble` as `error` or `critical`, and includes the problem ID that
+`cloudless problem silence` accepts. Its summary counts a cause and its consequences as one entry.
 
 With `--preflight`, the command checks the settings, ports, host names, etcd binary and disk for a new coordinator or
 agent. It also checks that the existing coordinators are healthy, and that the version, clock and ID of the new node

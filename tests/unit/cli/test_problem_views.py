@@ -182,7 +182,8 @@ def test_the_doctor_does_not_show_a_problem_as_less_severe_than_the_status(serve
     result = served.run("doctor")
     (group,) = (text for text in result.stdout.split("\n\n") if f"also: {outage['message']}  [tasks-unwell]" in text)
     assert group.startswith("critical node h1 is offline")
-    assert re.search(r"\d critical, \d errors", result.stderr)
+    assert re.search(r"\d critical, \d error", result.stderr)
+    assert "trouble" not in result.stderr
     findings = json.loads(served.run("doctor", "-o", "json").stdout)["findings"]
     assert [f["severity"] for f in findings if f["problemId"] == outage["id"]] == ["warning"]
 

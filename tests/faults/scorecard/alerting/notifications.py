@@ -33,9 +33,12 @@ def list_entries(arrivals: Iterable[tuple[float, dict[str, str]]], since_s: floa
 
 
 def find_cause(text: str, project: str, cause: str) -> str | None:
-    """Return the first line that names both the project and the cause. A suggested fix does not count."""
+    """Return the first line that names both the project and the cause. A fix or an ID does not count."""
     lines = (line.strip() for line in text.splitlines() if project in line)
-    return next((line for line in lines if not line.lower().startswith("fix:") and re.search(cause, line)), None)
+    return next(
+        (line for line in lines if not line.lower().startswith(("fix:", "problem id:")) and re.search(cause, line)),
+        None,
+    )
 
 
 def score_entries(

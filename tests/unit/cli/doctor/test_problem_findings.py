@@ -53,9 +53,12 @@ def test_the_text_groups_consequences_and_lists_silenced_problems_last(capsys, m
         problem("node-offline", "h1", group="node-offline/h1"),
     ]
     output.show_findings(SimpleNamespace(output="table"), merge_problems(problems, []), ["this host"])
-    assert capsys.readouterr().out.splitlines()[:7] == [
+    printed = capsys.readouterr()
+    assert printed.err.startswith("checked this host: 2 critical\n")
+    assert printed.out.splitlines()[:8] == [
         "critical node-offline occurred  [nodes-offline]",
         "         fix: Repair h1.",
+        "         problem ID: node-offline/h1",
         "         also: workload-waiting occurred  [tasks-unwell]",
         "               fix: Repair shop/db.",
         "",
