@@ -251,6 +251,9 @@ def test_a_power_cut_sends_one_notification_and_one_all_clear(trial, cluster):
         assert list_problem_ids(cluster) == ["run-failed/default/report"]
         time.sleep(2 * PERIOD_S)
     for receiver in (webhook, mailbox):
-        assert receiver.titles == ["cloudless: Critical: node h1 is offline", "cloudless: Resolved: node h1 is offline"]
+        alert, all_clear = receiver.titles
+        assert alert.startswith(f"cloudless: Critical: {SITE} is down: node h1 is offline")
+        assert all_clear.startswith(f"cloudless: Resolved: the outage of {SITE} (node h1 is offline")
+        assert not any(title.endswith(" more)") for title in receiver.titles)
         assert "default/db is waiting for h1" in receiver.messages[0]["message"]
         assert "Remaining: run 1 of default/report failed" in receiver.messages[1]["message"]

@@ -38,6 +38,7 @@ class Crowd:
     namespaces: tuple[str, ...] = ()
     rollout_phase: str = "PROGRESSING"
     problems: list[dict[str, Any]] = field(default_factory=list)
+    silences: list[dict[str, Any]] = field(default_factory=list)
     explained_problems: list[dict[str, Any]] = field(default_factory=list)
     events: list[dict[str, Any]] = field(default_factory=list)
     projects: list[dict[str, Any]] = field(default_factory=list)
@@ -83,7 +84,9 @@ class Crowd:
                 own = {"record": {"id": "c1"}, "linked": True, "leader": True, "memberRole": "voter"}
                 counts = {"nodesTotal": NODES, "nodesReady": NODES, "tasksTotal": TASKS}
                 health = "degraded" if self.problems else "ok"
-                return self._say(health=health, coordinators=[own], clusterProblems=self.problems, **counts)
+                return self._say(
+                    health=health, coordinators=[own], clusterProblems=self.problems, silences=self.silences, **counts
+                )
             case _:
                 return self._say(events=self.events)
 

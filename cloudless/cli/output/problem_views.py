@@ -9,7 +9,7 @@ from cloudless.cli.options.durations import format_age, format_duration
 from cloudless.cli.output.object_views import now_ms
 
 if TYPE_CHECKING:
-    from cloudless.rpc.v1.problem_pb2 import ClusterProblem
+    from cloudless.rpc.v1.problem_pb2 import ActiveSilence, ClusterProblem
 
 SHOWN_MAX = 20
 CONSEQUENCES_SHOWN_MAX = 5
@@ -45,6 +45,21 @@ def format_problems(
         yield f"and {hidden} more" + ("" if len(shown) == len(groups) else "; use `-o wide` to show more")
 
 
+def format_unmatched_silences(silences: Sequence[ActiveSilence]) -> Iterator[str]:
+    """Yield the lines for the silences that `format_problems` does not show."""
+    unmatched = [silence for silence in silences if not silence.matched]
+    for silence in unmatched:
+        yield f"{silence.problem_id} is {_describe_silence(silence.created_by, silence.until_ms, silence.reason)}"
+    if unmatched:
+        problem_id = unmatched[0].problem_id if len(unmatched) == 1 else "ID"
+        yield f"to be notified if the problem returns, run `cloudless problem unsilence {problem_id}`"
+
+
+def _describe_silence(user: str, until_ms: int, reason: str) -> str:
+    remaining = format_duration(max(0, until_ms - now_ms()) // 1000)
+    return f"silenced{f' by {user}' if user else ''} for another {remaining}: {reason}"
+
+
 def _format_headline(root: ClusterProblem) -> str:
     label = "silenced" if root.silenced_until_ms else root.group_severity or root.severity
     suffix = f"  [{root.id}]" if root.group else ""
@@ -64,9 +79,7 @@ def _format_consequences(problems: Sequence[ClusterProblem], *, wide: bool, with
 
 def _format_details(problem: ClusterProblem, indent: str, *, with_fix: bool) -> Iterator[str]:
     if problem.silenced_until_ms:
-        remaining = format_duration(max(0, problem.silenced_until_ms - now_ms()) // 1000)
-        user = f" by {problem.silenced_by}" if problem.silenced_by else ""
-        yield f"{indent}silenced{user} for another {remaining}: {problem.silence_reason}"
+        yield indent + _describe_silence(problem.silenced_by, problem.silenced_until_ms, problem.silence_reason)
     if with_fix and problem.fix:
         yield f"{indent}fix: {problem.fix}"
 

@@ -10,18 +10,19 @@ from typing import Any
 
 from cloudless.coordinator.api.state_access import StateAccess, deadline_s
 from cloudless.coordinator.election.leadership import Leadership
-from cloudless.coordinator.identity.caller import allowed_namespaces
+from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
 from cloudless.coordinator.identity.state_checksum_masking import format_digest
 from cloudless.coordinator.maintenance.quota import QuotaMonitor
 from cloudless.coordinator.membership.members import Members
 from cloudless.coordinator.peers.heartbeat_connections import Peers
-from cloudless.coordinator.problems.messages import to_messages
+from cloudless.coordinator.problems.messages import to_messages, to_silence_messages
 from cloudless.coordinator.problems.monitor import ProblemMonitor
 from cloudless.coordinator.state.cluster_state_replica import STALE_S
 from cloudless.core.backup import find_status
 from cloudless.core.model import BackupStatus, NodePhase
 from cloudless.core.orchestration.task_statistics import ClusterCounts, count_cluster
 from cloudless.core.problem_groups.arrangement import truncate_problems
+from cloudless.core.problem_groups.silences import read_silences
 from cloudless.core.problems.catalog import BACKUP_KINDS, WORKLOAD_KINDS, degrades_health
 from cloudless.core.problems.problem_list import select_for_namespace
 from cloudless.core.state import View
@@ -68,12 +69,16 @@ class ClusterHandlers:
         problems = self._problems.list_visible()
         degrading = list(filter(degrades_health, problems))
         listed = select_for_namespace(problems, request.namespace) if request.namespace else problems
+        shown = truncate_problems(listed, PROBLEMS_MAX)
+        active = read_silences(machine, self._access.clock.wall_ms()).silences
+        silences = (s for s in active if may_see(s.namespace) and request.namespace in ("", s.namespace))
         etcd = self._members.status
         unavailable = self._access.replica.staleness_s > STALE_S
         return pb.GetStatusResponse(
             header=header,
             health="unavailable" if unavailable else ("degraded" if degrading else "ok"),
-            cluster_problems=to_messages(truncate_problems(listed, PROBLEMS_MAX)),
+            cluster_problems=to_messages(shown),
+            silences=to_silence_messages(silences, shown),
             cluster_problems_omitted=max(0, len(listed) - PROBLEMS_MAX),
             problems=[problem.message for problem in degrading[:PROBLEMS_MAX]],
             task_problems=[problem.message for problem in degrading[:PROBLEMS_MAX] if problem.kind in WORKLOAD_KINDS],

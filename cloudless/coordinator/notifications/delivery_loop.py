@@ -23,12 +23,15 @@ from cloudless.core.notifications.destinations import (
     is_paused,
     status_of,
 )
+from cloudless.core.notifications.incidents import SITES_LEVEL
 from cloudless.core.notifications.messages import Message, describe_origin, format_report
 from cloudless.core.notifications.planner import NotificationPlanner
 from cloudless.core.notifications.sender import SenderSelection
 from cloudless.core.notifications.status_merge import merge_status
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.problems.notification_problems import NOTIFICATION_FAILING
+from cloudless.core.state.cluster_view import feature_level_of
+from cloudless.core.versions import has_reached
 from cloudless.errors import CloudlessError
 
 PERIOD_S = 5.0
@@ -92,6 +95,8 @@ class DeliveryLoop:
             report, delivered = self._planner.plan(self._clock.wall_ms(), is_leader=is_leader)
             if len(self._dependencies.observe().voters) == 1:  # Release 0.11 sent this warning for every single server.
                 report = replace(report, resolved=tuple(p for p in report.resolved if p.key != "few-voters/"))
+            if not has_reached(feature_level_of(self._view), SITES_LEVEL):
+                delivered = replace(delivered, problems=tuple(replace(p, sites=()) for p in delivered.problems))
             if report.is_empty:
                 self._status = delivered
             else:

@@ -32,6 +32,7 @@ class NotifiedProblem(Evolving):
     `severity` is the highest severity that was sent. For an offline node, `namespaces` lists the affected namespaces,
     and `included` lists the keys of the problems that were sent as part of the outage. `residual` marks a failed
     attempt that was only listed in the all-clear of an outage, and therefore gets no all-clear of its own.
+    `sites` lists the sites that were reported as down.
     """
 
     key: str
@@ -41,6 +42,7 @@ class NotifiedProblem(Evolving):
     namespaces: tuple[str, ...] = ()
     included: tuple[str, ...] = ()
     residual: bool = False
+    sites: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

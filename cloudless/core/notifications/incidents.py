@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
+from itertools import accumulate
 
 from cloudless.core.cluster_problem import CRITICAL, WARNING
 from cloudless.core.model import NotifiedProblem
@@ -22,6 +23,9 @@ RECURRENCE_MS = 3_600_000
 """A problem that was sent as part of a node's outage counts as a new problem if it starts again after this time."""
 ROLLBACK_SETTLE_MS = 600_000
 """A workload that recovers within this time after a rollback gets no separate all-clear."""
+SITES_LEVEL = "0.12"
+SITES_LENGTH_MAX, NAMESPACED_SITES_LENGTH_MAX = 4000, 400
+"""The maximum total length of an incident's sites. It bounds the size of the delivery state."""
 
 
 def match_incidents(groups: Mapping[str, ProblemGroup], incidents: Mapping[str, NotifiedProblem]) -> dict[str, str]:
@@ -75,8 +79,15 @@ def build_incident(group: ProblemGroup, now_ms: int, existing: NotifiedProblem |
     else:
         faults = [fault for fault in map(key_of, group.related) if fault.startswith(f"{WORKLOAD}/")]
     severity = group.severity if is_worse(group.severity, incident.severity) else incident.severity
-    incident = replace(incident, severity=severity, notified_at_ms=now_ms, residual=False)
+    sites = _merge_sites(incident, group)
+    incident = replace(incident, severity=severity, sites=sites, notified_at_ms=now_ms, residual=False)
     return include_keys(incident, [*faults, *list_down_keys(group)])
+
+
+def _merge_sites(incident: NotifiedProblem, group: ProblemGroup) -> tuple[str, ...]:
+    sites = sorted({*incident.sites, *group.sites_down})
+    length_max = NAMESPACED_SITES_LENGTH_MAX if group.root.namespace else SITES_LENGTH_MAX
+    return tuple(site for site, length in zip(sites, accumulate(map(len, sites)), strict=True) if length <= length_max)
 
 
 def include_keys(incident: NotifiedProblem, keys: Iterable[str]) -> NotifiedProblem:

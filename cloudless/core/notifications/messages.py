@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -11,6 +12,7 @@ from cloudless.core.model import NotifiedProblem
 from cloudless.core.notifications.markup import disable_markup
 from cloudless.core.problem_groups.faults import is_rollback
 from cloudless.core.problem_groups.grouping import ProblemGroup
+from cloudless.core.problems.catalog import join_names
 from cloudless.core.redaction import redact
 from cloudless.core.state.cluster_view import View
 
@@ -18,6 +20,8 @@ TEXT_BYTES_MAX = 400
 TITLE_BYTES_MAX = 100
 PROBLEMS_SHOWN_MAX = 10
 _FIX_LENGTH_MAX = 600
+_INSTRUCTION = re.compile(r"; (?:[^;`]* )?run `[^`]*`?[^;()]*")
+"""A clause with a command. Agents include such clauses in their messages."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,7 +59,7 @@ def format_report(report: Report, origin: str) -> Message:
         *_describe_groups(report.new, ""),
         *([f"Event: {event}"] for event in report.events),
         *_describe_groups(report.reminders, "Reminder"),
-        *([f"Resolved: {problem.summary}"] for problem in report.resolved[:PROBLEMS_SHOWN_MAX]),
+        *([f"Resolved: {_describe_resolved(problem)}"] for problem in report.resolved[:PROBLEMS_SHOWN_MAX]),
         *([line] for line in _count_omitted(report.resolved, "Resolved")),
         *_describe_groups(report.residual, "Remaining"),
     ]
@@ -101,6 +105,13 @@ def _describe_groups(groups: Sequence[ProblemGroup], label: str) -> Iterator[lis
             f"Fix: {root.fix[:_FIX_LENGTH_MAX]}",
         ]
     yield from ([line] for line in _count_omitted(groups, label or "New"))
+
+
+def _describe_resolved(problem: NotifiedProblem) -> str:
+    cause = _INSTRUCTION.sub("", problem.summary)
+    if all(site in cause for site in problem.sites):
+        return cause
+    return f"the outage of {shorten(join_names(problem.sites))} ({cause})"
 
 
 def _count_omitted(problems: Sequence[object], label: str) -> list[str]:

@@ -182,7 +182,14 @@ class NotificationPlanner:
         if absent_s and min(absent_s.values()) < CLEAR_DELAY_S and max(absent_s.values()) < CLEAR_DELAY_MAX_S:
             return {}
         outages_first = sorted(absent_s, key=is_node_outage, reverse=True)  # the first problem becomes the title
-        return {key: self._notified[key] for key in outages_first if absent_s[key] >= CLEAR_DELAY_S}
+        return {
+            key: self._omit_sites_down(self._notified[key]) for key in outages_first if absent_s[key] >= CLEAR_DELAY_S
+        }
+
+    def _omit_sites_down(self, ended: NotifiedProblem) -> NotifiedProblem:
+        """An all-clear must not name a site that is still down for another reason."""
+        down = {site for group in self._groups.values() for site in group.sites_down}
+        return replace(ended, sites=tuple(site for site in ended.sites if site not in down))
 
     def _select_residual(self, new: dict[str, ProblemGroup]) -> dict[str, ProblemGroup]:
         failed = [key for key, group in self._unsent.items() if group.root.kind in FAILED_ATTEMPTS and key not in new]

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
 
+from cloudless.core.external_access.routes import list_routes
 from cloudless.core.keys import Kind
 from cloudless.core.model import TaskDesired, VolumeRecord
 from cloudless.core.problem_actions import ProblemAction, build_action
@@ -26,6 +27,7 @@ class NodeContents:
     `hidden_volumes` counts the volumes in namespaces that the caller may not see. They are not listed in `volumes`.
     `backed_up` lists those of `volumes` that have a backup, and `replicated` lists the volumes with a standby.
     `failing_over` lists the volumes whose automatic failover is pending.
+    `has_routes` is true if the cluster has a route that the caller may see.
     """
 
     tasks: tuple[TaskDesired, ...] = ()
@@ -34,6 +36,7 @@ class NodeContents:
     backed_up: tuple[str, ...] = ()
     replicated: tuple[str, ...] = ()
     failing_over: tuple[str, ...] = ()
+    has_routes: bool = False
 
     def describe_recovery(self, host: str) -> str:
         """Return the advice for a host that cannot be restarted. The advice names the data that would be lost."""
@@ -48,9 +51,10 @@ class NodeContents:
                 f"Node {host} holds the current data of {', and of '.join(parts)}, so recover its disk if you can. "
                 f"{replace}. {alternatives}"
             )
+        no_backup = f"The cluster has no backup of {join_names(self.volumes)}. " if self.volumes else ""
         return (
             f"Node {host} holds the only copy of {', and of '.join(parts)}, so recover its disk if you can. "
-            f"{replace} and restore the data from a backup."
+            f"{no_backup}{replace}."
         )
 
     def list_recovery_actions(self) -> Iterator[ProblemAction]:
@@ -93,7 +97,12 @@ class ContentsIndex:
             tuple(name for name in visible if suggest_restore(self._view, *name.split("/"))),
             tuple(name for name in visible if suggest_failover(self._view, *name.split("/"))),
             tuple(name for name in visible if describe_pending_failover(self._view, *name.split("/"))),
+            self._has_routes,
         )
+
+    @cached_property
+    def _has_routes(self) -> bool:
+        return any(self._may_see(route.workload.namespace) for route in list_routes(self._view))
 
     @cached_property
     def _volumes_by_node(self) -> dict[str, list[VolumeRecord]]:

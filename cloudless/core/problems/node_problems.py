@@ -75,10 +75,13 @@ def _list_affected(node_id: str, contents: NodeContents) -> dict[str, Any]:
 def _report_offline(info: NodeInfo, since_ms: int, contents: NodeContents) -> ClusterProblem:
     """Report an offline node. Its conditions may be outdated, but they often explain why the node went offline."""
     last_report = "; ".join(condition.message for condition in info.conditions if not condition.warning)
+    message = f"node {info.id} is offline" + (f" (last report: {last_report})" if last_report else "")
+    if contents.has_routes and info.network and (info.network.http_port or info.network.https_port):
+        message += f", so visitors whose DNS points to {info.id} cannot reach any site"
     return build_problem(
         "node-offline",
         info.id,
-        f"node {info.id} is offline" + (f" (last report: {last_report})" if last_report else ""),
+        message,
         f"Start the host and its agent, and check its network. {contents.describe_recovery(info.id)}",
         severity=ERROR,
         since_ms=since_ms,

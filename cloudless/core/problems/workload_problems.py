@@ -146,7 +146,7 @@ class WorkloadAnalysis:
         else:
             message = f"{self._name} is waiting for {node_id}, which holds its {noun}"
             is_offline = causes[0].kind == "node-offline"
-            restore = restore or f"{release}, and restore the data from a backup"
+            restore = restore or f"{release}, because the cluster has no backup of it"
             condition = "you cannot wait and can lose the latest writes" if failover else "its disk is permanently lost"
             fix = f"Bring node {node_id} back. If {condition}, {restore}." if is_offline else ""
         pending = describe_pending_failover(self._view, self._record.namespace, names[0])

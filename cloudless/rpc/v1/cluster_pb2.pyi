@@ -151,6 +151,7 @@ class GetStatusResponse(_message.Message):
     CLUSTER_PROBLEMS_FIELD_NUMBER: _builtins.int
     CLUSTER_PROBLEMS_OMITTED_FIELD_NUMBER: _builtins.int
     BACKUP_MISSING_FIELD_NUMBER: _builtins.int
+    SILENCES_FIELD_NUMBER: _builtins.int
     health: _builtins.str
     """"ok", "degraded" or "unavailable". A degraded cluster works, but it needs attention or may not survive another
     failure.
@@ -224,6 +225,10 @@ class GetStatusResponse(_message.Message):
         restricted to namespaces does not see the workloads, tasks and volumes of other namespaces.
         """
 
+    @_builtins.property
+    def silences(self) -> _containers.RepeatedCompositeFieldContainer[_problem_pb2.ActiveSilence]:
+        """The active silences. A user who is restricted to namespaces sees only the silences of those. Since 0.12."""
+
     def __init__(
         self,
         *,
@@ -260,10 +265,11 @@ class GetStatusResponse(_message.Message):
         cluster_problems: _abc.Iterable[_problem_pb2.ClusterProblem] | None = ...,
         cluster_problems_omitted: _builtins.int = ...,
         backup_missing: _builtins.bool = ...,
+        silences: _abc.Iterable[_problem_pb2.ActiveSilence] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_missing", b"backup_missing", "backup_problem", b"backup_problem", "cluster_problems", b"cluster_problems", "cluster_problems_omitted", b"cluster_problems_omitted", "coordinators", b"coordinators", "coordinators_away", b"coordinators_away", "digest", b"digest", "etcd_cluster_id", b"etcd_cluster_id", "etcd_db_bytes", b"etcd_db_bytes", "etcd_db_in_use_bytes", b"etcd_db_in_use_bytes", "etcd_leader_member_id", b"etcd_leader_member_id", "etcd_quota_bytes", b"etcd_quota_bytes", "etcd_raft_term", b"etcd_raft_term", "etcd_version", b"etcd_version", "feature_level", b"feature_level", "header", b"header", "health", b"health", "nodes_cordoned", b"nodes_cordoned", "nodes_offline", b"nodes_offline", "nodes_ready", b"nodes_ready", "nodes_total", b"nodes_total", "nodes_unreached", b"nodes_unreached", "problems", b"problems", "quarantine", b"quarantine", "quarantined", b"quarantined", "quota_hours_left", b"quota_hours_left", "task_problems", b"task_problems", "tasks_running", b"tasks_running", "tasks_total", b"tasks_total", "tasks_wanted", b"tasks_wanted", "version", b"version", "workloads_total", b"workloads_total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_missing", b"backup_missing", "backup_problem", b"backup_problem", "cluster_problems", b"cluster_problems", "cluster_problems_omitted", b"cluster_problems_omitted", "coordinators", b"coordinators", "coordinators_away", b"coordinators_away", "digest", b"digest", "etcd_cluster_id", b"etcd_cluster_id", "etcd_db_bytes", b"etcd_db_bytes", "etcd_db_in_use_bytes", b"etcd_db_in_use_bytes", "etcd_leader_member_id", b"etcd_leader_member_id", "etcd_quota_bytes", b"etcd_quota_bytes", "etcd_raft_term", b"etcd_raft_term", "etcd_version", b"etcd_version", "feature_level", b"feature_level", "header", b"header", "health", b"health", "nodes_cordoned", b"nodes_cordoned", "nodes_offline", b"nodes_offline", "nodes_ready", b"nodes_ready", "nodes_total", b"nodes_total", "nodes_unreached", b"nodes_unreached", "problems", b"problems", "quarantine", b"quarantine", "quarantined", b"quarantined", "quota_hours_left", b"quota_hours_left", "silences", b"silences", "task_problems", b"task_problems", "tasks_running", b"tasks_running", "tasks_total", b"tasks_total", "tasks_wanted", b"tasks_wanted", "version", b"version", "workloads_total", b"workloads_total"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

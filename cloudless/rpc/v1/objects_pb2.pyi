@@ -7213,6 +7213,7 @@ class NotifiedProblem(_message.Message):
     NAMESPACES_FIELD_NUMBER: _builtins.int
     INCLUDED_FIELD_NUMBER: _builtins.int
     RESIDUAL_FIELD_NUMBER: _builtins.int
+    SITES_FIELD_NUMBER: _builtins.int
     key: _builtins.str
     summary: _builtins.str
     severity: _builtins.str
@@ -7222,6 +7223,10 @@ class NotifiedProblem(_message.Message):
     def namespaces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def included(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def sites(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The sites that were reported as down. Since 0.12."""
+
     def __init__(
         self,
         *,
@@ -7232,10 +7237,11 @@ class NotifiedProblem(_message.Message):
         namespaces: _abc.Iterable[_builtins.str] | None = ...,
         included: _abc.Iterable[_builtins.str] | None = ...,
         residual: _builtins.bool = ...,
+        sites: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["included", b"included", "key", b"key", "namespaces", b"namespaces", "notified_at_ms", b"notified_at_ms", "residual", b"residual", "severity", b"severity", "summary", b"summary"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["included", b"included", "key", b"key", "namespaces", b"namespaces", "notified_at_ms", b"notified_at_ms", "residual", b"residual", "severity", b"severity", "sites", b"sites", "summary", b"summary"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -173,3 +173,45 @@ class ProblemAction(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ProblemAction: _TypeAlias = ProblemAction  # noqa: Y015
+
+@_typing.final
+class ActiveSilence(_message.Message):
+    """A silence that has not expired. Since 0.12."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PROBLEM_ID_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    UNTIL_MS_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    CREATED_BY_FIELD_NUMBER: _builtins.int
+    MATCHED_FIELD_NUMBER: _builtins.int
+    problem_id: _builtins.str
+    """The ID that UnsilenceProblem accepts."""
+    namespace: _builtins.str
+    """Empty if the problem belongs to no namespace."""
+    until_ms: _builtins.int
+    """The end of the silence."""
+    reason: _builtins.str
+    """The reason that the user gave."""
+    created_by: _builtins.str
+    """The user who silenced the problem."""
+    matched: _builtins.bool
+    """Whether the problem is listed as silenced. False if it has ended or has become worse."""
+    def __init__(
+        self,
+        *,
+        problem_id: _builtins.str = ...,
+        namespace: _builtins.str = ...,
+        until_ms: _builtins.int = ...,
+        reason: _builtins.str = ...,
+        created_by: _builtins.str = ...,
+        matched: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_by", b"created_by", "matched", b"matched", "namespace", b"namespace", "problem_id", b"problem_id", "reason", b"reason", "until_ms", b"until_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ActiveSilence: _TypeAlias = ActiveSilence  # noqa: Y015

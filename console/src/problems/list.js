@@ -52,15 +52,17 @@ export class ProblemList {
 
   // `omitted` counts the problems that the coordinator did not send. The elements are replaced only if the problems
   // have changed, so that a user can select and copy a command.
-  update(problems, omitted = 0) {
-    this._latest = [problems, omitted];
+  update(problems, omitted = 0, silences = []) {
+    this._latest = [problems, omitted, silences];
+    const unmatched = silences.filter((silence) => !silence.matched);
     const groups = listGroups(problems);
     const collapsed = groups.filter((group, index) => index < COLLAPSED_MAX || isUrgent(group));
     const shown = this._expanded ? groups : collapsed;
-    const content = JSON.stringify([shown, groups.length, omitted, [...this._openGroups]]);
+    const content = JSON.stringify([shown, groups.length, omitted, unmatched, [...this._openGroups]]);
     if (content !== this._content) {
       this._content = content;
       redraw(this.element, shown.map((group) => this._buildGroup(group)),
+        unmatched.map((silence) => silenceItem(this._context, silence)),
         this._buildFooter(groups.length - collapsed.length, Number(omitted)));
     }
     for (const time of this.element.querySelectorAll("time")) say(time, `for ${age(time.dataset.sinceMs)}`);
@@ -117,6 +119,16 @@ function item(context, problem, { root, footer }) {
         OBJECTS.map(([field, label, link]) => affected(problem[field] ?? [], label, link))),
       footer),
     buttonRow(controls, !(root && isSilenced(root)) && silenceButton(context, problem)));
+}
+
+function silenceItem(context, { problemId: id, createdBy, untilMs, reason }) {
+  const problem = { id, group: id, silencedBy: createdBy, silencedUntilMs: untilMs, silenceReason: reason };
+  return h("li", { "data-silence": id, "data-key": `silence:${id}` },
+    h("div", { class: "severity dim" }, badge("silenced", "idle")),
+    h("div", {},
+      h("p", {}, "If ", h("code", {}, id), " returns, you are notified only if it is worse than before."),
+      h("p", { class: "silence dim" }, describeSilence(problem))),
+    buttonRow(silenceButton(context, problem)));
 }
 
 function describeSilence({ silencedBy, silencedUntilMs, silenceReason }) {

@@ -22,7 +22,8 @@ export function home(context, parts, values) {
   const render = (projects) =>
     (projects.length ? h("ul", { class: "projects" }, projects.map(projectCard)) : noProjects(mayDeploy));
   const list = new FilteredList({ name: "projects", values, textOf: searchText, render });
-  const showProblems = () => problems.update(problemsOf(store.status), store.status?.clusterProblemsOmitted);
+  const showProblems = () =>
+    problems.update(problemsOf(store.status), store.status?.clusterProblemsOmitted, store.status?.silences);
   const source = watchProjects(store, access.queries("projects"), (listed) => {
     const projects = [...listed, ...listUnusedNamespaces(access, listed)];
     showProblems();

@@ -26,7 +26,8 @@ export function servicesTab(context, { namespace }, values) {
     render: (services) => serviceTable(context, namespace, services),
   });
   const source = watchProjects(context.store, [{ namespace }], ([project]) => {
-    problems.update(project?.problems ?? []);
+    const silences = context.store.status?.silences?.filter((silence) => silence.namespace === namespace);
+    problems.update(project?.problems ?? [], 0, silences);
     redraw(summary, project && summaryCard(context, project));
     list.update((project?.services ?? []).map((service) =>
       ({ ...service, routes: project.routes.filter((route) => route.workload === service.name) })));

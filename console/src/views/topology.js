@@ -32,7 +32,7 @@ export function topology(context) {
     say(health, sentence(store));
     const isCritical = problemsOf(store.status).some((problem) => problem.severity === "critical");
     health.className = `health ${isCritical ? "bad" : toneOf(store.status?.health)}`;
-    problems.update(listProblems(store.status), store.status?.clusterProblemsOmitted);
+    problems.update(listProblems(store.status), store.status?.clusterProblemsOmitted, store.status?.silences);
     showCards(cards, shown, coordinatorsOf(store), store.link);
   };
   above();

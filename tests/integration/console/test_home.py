@@ -190,6 +190,17 @@ def test_a_silenced_outage_stays_visible_and_only_an_operator_can_unsilence_it(b
         page.context.close()
 
 
+def test_a_silence_stays_visible_after_its_problem_has_ended(browser):
+    silence = {"problemId": "route-failing/shop/db", "namespace": "shop", "untilMs": "4000000000000", "reason": "known"}
+    silences = [silence, silence | {"problemId": "node-offline/h1", "matched": True}]
+    with crowd(tasks_count=1, projects=[build_project("shop")], silences=silences) as (_, address):
+        page = open_page(browser, address)
+        assert page.locator(".silence").inner_text().endswith(": known")
+        page.get_by_role("button", name="Unsilence").click()
+        page.get_by_text("Unsilence route-failing/shop/db").wait_for()
+        page.context.close()
+
+
 def test_a_missing_image_is_one_problem_and_a_failed_run_needs_attention(browser):
     release = {"number": "2", "status": "RELEASE_STATUS_FAILED", "reason": "no image", "createdBy": ""}
     shop = build_project("shop", state="UPDATING") | {"lastRelease": release}

@@ -5,7 +5,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from cloudless.cli.output.problem_views import format_unmatched_silences
 from cloudless.coordinator.api.automation.silences import SilenceHandlers
+from cloudless.coordinator.api.cluster import ClusterHandlers
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
 from cloudless.core import keys
 from cloudless.core.identity.authorization import Caller
@@ -13,7 +15,9 @@ from cloudless.core.model import Role, Silence, SilenceList
 from cloudless.core.problem_groups.arrangement import arrange_problems
 from cloudless.core.problem_groups.silences import read_silences
 from cloudless.errors import Conflict, Denied, InvalidSpec, NotFound
+from cloudless.rpc.v1.cluster_pb2 import GetStatusRequest
 from tests.harness.virtual_time import virtually
+from tests.unit.coordinator.api.test_cluster import MEMBERS, PEERS, QUOTA
 from tests.unit.coordinator.api.test_notifications import serving_api
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.core.notifications.test_planner import CRASH, FAILING, OFFLINE
@@ -74,3 +78,25 @@ async def test_an_invalid_request_is_rejected(tmp_path, level, fields, error):
     async with silencing(tmp_path, level) as api:
         with pytest.raises(error):
             await silence(api, **fields)
+
+
+@virtually
+async def test_the_status_lists_a_silence_after_its_problem_has_ended(tmp_path):
+    async with silencing(tmp_path) as api:
+        handlers = ClusterHandlers(api.service.access, SimpleNamespace(), MEMBERS, PEERS, CLOCK, "0.12.0", QUOTA, api)
+
+        async def list_lines(**fields):
+            status = await handlers.GetStatus(GetStatusRequest(**fields), None)
+            return list(format_unmatched_silences(status.silences))
+
+        await silence(api)
+        await silence(api, problem_id=OFFLINE.id)
+        assert await list_lines() == []
+        api.list_visible = list
+        assert [line.split()[0] for line in (await list_lines())[:-1]] == [CRASH.id, OFFLINE.id]
+        assert await list_lines(namespace="blog") == []
+        set_current_caller(AuthenticatedCaller(Caller("ann", Role.OPERATOR, ("shop",)), None))
+        _, hint = await list_lines()
+        assert hint.endswith(f"`cloudless problem unsilence {CRASH.id}`")
+        await api.call("UnsilenceProblem", problem_id=CRASH.id)
+        assert await list_lines() == []

@@ -61,7 +61,12 @@ def test_a_power_cut_lists_the_host_first_and_then_the_workloads_that_wait_for_i
 def test_the_advice_names_the_only_copy_of_a_volume_before_it_suggests_a_replacement(shop, problem_id):
     shop.cut_power("h1")
     fix = shop.problems()[problem_id].fix
-    steps = ("Start the host", "only copy of volumes shop/backups and shop/db-data", "node add --replace root@HOST")
+    steps = (
+        "Start the host",
+        "only copy of volumes shop/backups and shop/db-data",
+        "has no backup of",
+        "node add --replace root@HOST",
+    )
     positions = [fix.index(step) for step in steps]
     assert positions == sorted(positions)
     assert "remove" not in fix

@@ -206,3 +206,12 @@ def test_ordered_certificates(monkeypatch, chain, order, kind):
     blocker = OrderBlocker("no proxy is listening", "", passing=True)
     monkeypatch.setattr(f"{OrderBlocker.__module__}.find_order_blocker", lambda *args: blocker)
     assert (find(shop) and find(shop).kind) == kind
+
+
+def test_an_offline_proxy_node_mentions_its_visitors_only_if_there_are_visible_routes():
+    shop = build_site()
+    shop.cut_power("h1")
+    assert shop.problems()["node-offline/h1"].message.endswith("visitors whose DNS points to h1 cannot reach any site")
+    assert shop.problems("blog")["node-offline/h1"].message == "node h1 is offline"
+    shop.update_node("h1", network=NodeNetwork())
+    assert shop.problems()["node-offline/h1"].message == "node h1 is offline"

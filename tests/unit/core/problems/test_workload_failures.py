@@ -239,8 +239,13 @@ def test_a_clean_exit_is_an_outage_of_a_server_but_not_of_a_job(spec, code, reas
 
 def test_a_paused_container_is_an_outage():
     site = Site()
-    site.send(events.StatusMessageChanged(1, "the container is paused", "container-paused"))
+    site.send(
+        events.StatusMessageChanged(
+            1, "the container is paused; run `docker unpause web` on its node", "container-paused"
+        )
+    )
     assert (site.problem.severity, site.problem.reason) == ("critical", "paused")
+    assert site.problem.message.endswith(f"`docker unpause web` on node {site.problem.nodes[0]}")
 
 
 def test_a_missing_dependency_is_reported_after_a_minute():
