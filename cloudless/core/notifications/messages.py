@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -20,8 +19,6 @@ TEXT_BYTES_MAX = 400
 TITLE_BYTES_MAX = 100
 PROBLEMS_SHOWN_MAX = 10
 _FIX_LENGTH_MAX = 600
-_INSTRUCTION = re.compile(r"; (?:[^;`]* )?run `[^`]*`?[^;()]*")
-"""A clause with a command. Agents include such clauses in their messages."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -108,7 +105,7 @@ def _describe_groups(groups: Sequence[ProblemGroup], label: str) -> Iterator[lis
 
 
 def _describe_resolved(problem: NotifiedProblem) -> str:
-    cause = _INSTRUCTION.sub("", problem.summary)
+    cause = problem.summary
     if all(site in cause for site in problem.sites):
         return cause
     return f"the outage of {shorten(join_names(problem.sites))} ({cause})"

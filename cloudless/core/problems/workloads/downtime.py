@@ -144,7 +144,7 @@ def _describe_state(task: Task | None) -> tuple[str, str]:
     if task is None or (observed := task.observed) is None:
         return FailureReason.NOT_READY, ""
     if is_paused(task):
-        return FailureReason.PAUSED, observed.message.replace("on its node", f"on node {task.desired.node_id}")
+        return FailureReason.PAUSED, f"the container is paused on node {task.desired.node_id}"
     if observed.state is TaskState.RUNNING and observed.message:
         return FailureReason.HEALTH_CHECK, observed.readiness_failure or observed.message
     history = observed.crash_history

@@ -245,7 +245,7 @@ def test_a_paused_container_is_an_outage():
         )
     )
     assert (site.problem.severity, site.problem.reason) == ("critical", "paused")
-    assert site.problem.message.endswith(f"`docker unpause web` on node {site.problem.nodes[0]}")
+    assert site.problem.message.endswith(f"is paused on node {site.problem.nodes[0]}")
 
 
 def test_a_missing_dependency_is_reported_after_a_minute():
