@@ -13,6 +13,7 @@ import pytest
 
 from cloudless.adapters.etcd_process.raft_progress import LogProgress
 from cloudless.client.transport.rpc_catalog import (
+    FINISH_UPGRADE,
     GET_AUTOPILOT,
     GET_WORKLOAD,
     LEAVE_CLUSTER,
@@ -24,6 +25,7 @@ from cloudless.client.transport.rpc_catalog import (
 from cloudless.errors import Conflict, InvalidSpec, MemberRemoved, outcome_of
 from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.rpc.v1.cluster_pb2 import (
+    FinishUpgradeRequest,
     GetAutopilotRequest,
     LeaveClusterRequest,
     ListMembersRequest,
@@ -113,6 +115,11 @@ def test_a_fourth_stands_by_takes_the_place_of_the_dead_and_lets_another_leave(c
     cluster.start(FOURTH)
     cluster.until(lambda: stands_by(members(cluster)), "a fourth stands by")
     assert members(cluster)[FOURTH].learner
+    cluster.until(
+        lambda: (check := run_cli(cluster, "cluster", "upgrade", "--check")).code == 0 and FOURTH in check.text,
+        "the spare does not block an upgrade",
+    )
+    assert cluster.call(FINISH_UPGRADE, FinishUpgradeRequest()).feature_level == cluster.status().feature_level
 
     cluster.kill(THIRD, etcd=True)
     del cluster.processes[THIRD]

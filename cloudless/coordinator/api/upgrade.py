@@ -11,7 +11,9 @@ from typing import Any
 
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision
 from cloudless.coordinator.membership.members import Members
+from cloudless.coordinator.peers.one_shot_rpc import query_bootstrap_status
 from cloudless.core import keys
+from cloudless.core.membership.membership_queries import joins_of
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
 from cloudless.core.versions import decide_upgrade_finish
@@ -29,8 +31,9 @@ class UpgradeHandlers:
     async def FinishUpgrade(self, request: pb.FinishUpgradeRequest, context: Any) -> pb.FinishUpgradeResponse:
         await self._members.refresh()
         names = [member.name or f"member {member.id:x}" for member in self._members.list]
+        spares = await self._fetch_spare_versions(names)
         written = await self._access.write(
-            request.options, b"finish-upgrade", lambda view: self._decide(view, names), context
+            request.options, b"finish-upgrade", lambda view: self._decide(view, names, spares), context
         )
         return pb.FinishUpgradeResponse(
             header=self._access.header(written.revision),
@@ -38,11 +41,27 @@ class UpgradeHandlers:
             feature_level=written.answer["level"],
         )
 
-    def _decide(self, view: View, names: list[str]) -> WriteDecision:
+    async def _fetch_spare_versions(self, names: list[str]) -> dict[str, str]:
+        """A spare must support the new level, because it can become a voter at any time."""
+        joins = joins_of(self._access.view)
+        if not (addresses := [joins[name].record.api_address for name in names if name in joins]):
+            return {}
+        responses = await query_bootstrap_status(self._members.own.dialler, addresses)
+        return {response.node_id: response.version for response in responses.values()}
+
+    def _decide(self, view: View, names: list[str], spares: dict[str, str]) -> WriteDecision:
         cluster = view.cluster
         if cluster is None:
             raise Unavailable("the cluster ID has not been initialized yet", hint="try again in a moment")
-        running = {name: view.coordinators[name].version if name in view.coordinators else "" for name in names}
+        running = {
+            name: view.coordinators[name].version if name in view.coordinators else spares.get(name, "")
+            for name in names
+        }
+        if outdated := [name for name in names if name in spares and not running[name]]:
+            raise Conflict(
+                f"the upgrade cannot be finished yet: the spare coordinator {outdated[0]} runs a version before 0.12",
+                hint="upgrade it like the other coordinators",
+            )
         finishing = decide_upgrade_finish(cluster.feature_level, running)
         if finishing.refusals:
             raise Conflict(

@@ -34,6 +34,7 @@ from functools import partial
 
 from loguru import logger
 
+from cloudless import __version__
 from cloudless.adapters.etcd.admin_client import EtcdAdmin
 from cloudless.adapters.etcd_process.datadir import DataDir
 from cloudless.adapters.etcd_process.initial_members import read_initial_members, write_initial_members
@@ -137,6 +138,7 @@ class Formation:
             node_id=self._settings.node_id,
             raft_address=self._settings.raft_address,
             phase=standing.value,
+            version=__version__,
             founders=self._initial_members if self._settings.bootstrap_expect else (),
             founders_expected=self._settings.bootstrap_expect if self._others.dynamic else 0,
             cluster_token=self._token,

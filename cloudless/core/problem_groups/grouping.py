@@ -15,6 +15,7 @@ from cloudless.core.problem_groups.faults import (
     key_of,
 )
 from cloudless.core.problems.catalog import WORKLOAD_KINDS, join_names
+from cloudless.core.problems.routes.access_problems import PORT_BLOCKED
 
 DETECTION_MS = 60_000
 """A consequence can start this long before its node is recorded as offline."""
@@ -49,7 +50,8 @@ class ProblemGroup:
     @property
     def headline(self) -> str:
         sites = self.sites_down
-        if all(site in self.root.message for site in sites):
+        # A blocked proxy affects only the visitors of one node.
+        if self.root.kind == PORT_BLOCKED or all(site in self.root.message for site in sites):
             return self.root.message
         return f"{join_names(sites)} {'is' if len(sites) == 1 else 'are'} down: {self.root.message}"
 

@@ -499,6 +499,7 @@ class GetFormationResponse(_message.Message):
     DROPPED_MEMBER_IDS_FIELD_NUMBER: _builtins.int
     SERVES_FIELD_NUMBER: _builtins.int
     COMMON_PORTS_FREED_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     raft_address: _builtins.str
     phase: _builtins.str
@@ -530,6 +531,8 @@ class GetFormationResponse(_message.Message):
     """Whether the coordinator's member is a voter in a cluster that had a quorum when the coordinator started."""
     common_ports_freed: _builtins.bool
     """See ClusterRecord."""
+    version: _builtins.str
+    """The coordinator's version, which a spare cannot store in etcd. Since 0.12."""
     @_builtins.property
     def founders(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The sorted API addresses of the expected initial coordinators. Set only with bootstrap-expect."""
@@ -572,10 +575,11 @@ class GetFormationResponse(_message.Message):
         dropped_member_ids: _abc.Iterable[_builtins.int] | None = ...,
         serves: _builtins.bool = ...,
         common_ports_freed: _builtins.bool = ...,
+        version: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited", b"awaited", "cluster_token", b"cluster_token", "common_ports_freed", b"common_ports_freed", "dropped_member_ids", b"dropped_member_ids", "etcd_cluster_id", b"etcd_cluster_id", "founders", b"founders", "founders_expected", b"founders_expected", "heard", b"heard", "instance_id", b"instance_id", "log_index", b"log_index", "log_term", b"log_term", "member_id", b"member_id", "node_id", b"node_id", "phase", b"phase", "raft_address", b"raft_address", "raft_index", b"raft_index", "serves", b"serves", "supersedes", b"supersedes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited", b"awaited", "cluster_token", b"cluster_token", "common_ports_freed", b"common_ports_freed", "dropped_member_ids", b"dropped_member_ids", "etcd_cluster_id", b"etcd_cluster_id", "founders", b"founders", "founders_expected", b"founders_expected", "heard", b"heard", "instance_id", b"instance_id", "log_index", b"log_index", "log_term", b"log_term", "member_id", b"member_id", "node_id", b"node_id", "phase", b"phase", "raft_address", b"raft_address", "raft_index", b"raft_index", "serves", b"serves", "supersedes", b"supersedes", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from cloudless.client.operations.cluster.status import get_status
 from cloudless.client.transport.pagination import pages
 from cloudless.client.transport.rpc_catalog import FINISH_UPGRADE, LIST_NODES
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.diagnosis import ClusterFacts
-from cloudless.core.diagnosis.member_rules import list_members
+from cloudless.core.diagnosis.member_rules import STANDBY, list_members
 from cloudless.core.diagnosis.upgrade_check import RunningCoordinator, UpgradeCheckResult, UpgradeTarget, check_upgrade
 from cloudless.core.versions import has_reached, level_of
 from cloudless.errors import CloudlessError
@@ -33,10 +33,14 @@ class UpgradeAssessment:
 
 def assess_upgrade(client: Client, cluster: ClusterFacts, version: str, etcd_version: str = "") -> UpgradeAssessment:
     """Check whether the cluster can switch to a version now. An empty `etcd_version` leaves etcd unchanged."""
-    coordinators = _list_coordinator_versions(cluster)
+    # A spare serves no requests and does not vote, so it can restart at any time.
+    spares = [member.name for member in list_members(cluster) if member.learner and member.health == STANDBY]
+    coordinators = [coordinator for coordinator in _list_coordinator_versions(cluster) if coordinator.id not in spares]
     target = _build_target(version, etcd_version, {coordinator.etcd_version for coordinator in coordinators})
     agents = _list_agent_versions(client) if cluster.answering else {}
     result = check_upgrade(coordinators, target, agents, cluster.feature_level)
+    notes = (f"the spare coordinator {name} is not checked, and also needs the target version" for name in spares)
+    result = replace(result, notes=(*result.notes, *notes))
     return UpgradeAssessment(coordinators=coordinators, target=target, result=result)
 
 

@@ -40,8 +40,8 @@ def report_blocked_ports(node_id: str, ports: Mapping[str, int], observer_id: st
     return build_problem(
         PORT_BLOCKED,
         node_id,
-        f"a firewall probably blocks {named} of {node_id}: its proxy is running, but coordinator {observer_id} can no "
-        "longer connect to it",
+        f"a firewall probably blocks {named} of {node_id} for its visitors: its proxy is running, but coordinator "
+        f"{observer_id} can no longer connect to it",
         f"Allow TCP {named} in the firewall of {node_id} (see `nft list ruleset` or `iptables -S`) and in your "
         "provider's firewall. If you restrict access deliberately, allow the coordinators too.",
         reason=_BOTH_PORTS if len(ports) > 1 else next(iter(ports)),

@@ -12,7 +12,7 @@ from cloudless.coordinator.api.coordinator_join import Joiner, JoinHandler
 from cloudless.coordinator.api.upgrade import UpgradeHandlers
 from cloudless.coordinator.membership.feature_level import require_compatible_version, watch_feature_level
 from cloudless.core import keys
-from cloudless.core.model import ClusterRecord, CoordinatorRecord
+from cloudless.core.model import ClusterRecord, CoordinatorRecord, JoinRecord
 from cloudless.errors import BootstrapRefused, Conflict, InvalidSpec, VersionRefused
 from cloudless.ports import Delete, Put, Txn
 from cloudless.rpc.v1 import cluster_pb2 as pb
@@ -120,7 +120,9 @@ async def refresh() -> None:
 
 
 def calls(cluster: Cluster, *names: str) -> UpgradeHandlers:
-    members: Any = SimpleNamespace(refresh=refresh, list=[SimpleNamespace(name=name, id=7) for name in names])
+    members: Any = SimpleNamespace(
+        refresh=refresh, list=[SimpleNamespace(name=name, id=7) for name in names], own=SimpleNamespace(dialler=None)
+    )
     return UpgradeHandlers(build_access(cluster), members)
 
 
@@ -174,3 +176,23 @@ async def test_a_member_that_comes_back_older_at_that_moment_keeps_the_level_dow
         held = cluster.replica.machine.cluster
         assert held is not None
         assert held.feature_level == "1.4"
+
+
+@virtually
+async def test_a_spare_blocks_an_upgrade_only_until_it_runs_the_new_version(monkeypatch):
+    spare = pb.GetFormationResponse(node_id="c2")
+
+    async def query(dialler, addresses):
+        return dict.fromkeys(addresses, spare)
+
+    monkeypatch.setattr("cloudless.coordinator.api.upgrade.query_bootstrap_status", query)
+    async with leading() as cluster:
+        await set_level(cluster, "1.4")
+        await cluster.put(keys.join("c2"), JoinRecord(id="c2", api_address="c2:8080"))
+        await run_versions(cluster, c1="1.5.0")
+        for version, error in (("", "spare coordinator c2"), ("1.4.0", "c2 still runs")):
+            spare.version = version
+            with pytest.raises(Conflict, match=error):
+                await calls(cluster, "c1", "c2").FinishUpgrade(finish(), None)
+        spare.version = "1.5.0"
+        assert (await calls(cluster, "c1", "c2").FinishUpgrade(finish(), None)).feature_level == "1.5"

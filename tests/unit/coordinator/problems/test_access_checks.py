@@ -14,6 +14,7 @@ from cloudless.coordinator.problems.route_dns_check import (
     RouteDnsCheck,
 )
 from cloudless.core.model import NodeNetwork, RouteTls
+from cloudless.core.problem_groups.grouping import ProblemGroup
 from cloudless.core.problems.routes.access_problems import ACCESS_KINDS
 from tests.unit.core.problems.test_route_problems import HOST, build_site
 
@@ -75,6 +76,7 @@ async def test_a_port_is_reported_only_if_it_was_reachable_and_stays_blocked():
     [problem] = await site.block(80, 443, rounds=1)
     assert (problem.id, problem.routes) == ("proxy-port-blocked/h3", (f"http://{HOST}",))
     assert "a firewall probably blocks ports 80 and 443 of h3" in problem.message
+    assert ProblemGroup(problem).headline == problem.message
     assert not site.list_problems("other")
     assert not await site.block(rounds=1)
     assert await site.block(80)
