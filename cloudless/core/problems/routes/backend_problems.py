@@ -132,6 +132,11 @@ class BackendAnalysis:
         effect = "are retried on other replicas" if is_retried else _describe_effect(fault)
         cause = self._describe_cause(fault, join_names(proxies), join_names(hosts))
         fix, actions = self._suggest_fix(fault, urls[0])
+        if fault.reason == reasons.UNREACHABLE and set(hosts) <= set(proxies) and len(hosts) == 1:
+            # No other node is involved. A full listen queue drops connections in the same way as a firewall.
+            cause = f"{self._name} no longer accepts connections, even from its own node {hosts[0]}"
+            fix, actions = self._suggest_fix(replace(fault, reason=reasons.TIMEOUT), urls[0])
+            fix = f"{fix} Otherwise, check the firewall of {hosts[0]}."
         if fault.reason == reasons.NO_READY_TASK:
             summary["since_ms"] = max(summary["since_ms"], self._record.updated_at_ms)
         problem = self._report(

@@ -8,12 +8,18 @@ from __future__ import annotations
 import re
 
 from cloudless.core.cluster_problem import ClusterProblem
-from cloudless.core.model.service_fault import APPLICATION_ERROR, INVALID_RESPONSE, MISSING_CONTENT, TIMEOUT
+from cloudless.core.model.service_fault import (
+    APPLICATION_ERROR,
+    INVALID_RESPONSE,
+    MISSING_CONTENT,
+    TIMEOUT,
+    UNREACHABLE,
+)
 from cloudless.core.state import Task, View
 
 TASKS_MAX = 4
 CRASH_KINDS = ("workload-crash-looping", "workload-failed", "workload-restarting")
-_ROUTE_REASONS = (APPLICATION_ERROR, INVALID_RESPONSE, MISSING_CONTENT, TIMEOUT)
+_ROUTE_REASONS = (APPLICATION_ERROR, INVALID_RESPONSE, MISSING_CONTENT, TIMEOUT, UNREACHABLE)
 _PATTERNS = {
     "a full disk": r"no space left|\benospc\b|disk is full|disk quota exceeded",
     "a read-only file system or database": r"read-?only (file ?system|database|transaction)|read only replica",

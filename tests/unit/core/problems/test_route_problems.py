@@ -106,6 +106,13 @@ def test_the_fix_names_a_database_that_appears_to_work(reason):
     assert "Also check shop/db" in find(shop).fix
 
 
+def test_a_task_that_its_own_node_cannot_reach_is_not_blamed_on_the_network():
+    shop = build_site()
+    report(shop, "h3", "unreachable", route=HOST)
+    assert "shop/web no longer accepts connections" in find(shop).message
+    assert [action.kind for action in find(shop).actions] == ["workload-logs", "workload-restart"]
+
+
 def test_a_service_that_was_stopped_long_ago_is_not_blamed():
     shop = build_site()
     scale_to_zero(shop, "db")
