@@ -63,6 +63,13 @@ def is_paused(pid: int) -> bool:
     return False
 
 
+def has_routes(pid: int) -> bool:
+    """Return whether the network namespace of a process has an IPv4 route."""
+    with suppress(OSError), (_PROC / str(pid) / "net/route").open("rb") as table:
+        return bool(table.readline() and table.readline())
+    return False
+
+
 def name_of(pid: int) -> str:
     """Return the current name of a process, or "" if the process does not exist."""
     try:

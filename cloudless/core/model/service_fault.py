@@ -25,6 +25,7 @@ PORT_STARTING = "starting"
 PORT_NEVER_OPENED = "never-opened"
 PORT_CLOSED = "closed"
 PAUSED = "paused"
+DISCONNECTED = "disconnected"
 BACKUP_FREEZE = "backup-freeze"
 """Not a problem by itself, but it explains failing requests."""
 

@@ -151,6 +151,18 @@ async def test_a_slow_start_a_closed_port_and_a_pause_are_distinguished():
         assert await watch(40) == ["closed"]
 
 
+async def test_only_a_task_that_had_a_network_is_reported_as_disconnected(monkeypatch):
+    watcher, spec = TaskWatcher(HOST, clock := Clock()), SimpleNamespace(executor=ExecutorKind.PROCESS)
+    desired = SimpleNamespace(id="t1", namespace="shop", workload="db", run=0, desired=Desired.RUNNING, spec=spec)
+    task = LocalTask(desired=desired, state=TaskState.RUNNING, pid=os.getpid())
+    for is_connected, reasons in ((False, []), (True, []), (False, ["disconnected"]), (True, [])):
+        monkeypatch.setattr(f"{TaskWatcher.__module__}.has_routes", lambda pid, result=is_connected: result)
+        for _ in range(9):
+            clock.now_s += 5
+            await watcher.update([task], ServiceMap(), is_backup_freezing=False)
+        assert [fault.reason for fault in watcher.list_faults()] == reasons
+
+
 async def test_a_failure_is_confirmed_promptly_among_many_tasks(monkeypatch):
     monkeypatch.setattr(f"{TaskWatcher.__module__}.is_paused", lambda pid: pid == 0)
     watcher, spec = TaskWatcher(HOST, clock := Clock()), SimpleNamespace(executor=ExecutorKind.PROCESS)

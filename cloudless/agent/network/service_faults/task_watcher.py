@@ -10,11 +10,12 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from math import inf
 
-from cloudless.adapters.host.procfs import is_paused
+from cloudless.adapters.host.procfs import has_routes, is_paused
 from cloudless.agent.tasks.port_checks import PortFailure, check_port, is_visible, list_open_ports
 from cloudless.core.model import Port, PortProtocol, TaskState
 from cloudless.core.model.service_fault import (
     BACKUP_FREEZE,
+    DISCONNECTED,
     PAUSED,
     PORT_CLOSED,
     PORT_NEVER_OPENED,
@@ -35,10 +36,11 @@ CONFIRMATION_S = 15.0
 
 @dataclass(slots=True)
 class _Watched:
-    """The results for one task. The key of a pause is "", and the other keys are port names."""
+    """The results for one task. The key of a pause or a disconnection is "", and the other keys are port names."""
 
     attempt: int | None = None
     due_s: float = -inf
+    was_connected: bool = False
     opened: set[str] = field(default_factory=set)
     failing_since_s: dict[str, float] = field(default_factory=dict)
     faults: dict[str, ServiceFault] = field(default_factory=dict)
@@ -64,9 +66,10 @@ class TaskWatcher:
         for fault in faults:
             for task_id in fault.tasks:
                 self._watched.setdefault(task_id, _Watched()).faults[fault.port] = fault
+                self._watched[task_id].was_connected |= fault.reason == DISCONNECTED
 
     async def update(self, tasks: Iterable[LocalTask], services: ServiceMap, *, is_backup_freezing: bool) -> None:
-        running = [t for t in tasks if t.wanted and t.state is TaskState.RUNNING and t.ports and not t.desired.run]
+        running = [t for t in tasks if t.wanted and t.state is TaskState.RUNNING and not t.desired.run]
         self._watched = {task.id: self._get_watched(task) for task in running}
         by_name = {(service.namespace, service.name): service for service in services.services}
         due = [task for task in running if self._watched[task.id].due_s <= self._clock.monotonic_s()]
@@ -87,8 +90,12 @@ class TaskWatcher:
         watched, now_s, visible = self._watched[task.id], self._clock.monotonic_s(), is_visible(task)
         blank = ServiceFault(workload=f"{task.desired.namespace}/{task.desired.workload}", tasks=(task.id,), reason="")
         found: dict[str, ServiceFault] = {}
+        is_connected = visible and has_routes(task.pid)
+        watched.was_connected |= is_connected
         if visible and is_paused(task.pid):
             found = watched.faults | {"": replace(blank, reason=BACKUP_FREEZE if is_backup_freezing else PAUSED)}
+        elif visible and watched.was_connected and not is_connected:
+            found = {"": replace(blank, reason=DISCONNECTED)}
         # Without the socket tables, every check is a connection. Some databases block a client that keeps doing that.
         elif service and (ports := list(_list_exposed_ports(task, service, include_published=visible))):
             for name, failure in (await self._find_closed_ports(task, ports)).items():
@@ -110,7 +117,9 @@ class TaskWatcher:
         for key, fault in found.items():
             failing_s = now_s - watched.failing_since_s[key]
             if (previous := reported.get(key)) is not None:
-                has_changed = previous.reason in (PORT_STARTING, BACKUP_FREEZE) and previous.reason != fault.reason
+                has_changed = (
+                    previous.reason in (PORT_STARTING, BACKUP_FREEZE, DISCONNECTED) and previous.reason != fault.reason
+                )
                 watched.faults[key] = replace(fault, since_ms=previous.since_ms) if has_changed else previous
             elif failing_s >= CONFIRMATION_S:
                 watched.faults[key] = replace(fault, since_ms=self._clock.wall_ms() - round(failing_s * 1000))

@@ -22,6 +22,7 @@ from cloudless.core.model.service_fault import ServiceFault
 from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.catalog import build_problem, join_names
 from cloudless.core.problems.routes.dependencies import (
+    TASK_STATES,
     find_frozen_workload,
     find_unavailable_dependencies,
     list_dependencies,
@@ -50,7 +51,7 @@ class BackendAnalysis:
         self._route_reports = [report for report in facts.list_route_reports(record) if self._is_current(report.fault)]
 
     def find_problem(self) -> ClusterProblem | None:
-        if paused := self._find_pause():
+        if paused := self._find_unusable_task(reasons.PAUSED) or self._find_unusable_task(reasons.DISCONNECTED):
             return None if paused.causes else paused  # the workload's own problem already reports a paused container
         closed = self._find_closed_port()
         return closed if closed and closed.severity != WARNING else self._find_failing_requests() or closed
@@ -68,14 +69,15 @@ class BackendAnalysis:
         names = {fault.route for fault in faults}
         return [entry for entry in self._routes if "".join((*entry.route.hosts[:1], *entry.route.paths[:1])) in names]
 
-    def _find_pause(self) -> ClusterProblem | None:
-        if not (reports := [report for report in self._task_reports if report.fault.reason == reasons.PAUSED]):
+    def _find_unusable_task(self, reason: str) -> ClusterProblem | None:
+        if not (reports := [report for report in self._task_reports if report.fault.reason == reason]):
             return None
         restart, nodes = self._build_action("workload restart"), sorted({report.node_id for report in reports})
+        resume = "Resume the task on its node with `docker unpause` or `kill -CONT`"
         return self._report(
             "route-failing",
-            f"{self._describe_entrances()} not responding: {self._name} is paused on {join_names(nodes)}",
-            f"Resume the task on its node with `docker unpause` or `kill -CONT`, or run {restart}.",
+            f"{self._describe_entrances()} not responding: {self._name} {TASK_STATES[reason]} on {join_names(nodes)}",
+            f"{resume}, or run {restart}." if reason == reasons.PAUSED else f"Run {restart}.",
             actions=[restart],
             **_summarize(reports),
         )

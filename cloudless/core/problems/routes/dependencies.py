@@ -8,11 +8,16 @@ from typing import NamedTuple
 from cloudless.core.cluster_problem import CRITICAL, ClusterProblem
 from cloudless.core.compose_labels import SERVICE_ANNOTATION, STOPPED_ANNOTATION
 from cloudless.core.model import StartCondition, TaskState, WorkloadRecord
-from cloudless.core.model.service_fault import BACKUP_FREEZE, PAUSED, PORT_CLOSED
+from cloudless.core.model.service_fault import BACKUP_FREEZE, DISCONNECTED, PAUSED, PORT_CLOSED
 from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.routes.route_facts import RouteFacts, is_scaled_to_zero, name_of
 from cloudless.core.text.qualified_names import qualified
 
+TASK_STATES = {
+    PAUSED: "is paused",
+    PORT_CLOSED: "has closed its port",
+    DISCONNECTED: "is disconnected from its network",
+}
 COINCIDENCE_MS = 300_000
 """An undeclared dependency is suspected only if it became unavailable within this time of the route's failure."""
 FREEZE_DETECTION_MS = 60_000
@@ -95,8 +100,7 @@ def _examine(facts: RouteFacts, record: WorkloadRecord) -> UnavailableDependency
         return UnavailableDependency(name, "has no ready replica", problem.since_ms, problem)
     restart = build_action("workload restart", record.namespace, record.name)
     for _, fault in facts.list_task_reports(record):
-        if fault.reason in (PAUSED, PORT_CLOSED):
-            state = "is paused" if fault.reason == PAUSED else "has closed its port"
+        if state := TASK_STATES.get(fault.reason):
             return UnavailableDependency(name, state, fault.since_ms, action=restart)
     tasks = facts.list_tasks(record)
     reports = [task.observed for task in tasks if task.observed]

@@ -88,6 +88,7 @@ def test_an_unreachable_backend_names_both_nodes():
     [
         (lambda shop: scale_to_zero(shop, "db"), "is stopped", ()),
         (lambda shop: report(shop, "h1", "paused", "db"), "is paused", ()),
+        (lambda shop: report(shop, "h1", "disconnected", "db"), "is disconnected from its network", ()),
         (lambda shop: shop.cut_power("h1"), "has no ready replica", ("workload-waiting/shop/db",)),
     ],
 )
