@@ -124,8 +124,10 @@ class Traffic:
         if failing[-1].at_s - failing[0].at_s < SUSTAINED_S:
             return None
         status = next(status for (page, status), _ in failing[-1].failures.most_common() if page in pages)
-        partial = any(sample.successes for sample in window if sample.at_s > failing[0].at_s)
-        return TrafficFailure(pages, status, failing[0].at_s, partial)
+        # Earlier failures with another status, such as the 503s of a first start, are not the start of this one.
+        since_s = next(sample.at_s for sample in failing if any((page, status) in sample.failures for page in pages))
+        partial = any(sample.successes for sample in window if sample.at_s > since_s)
+        return TrafficFailure(pages, status, since_s, partial)
 
     def _should_work(self, page: str) -> bool:
         return page in self._home or page in self._succeeded_at_s

@@ -235,7 +235,7 @@ class BackendAnalysis:
         return f"{self._name} (task{'s' * (len(tasks) > 1)} {join_names(tasks)})"
 
     def _build_explain_action(self, url: str) -> ProblemAction:
-        return build_action("ingress explain", self._record.namespace, url, arguments=shlex.quote(url))
+        return build_action("ingress explain", self._record.namespace, url, arguments=shlex.quote(join_urls([url])))
 
     def _build_action(self, subcommand: str) -> ProblemAction:
         return build_action(subcommand, self._record.namespace, self._record.name)

@@ -7,6 +7,7 @@ from random import Random
 import pytest
 
 from cloudless.core.network.route_health.detector import ProbeResult, RouteDetector
+from cloudless.core.network.route_health.traffic import Traffic
 
 PAGES = ["/", "/a", "/b"]
 
@@ -225,3 +226,11 @@ def test_a_loop_that_affects_only_the_probe_is_ignored():
     site.fail("/", status=301)
     site.run(600, ["/", "/login"], every_s=0.1)
     assert site.reports == [None]
+
+
+def test_an_earlier_failure_with_another_status_is_not_the_start_of_an_outage():
+    traffic = Traffic(frozenset({"home"}))
+    for index, status in enumerate((503, 200, 200, 500, 500, 500, 500)):
+        traffic.record({("home", status): 5}, 5.0 * index)
+    failure = traffic.find_failure(is_home_working=False)
+    assert (failure.since_s, failure.partial) == (15.0, False)
