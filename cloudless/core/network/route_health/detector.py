@@ -34,8 +34,8 @@ from cloudless.core.network.route_health.traffic import (
     is_failure,
 )
 
-_MISSING = (403, 404)
-"""A web server returns these statuses for a lost document root. They count only if an earlier probe got the page."""
+_MISSING = (400, 403, 404, 410, 421)
+"""These indicate a lost document root or a rejected host name. They count only if an earlier probe got the page."""
 _REJECTED = (401, 403, 405, 413, 429)
 """These requests are rejected before the page runs, so they do not show that it works again."""
 _REDIRECTS = (301, 302, 303, 307, 308)

@@ -34,6 +34,10 @@ START_GRACE_MS = 60_000
 _CONNECTION_FAILURES = (reasons.REFUSED, reasons.UNREACHABLE)
 _NAME_FAILURES = frozenset({NAME_SERVER_DOWN, "name-server-fault"})
 _HOST_FAILURES = RUNTIME_FAILURES | _NAME_FAILURES | {"node-offline", SHUTTING_DOWN, DOCKER_FIREWALL_MISSING}
+_REJECTION_CAUSES: dict[int, str] = {
+    **dict.fromkeys((400, 421), "its settings may not allow this host name"),
+    403: "its files may be unreadable or missing",
+}
 _STATUS_MEANINGS: dict[int, str] = {
     502: "or a server behind it drops the connection",
     503: "is unavailable or overloaded",
@@ -156,12 +160,12 @@ class BackendAnalysis:
     def _describe_cause(self, fault: ServiceFault, proxies: str, hosts: str) -> str:
         subject = self._name_tasks([fault]) if fault.partial and fault.tasks else self._name
         meaning = _STATUS_MEANINGS.get(fault.status, "reports an application error")
-        loss = "unreadable or missing" if fault.status == 403 else "missing"
+        loss = _REJECTION_CAUSES.get(fault.status, "its files may be missing")
         return {
             reasons.NO_READY_TASK: f"{self._name} has no ready task",
             reasons.REFUSED: f"connections from the proxy on {proxies} to {subject} on {hosts} are refused",
             reasons.UNREACHABLE: f"the proxy on {proxies} cannot reach {subject} on {hosts}",
-            reasons.MISSING_CONTENT: f"{subject} no longer serves its home page, so its files may be {loss}",
+            reasons.MISSING_CONTENT: f"{subject} no longer serves its home page, so {loss}",
             reasons.REDIRECT_LOOP: f"{subject} redirects its home page in a loop",
             reasons.TIMEOUT: f"{subject} accepts connections but does not respond",
             reasons.INVALID_RESPONSE: f"{subject} closes connections without a valid HTTP response",

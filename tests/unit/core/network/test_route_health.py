@@ -78,9 +78,10 @@ def test_an_outage_is_reported_once_outlasts_silence_and_ends_without_visitors(b
     ("build", "missing", "reasons"),
     [(working_site, PAGES, ["missing-content"]), (working_site, "/", []), (Site, PAGES, [])],
 )
-def test_status_404_is_reported_only_if_a_working_site_loses_all_pages(build, missing, reasons):
+@pytest.mark.parametrize("status", [400, 404])
+def test_a_rejection_is_reported_only_if_a_working_site_loses_all_pages(build, missing, reasons, status):
     site = build()
-    site.fail(*missing, status=404)
+    site.fail(*missing, status=status)
     site.run(300, PAGES)
     assert [fault.reason for fault in site.reports[1:]] == reasons
     site.fail()
@@ -137,7 +138,7 @@ def test_one_percent_of_errors_is_ignored(every_s):
 
 
 @pytest.mark.parametrize("build", [Site, working_site])
-@pytest.mark.parametrize("status", [404, 500, 0])
+@pytest.mark.parametrize("status", [400, 404, 500, 0])
 def test_a_scanner_is_ignored(build, status):
     site = build()
     site.respond = lambda page, task: 200 if page in PAGES else status
