@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from cloudless.coordinator.peers.raft_progress import MEMBERS_MAX
 from cloudless.core.clock_comparison import ClockComparison
-from cloudless.core.cluster_problem import ClusterProblem
+from cloudless.core.cluster_problem import ERROR, SEVERITIES, ClusterProblem
 from cloudless.ports import Clock
 from cloudless.rpc.codec import from_message, to_message
 from cloudless.rpc.v1 import peer_pb2 as pb
@@ -49,4 +49,10 @@ class ProblemExchange:
         now_s = self._clock.monotonic_s()
         self.clocks.record(self._clock.wall_ms(), beat.wall_ms, now_s)
         if beat.coordinator_id in self._received or len(self._received) < MEMBERS_MAX:
-            self._received[beat.coordinator_id] = now_s, [from_message(p, ClusterProblem) for p in beat.problems]
+            self._received[beat.coordinator_id] = now_s, [_decode(problem) for problem in beat.problems if problem.id]
+
+
+def _decode(message: problem_pb2.ClusterProblem) -> ClusterProblem:
+    """Grouping and notifications rank the known severities, so any other severity counts as an error."""
+    problem = from_message(message, ClusterProblem)
+    return problem if problem.severity in SEVERITIES else replace(problem, severity=ERROR)

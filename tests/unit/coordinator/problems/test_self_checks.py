@@ -16,6 +16,7 @@ from cloudless.core.diagnosis.problem_rules import merge_problems
 from cloudless.core.identity.certificate_renewal import Validity
 from cloudless.core.problems.coordinator_checks import Measurements, check_coordinator
 from cloudless.core.problems.coordinator_problems import Observations, list_self_reported
+from cloudless.rpc.v1 import peer_pb2
 from cloudless.rpc.v1.peer_pb2 import PeerBeat
 from tests.unit.core.problems.shop import NOW_MS, Shop
 
@@ -156,3 +157,9 @@ def test_an_agent_ignores_coordinators_that_send_no_time():
         check.record_coordinator_time(0)
     check.check()
     assert not check.list_conditions()
+
+
+def test_an_unknown_severity_from_a_peer_counts_as_an_error(coordinators):
+    exchange = coordinators[0].exchange
+    exchange.handle_heartbeat(peer_pb2.PeerBeat(coordinator_id="c9", problems=[{}, {"id": "new", "severity": "high"}]))
+    assert [(problem.id, problem.severity) for problem in exchange.list_problems()] == [("new", "error")]
