@@ -40,7 +40,7 @@ _REJECTION_CAUSES: dict[int, str] = {
 }
 _STATUS_MEANINGS: dict[int, str] = {
     502: "or a server behind it drops the connection",
-    503: "is unavailable or overloaded",
+    503: "is unavailable, overloaded or in maintenance mode",
     504: "or a server behind it times out",
 }
 
