@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 
 from cloudless.core.cluster_problem import WARNING, ClusterProblem
 from cloudless.core.model import NotificationStatus, NotifiedProblem
+from cloudless.core.notifications.cause_changes import CauseHistory
 from cloudless.core.notifications.incidents import (
     DOWN,
     build_incident,
@@ -74,6 +75,7 @@ class NotificationPlanner:
         self._incident_keys: dict[str, str] = {}
         self._unsent: dict[str, ProblemGroup] = {}
         self._news: dict[str, list[str]] = {}
+        self._causes: dict[str, CauseHistory] = {}
         self._timers: dict[str, _Timer] = {}
         self._last_active_s: dict[str, float] = {}
         self._last_present_s: dict[str, float] = {}
@@ -83,6 +85,7 @@ class NotificationPlanner:
         self._status, self._notified = status, {incident.key: incident for incident in incidents}
         self._groups = group_by_cause(problems)
         self._incident_keys = match_incidents(self._groups, self._notified)
+        self._update_causes()
         included = {key for incident in incidents for key in incident.included}
         self._news = {key: self._list_news(key, included) for key in self._groups}
         self._unsent = {key: group for key, group in self._groups.items() if self._news[key]}
@@ -142,6 +145,15 @@ class NotificationPlanner:
         fault_absent_s = self._now_s - self._last_present_s[key.removeprefix(DOWN)]
         return fault_absent_s < CLEAR_DELAY_S and self._now_s - self._last_present_s[key] < RELAPSE_S
 
+    def _update_causes(self) -> None:
+        problems: dict[str, list[ClusterProblem]] = {key: [] for key in self._notified if not is_node_outage(key)}
+        for key, incident_key in self._incident_keys.items():
+            if incident_key in problems:
+                problems[incident_key] += self._groups[key].problems
+        self._causes = {key: self._causes.get(key) or CauseHistory() for key in problems}
+        for key, history in self._causes.items():
+            history.update(problems[key], self._notified[key].notified_at_ms)
+
     def _update_timers(self, now_s: float) -> None:
         for key in sorted({key for news in self._news.values() for key in news}):
             timer = self._timers.setdefault(key, _Timer(now_s))
@@ -165,6 +177,8 @@ class NotificationPlanner:
         outages = [down_key for down_key in list_down_keys(group) if down_key not in included]
         if incident is None:
             return [key, *outages, *(() if is_node_outage(key) else map(key_of, group.related))]
+        if incident.key in self._causes and self._causes[incident.key].has_new_cause:
+            outages = [f"{down_key}#again" for down_key in list_down_keys(group)]  # these keys have new timers
         may_repeat = incident.residual or (is_rollback(group.root) and group.root.since_ms > incident.notified_at_ms)
         has_repeated = may_repeat and incident.summary != shorten(group.root.message)
         has_worsened = any(is_worse(p.severity, incident.severity) for p in group.problems if not p.silenced_until_ms)

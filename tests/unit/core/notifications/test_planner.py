@@ -221,6 +221,20 @@ def test_a_site_that_passes_through_several_kinds_is_one_message_and_one_all_cle
     assert labels(ops) == ["Critical", "Resolved"]
 
 
+def test_a_new_cause_shortly_after_a_repair_is_sent_once(ops):
+    crash = replace(CRASH, severity=CRITICAL, routes=FAILING.routes)
+    assert len(ops.run(200, crash) + ops.run(30) + ops.run(200, crash) + ops.run(30)) == 1
+    assert ops.run(70, FAILING) == [f"Critical: {FAILING.message}"]
+    for returning in (FAILING, crash, FAILING):
+        assert ops.run(200, returning) + ops.run(30) == []
+    assert ops.run(200) == [f"Resolved: {FAILING.message}"]
+
+
+def test_a_brief_symptom_during_a_recovery_is_not_a_new_cause(ops):
+    ops.run(75, replace(CRASH, severity=CRITICAL))
+    assert ops.run(10) + ops.run(30, FAILING) == []
+
+
 def test_a_warning_about_mixed_images_does_not_delay_the_all_clear_of_an_outage(ops):
     mixed = problem("workload-mixed-images", "shop/web", WARNING)
     for stage in ([mixed], [mixed, FAILING], [mixed]):
