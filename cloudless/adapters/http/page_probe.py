@@ -8,14 +8,18 @@ import threading
 from contextlib import closing, suppress
 from dataclasses import replace
 from http import HTTPStatus
-from http.client import HTTPConnection, HTTPException
+from http.client import HTTPConnection, HTTPException, HTTPResponse
 from urllib.parse import quote, urljoin, urlsplit
 
+from cloudless.adapters.http.page_assets import list_assets
 from cloudless.adapters.http.probes import BODY_BYTES_MAX, DRAIN_S
 from cloudless.core.model import Route, RouteProtocol, RouteTls
 from cloudless.core.model.service_fault import (
     APPLICATION_ERROR,
+    EMPTY_PAGE,
+    INCOMPLETE_PAGE,
     INVALID_RESPONSE,
+    MISSING_ASSET,
     REDIRECT_LOOP,
     REFUSED,
     TIMEOUT,
@@ -29,6 +33,7 @@ from cloudless.core.text.urls import is_below
 CONNECT_TIMEOUT_S = 2.0
 RESPONSE_TIMEOUT_S = 9.0
 REDIRECTS_MAX = 2
+ASSETS_MAX = 2
 VISITS_MAX = 2
 """A page may redirect to itself once to set a cookie."""
 _URL_PUNCTUATION = "%/?=&:@!$'()*+,;"
@@ -45,6 +50,7 @@ class PageProbe:
         self._prefix = route.paths[0] if route.paths else "/"
         self._socket: socket.socket | None = None
         self._is_aborted = False
+        self._html = b""
         self._cookies: dict[str, str] = {}
 
     def run(self) -> ProbeResult:
@@ -63,7 +69,7 @@ class PageProbe:
                     result = replace(result, redirected_to=hash_page(quote(target, _URL_PUNCTUATION)))
                 if not (target := self._find_redirect(target, result.status, location)):
                     break
-            return result
+            return replace(result, defect=MISSING_ASSET) if self._lacks_assets(visited[-1]) else result
         finally:
             deadline.cancel()
 
@@ -74,7 +80,13 @@ class PageProbe:
             with suppress(OSError):
                 self._socket.shutdown(socket.SHUT_RDWR)
 
+    def _lacks_assets(self, page: str) -> bool:
+        """Return whether the first stylesheets and scripts of the page that was just received all fail."""
+        targets = [target for url in list_assets(self._html) if (target := self._resolve(page, url))][:ASSETS_MAX]
+        return bool(targets) and all(self._request(target)[0].status >= HTTPStatus.BAD_REQUEST for target in targets)
+
     def _request(self, target: str) -> tuple[ProbeResult, str]:
+        self._html = b""
         try:
             self._socket = socket.create_connection(self._address, CONNECT_TIMEOUT_S)
         except OSError as error:
@@ -101,13 +113,31 @@ class PageProbe:
             connection.sock = stream
             connection.request("GET", quote(target, _URL_PUNCTUATION), headers=self._build_headers())
             with connection.getresponse() as response:
-                with suppress(OSError, HTTPException):  # servers log an error if a client disconnects early
+                if response.length is None or response.status != HTTPStatus.OK:  # the body may be an endless stream
                     stream.settimeout(DRAIN_S)
-                    response.read(BODY_BYTES_MAX)
+                defect = self._read_body(response)  # servers log an error if a client disconnects early
                 for cookie in response.headers.get_all("Set-Cookie", ()):
                     self._cookies[cookie.partition("=")[0]] = cookie.partition(";")[0]
                 reason = APPLICATION_ERROR if is_failure(response.status) else ""
-                return ProbeResult(reason, response.status), response.getheader("Location", "")
+                return ProbeResult(reason, response.status, defect=defect), response.getheader("Location", "")
+
+    def _read_body(self, response: HTTPResponse) -> str:
+        """Keep the body of an intact HTML page, and return the defect of a response with status 200."""
+        try:
+            body = response.read(BODY_BYTES_MAX)
+            is_incomplete = bool(response.length) and len(body) < BODY_BYTES_MAX
+        except TimeoutError:
+            return ""
+        except (OSError, HTTPException):
+            body, is_incomplete = b"", not self._is_aborted
+        if response.status != HTTPStatus.OK:
+            return ""
+        if is_incomplete:
+            return INCOMPLETE_PAGE
+        if self._is_aborted or response.headers.get_content_type() != "text/html":
+            return ""
+        self._html = body
+        return "" if body.strip() else EMPTY_PAGE
 
     def _build_headers(self) -> dict[str, bytes]:
         headers = {
@@ -124,9 +154,13 @@ class PageProbe:
         return {name: value.encode() for name, value in headers.items() if value}
 
     def _find_redirect(self, target: str, status: int, location: str) -> str:
-        if location and HTTPStatus.MULTIPLE_CHOICES <= status < HTTPStatus.BAD_REQUEST:
-            with suppress(ValueError):
-                url = urlsplit(urljoin(f"http://{self._host}{target}", location))
-                if url.hostname == self._host and is_below(path := url.path or "/", self._prefix):
-                    return f"{path}?{url.query}".removesuffix("?")
+        is_redirect = location and HTTPStatus.MULTIPLE_CHOICES <= status < HTTPStatus.BAD_REQUEST
+        return self._resolve(target, location) if is_redirect else ""
+
+    def _resolve(self, page: str, reference: str) -> str:
+        """Return the path and query of a page's reference, or "" if it leaves the route."""
+        with suppress(ValueError):
+            url = urlsplit(urljoin(f"http://{self._host}{page}", reference))
+            if url.hostname == self._host and is_below(path := url.path or "/", self._prefix):
+                return f"{path}?{url.query}".removesuffix("?")
         return ""

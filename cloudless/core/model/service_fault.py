@@ -13,6 +13,9 @@ FAULT_TASKS_MAX = 8
 # The reasons that a proxy node reports for a route.
 APPLICATION_ERROR = "application-error"
 MISSING_CONTENT = "missing-content"
+EMPTY_PAGE = "empty-page"
+INCOMPLETE_PAGE = "incomplete-page"
+MISSING_ASSET = "missing-asset"
 REDIRECT_LOOP = "redirect-loop"
 REFUSED = "connection-refused"
 INVALID_RESPONSE = "invalid-response"

@@ -121,6 +121,34 @@ async def test_a_probe_follows_redirects_only_within_the_route(node, location, s
     assert (result.status, result.redirected_to) == (status, hash_page(location) if status == 500 else "")
 
 
+@pytest.mark.parametrize(
+    ("body", "missing_bytes", "defect"),
+    [
+        (b"<p>Hello", 0, ""),
+        (b"<p>Hello", 9, "incomplete-page"),
+        (b"<p>Hello", None, "incomplete-page"),
+        (b"\n", 0, "empty-page"),
+        (b"<link rel=stylesheet href=lost.css>", 0, "missing-asset"),
+        (b"<script src=/lost.js></script><base href=/static/><script src=app.js></script>", 0, ""),
+        (b"<link rel=icon href=lost.ico><script src=//other.test/lost.js></script><![\xff", 0, ""),
+    ],
+)
+async def test_a_probe_finds_the_defect_of_a_page_with_status_200(node, body, missing_bytes, defect):
+    async def respond(request):
+        if request.path != "/":
+            return web.Response(status=200 if request.path == "/static/app.js" else 404)
+        response = web.StreamResponse(headers={"Content-Type": "text/html"})
+        response.content_length = None if missing_bytes is None else len(body) + missing_bytes
+        await response.prepare(request)
+        await response.write(body)
+        request.transport.close()
+        return response
+
+    node._answer = respond
+    result = await asyncio.to_thread(PageProbe(ROUTE, (HOST, await node.start_task())).run)
+    assert result == ProbeResult("", 200, defect=defect)
+
+
 async def test_a_slow_start_a_closed_port_and_a_pause_are_distinguished():
     async def watch(seconds, *, is_backup_freezing=False):
         for _ in range(seconds // 5):

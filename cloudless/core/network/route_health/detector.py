@@ -2,13 +2,15 @@
 
 Failed or stalled requests start probes of the home page on each task. The probes confirm an outage on a quiet site,
 identify the failing replica and the cause, and detect a fix without any visitor. `Traffic` detects the failures that
-spare the home page. An idle route is not probed.
+spare the home page. Successful visits cause less frequent probes, which find broken pages with status 200. An idle
+route is not probed.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
+from http import HTTPStatus
 from math import inf
 
 from cloudless.core.model.service_fault import (
@@ -22,6 +24,7 @@ from cloudless.core.model.service_fault import (
     UNREACHABLE,
     ServiceFault,
 )
+from cloudless.core.network.route_health.page_defects import PAGE_DEFECTS, PageDefects
 from cloudless.core.network.route_health.traffic import (
     ABANDONED,
     REPEATS_MIN,
@@ -34,14 +37,15 @@ from cloudless.core.network.route_health.traffic import (
     is_failure,
 )
 
-_MISSING = (400, 403, 404, 410, 421)
-"""These indicate a lost document root or a rejected host name. They count only if an earlier probe got the page."""
+_MISSING = range(400, 499)
+"""A client error for the home page counts only if an earlier probe got the page."""
 _REJECTED = (401, 403, 405, 413, 429)
 """These requests are rejected before the page runs, so they do not show that it works again."""
 _REDIRECTS = (301, 302, 303, 307, 308)
 LOOP_REDIRECTS_MIN = 5
 PROBE_PAUSE_S = 25.0
 """The minimum time between probes while the home page works."""
+ROUTINE_PROBE_PAUSE_S = 45.0
 NO_TASK_S = 60.0
 RECOVERY_S = 15.0
 INTERMITTENT_SUCCESSES_MIN = 10
@@ -57,12 +61,14 @@ UPDATE_PERIOD_S = 60.0
 class ProbeResult:
     """`reason` is empty if the task responded normally. `status` is 0 if there was no HTTP response.
 
-    `redirected_to` is the page that produced the result, unless that is the home page.
+    `redirected_to` is the page that produced the result, unless that is the home page. `defect` describes a
+    broken page with status 200.
     """
 
     reason: str = ""
     status: int = 0
     redirected_to: str = ""
+    defect: str = ""
 
 
 @dataclass(slots=True)
@@ -93,6 +99,7 @@ class RouteDetector:
         self._template = ServiceFault(workload=workload, route=route, reason="")
         self._home = home
         self._traffic = Traffic(home)
+        self._defects = PageDefects()
         self._task_ids: tuple[str, ...] = ()
         self._had_tasks = self._is_suspected = self._has_passed_probe = self._is_home_working = False
         self._expects_home_page = self._are_visitors_looping = False
@@ -107,6 +114,7 @@ class RouteDetector:
         self.outage, self._failed_at_s, self._updated_at_s = outage, now_s, now_s
         self._expects_home_page = outage.fault.reason == MISSING_CONTENT
         self._are_visitors_looping = outage.fault.reason == REDIRECT_LOOP
+        self._defects.restore(outage.fault.reason)
         for page in outage.pages:
             self._traffic.record_success(page, now_s - SUSTAINED_S)
 
@@ -118,6 +126,8 @@ class RouteDetector:
         self._clock_offset_ms = now_ms - now_s * 1000
         if set(task_ids).isdisjoint(self._task_ids):
             self._traffic.forget_failures()
+        if self.outage is None and set(task_ids) != set(self._task_ids):
+            self._defects.record_task_change()
         self._task_ids = tuple(sorted(task_ids))
         self._failing = {task_id: task for task_id, task in self._failing.items() if task_id in task_ids}
         if not task_ids:
@@ -125,7 +135,8 @@ class RouteDetector:
             return
         self._had_tasks, self._unserved_since_s = True, None
         self._traffic.record(responses, now_s)
-        self._is_suspected |= self._needs_probe(responses)
+        self._defects.record_responses(responses)
+        self._is_suspected |= self._needs_probe(responses, now_s)
         self._track_redirects(responses)
         if self.outage is not None:
             self._update_recovery(self.outage, responses, now_s)
@@ -147,28 +158,29 @@ class RouteDetector:
         self._is_suspected, self._probed_at_s = False, now_s
         self._is_home_working = any(result.status in SUCCESSES for result in results.values())
         self._expects_home_page |= self._is_home_working
-        if self._expects_home_page:
-            results = {
-                task_id: replace(result, reason=MISSING_CONTENT) if result.status in _MISSING else result
-                for task_id, result in results.items()
-            }
+        self._defects.record_probes([result.defect for result in results.values() if result.status == HTTPStatus.OK])
+        results = {task_id: self._compare_with_earlier_probes(result) for task_id, result in results.items()}
         has_passed = any(not result.reason for result in results.values())
         self._has_passed_probe |= has_passed
         for task_id, result in results.items():
             task = self._failing.pop(task_id, None) or _FailingTask(result, started_s, now_s)
             if result.reason and (has_passed or self._affects_visitors(result, task.since_s)):
                 self._failing[task_id] = replace(task, result=result, last_s=now_s, probes=task.probes + 1)
-            elif result.reason == MISSING_CONTENT:  # the application works without a home page now
-                self._expects_home_page = False
+            elif result.reason == MISSING_CONTENT and result.status != HTTPStatus.TOO_MANY_REQUESTS:
+                self._expects_home_page = False  # the application works without a public home page now
         if self._failing:
             self._probe_failed_at_s, self._failed_at_s, self._successes = now_s, now_s, 0
         elif self.outage is not None and self.outage.is_probed:
             self._successes += 1
 
-    def _needs_probe(self, responses: Responses) -> bool:
-        """The first successful visit to the home page also causes a probe, with which later probes are compared."""
+    def _compare_with_earlier_probes(self, result: ProbeResult) -> ProbeResult:
+        if self._expects_home_page and result.status in _MISSING:
+            return replace(result, reason=MISSING_CONTENT)
+        return replace(result, reason=result.defect) if self._defects.is_outage(result.defect) else result
+
+    def _needs_probe(self, responses: Responses, now_s: float) -> bool:
         home, pages = _select(responses, self._home), {key: count for key, count in responses.items() if key[0]}
-        if self._probed_at_s == -inf and any(status in SUCCESSES for _, status in home):
+        if now_s - self._probed_at_s >= ROUTINE_PROBE_PAUSE_S and any(status in SUCCESSES for _, status in home):
             return True
         if self._expects_home_page and any(status in _MISSING for _, status in home):
             return True
@@ -189,12 +201,13 @@ class RouteDetector:
 
     def _affects_visitors(self, result: ProbeResult, since_s: float) -> bool:
         """An application may reject only the probe, or have no home page."""
-        if result.reason in (REFUSED, UNREACHABLE):
+        if result.reason in (REFUSED, UNREACHABLE) or result.reason in PAGE_DEFECTS:
             return True
         if result.reason == REDIRECT_LOOP:
             return self._are_visitors_looping
         if result.reason == MISSING_CONTENT:
-            return not self._traffic.has_any_success(since_s)
+            is_throttled = result.status == HTTPStatus.TOO_MANY_REQUESTS and self._traffic.is_mostly_rejected(since_s)
+            return is_throttled or not self._traffic.has_any_success(since_s)
         if self._traffic.has_succeeded([result.redirected_to] if result.redirected_to else self._home, since_s):
             return False
         if self._has_passed_probe:

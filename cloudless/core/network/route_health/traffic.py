@@ -95,6 +95,9 @@ class Traffic:
     def has_any_success(self, after_s: float) -> bool:
         return self.has_succeeded(self._succeeded_at_s, after_s)
 
+    def is_mostly_rejected(self, since_s: float) -> bool:
+        return sum(sample.rejections - sample.successes for sample in self._samples if sample.at_s >= since_s) > 0
+
     def has_served_home_since_last_failure(self) -> bool:
         return self.has_succeeded(self._home, self._failed_at_s)
 

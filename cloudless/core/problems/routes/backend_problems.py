@@ -19,6 +19,7 @@ from cloudless.core.model.node_condition import (
     SHUTTING_DOWN,
 )
 from cloudless.core.model.service_fault import ServiceFault
+from cloudless.core.network.route_health.page_defects import PAGE_DEFECTS
 from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.catalog import build_problem, join_names
 from cloudless.core.problems.routes.dependencies import (
@@ -36,7 +37,10 @@ _NAME_FAILURES = frozenset({NAME_SERVER_DOWN, "name-server-fault"})
 _HOST_FAILURES = RUNTIME_FAILURES | _NAME_FAILURES | {"node-offline", SHUTTING_DOWN, DOCKER_FIREWALL_MISSING}
 _REJECTION_CAUSES: dict[int, str] = {
     **dict.fromkeys((400, 421), "its settings may not allow this host name"),
-    403: "its files may be unreadable or missing",
+    401: "it now requires a password",
+    403: "its files may be unreadable or missing, or it blocks the proxy's address",
+    **dict.fromkeys((404, 410), "its files may be missing"),
+    429: "its rate limit is exhausted; the limit may count all visitors under the proxy's address",
 }
 _STATUS_MEANINGS: dict[int, str] = {
     502: "or a server behind it drops the connection",
@@ -160,12 +164,15 @@ class BackendAnalysis:
     def _describe_cause(self, fault: ServiceFault, proxies: str, hosts: str) -> str:
         subject = self._name_tasks([fault]) if fault.partial and fault.tasks else self._name
         meaning = _STATUS_MEANINGS.get(fault.status, "reports an application error")
-        loss = _REJECTION_CAUSES.get(fault.status, "its files may be missing")
+        loss = _REJECTION_CAUSES.get(fault.status, "its settings may have changed")
         return {
             reasons.NO_READY_TASK: f"{self._name} has no ready task",
             reasons.REFUSED: f"connections from the proxy on {proxies} to {subject} on {hosts} are refused",
             reasons.UNREACHABLE: f"the proxy on {proxies} cannot reach {subject} on {hosts}",
-            reasons.MISSING_CONTENT: f"{subject} no longer serves its home page, so {loss}",
+            reasons.MISSING_CONTENT: f"{subject} no longer serves its home page, and {loss}",
+            reasons.EMPTY_PAGE: f"{subject} now returns a blank home page",
+            reasons.INCOMPLETE_PAGE: f"{subject} stops sending its home page before the end",
+            reasons.MISSING_ASSET: f"{subject} no longer serves the stylesheets and scripts of its home page",
             reasons.REDIRECT_LOOP: f"{subject} redirects its home page in a loop",
             reasons.TIMEOUT: f"{subject} accepts connections but does not respond",
             reasons.INVALID_RESPONSE: f"{subject} closes connections without a valid HTTP response",
@@ -248,7 +255,7 @@ class BackendAnalysis:
 def _describe_effect(fault: ServiceFault) -> str:
     if fault.reason == reasons.TIMEOUT:
         return "time out"
-    if fault.reason in (reasons.UNREACHABLE, reasons.REDIRECT_LOOP):
+    if fault.reason in (reasons.UNREACHABLE, reasons.REDIRECT_LOOP) or fault.reason in PAGE_DEFECTS:
         return "fail"
     return f"fail with status {fault.status or 502}"
 

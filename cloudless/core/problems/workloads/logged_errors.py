@@ -15,11 +15,12 @@ from cloudless.core.model.service_fault import (
     TIMEOUT,
     UNREACHABLE,
 )
+from cloudless.core.network.route_health.page_defects import PAGE_DEFECTS
 from cloudless.core.state import Task, View
 
 TASKS_MAX = 4
 CRASH_KINDS = ("workload-crash-looping", "workload-failed", "workload-restarting")
-_ROUTE_REASONS = (APPLICATION_ERROR, INVALID_RESPONSE, MISSING_CONTENT, TIMEOUT, UNREACHABLE)
+_ROUTE_REASONS = PAGE_DEFECTS | {APPLICATION_ERROR, INVALID_RESPONSE, MISSING_CONTENT, TIMEOUT, UNREACHABLE}
 _PATTERNS = {
     "a full disk": r"no space left|\benospc\b|disk is full|disk quota exceeded",
     "a read-only file system or database": r"read-?only (file ?system|database|transaction)|read only replica",
@@ -33,6 +34,8 @@ _PATTERNS = {
     "a database lock": r"database is locked|lock (wait )?timeout|deadlock (detected|found)",
     "a missing database, table or column": r"(relation|column|table|database) \S{1,200} does(n't| not) exist"
     r"|no such (table|column)|unknown (column|database)",
+    "a syntax error in its code or configuration": r"(syntax|parser?|(json|toml)decode|scanner|parsing) ?error"
+    r"|unknown directive|(invalid|bad) config|\[emerg\].{0,80}unexpected",
     "a failed DNS lookup": r"name or service not known|failure in name resolution|translate host name|no such host"
     r"|\benotfound\b|\beai_again\b|host not found",
     "a rejected certificate": r"certificate verify failed|certificate has expired|signed by unknown authority",

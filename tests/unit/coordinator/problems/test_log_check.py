@@ -21,6 +21,7 @@ from tests.unit.core.problems.test_route_problems import HOST, build_site, find,
         ('ERROR:  relation "orders" does not exist', "a missing database, table or column"),
         ("FileNotFoundError: [Errno 2] No such file or directory", "a missing file or module"),
         ("OutOfMemoryError: command not allowed when used memory", "a Redis server that has reached maxmemory"),
+        ("json.decoder.JSONDecodeError: Expecting value", "a syntax error in its code or configuration"),
         ('"GET / HTTP/1.1" 500 -', ""),
     ],
 )

@@ -21,6 +21,7 @@ class Site:
         self.detector = RouteDetector("shop/web", "shop.test", frozenset("/"))
         self.random = Random(1)
         self.now_s = self.probes = 0
+        self.defect = ""
         self.reports = [None]
 
     @property
@@ -48,13 +49,14 @@ class Site:
     def probe(self, task):
         self.probes += 1
         status = self.respond("/", task)
-        return ProbeResult({0: "timeout", 301: "redirect-loop", 500: "application-error"}.get(status, ""), status)
+        reason = {0: "timeout", 301: "redirect-loop", 500: "application-error"}.get(status, "")
+        return ProbeResult(reason, status, defect=self.defect)
 
 
 def working_site(*tasks):
     site = Site(*tasks)
-    site.run(60, PAGES)
-    assert site.probes == len(site.tasks)
+    site.run(75, PAGES)
+    assert site.probes == 2 * len(site.tasks)
     return site
 
 
@@ -78,7 +80,7 @@ def test_an_outage_is_reported_once_outlasts_silence_and_ends_without_visitors(b
     ("build", "missing", "reasons"),
     [(working_site, PAGES, ["missing-content"]), (working_site, "/", []), (Site, PAGES, [])],
 )
-@pytest.mark.parametrize("status", [400, 404])
+@pytest.mark.parametrize("status", [400, 401, 404, 429])
 def test_a_rejection_is_reported_only_if_a_working_site_loses_all_pages(build, missing, reasons, status):
     site = build()
     site.fail(*missing, status=status)
@@ -87,6 +89,36 @@ def test_a_rejection_is_reported_only_if_a_working_site_loses_all_pages(build, m
     site.fail()
     site.run(25)
     assert site.fault is None
+
+
+def test_a_rate_limit_that_rejects_most_visitors_is_reported():
+    site = working_site()
+    site.fail("/", "/a", status=429)
+    site.run(300, PAGES)
+    assert [fault.status for fault in site.reports[1:]] == [429]
+
+
+@pytest.mark.parametrize("defect", ["empty-page", "incomplete-page", "missing-asset"])
+@pytest.mark.parametrize("build", [Site, working_site])
+def test_a_broken_page_with_status_200_is_reported_only_if_it_was_intact(build, defect):
+    site = build()
+    site.defect = defect
+    site.fail("", status=404)
+    site.run(85, ["/", ""])
+    assert bool(site.fault) == (build is working_site)
+    site.run(600, PAGES)
+    assert [fault.reason for fault in site.reports[1:]] == ([defect] if build is working_site else [])
+    site.defect = ""
+    site.run(25)
+    assert site.fault is None
+
+
+@pytest.mark.parametrize("defect", ["empty-page", "missing-asset"])
+def test_a_release_may_empty_the_home_page_or_move_the_assets_to_another_route(defect):
+    site = working_site()
+    site.tasks, site.defect = ["t2"], defect
+    site.run(300, PAGES)
+    assert site.reports == [None]
 
 
 def test_a_bad_replica_is_named():
