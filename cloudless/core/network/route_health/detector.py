@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
-from http import HTTPStatus
 from math import inf
 
 from cloudless.core.model.service_fault import (
@@ -37,6 +36,7 @@ from cloudless.core.network.route_health.traffic import (
     is_failure,
 )
 
+_OK, _TOO_MANY_REQUESTS = 200, 429
 _MISSING = range(400, 499)
 """A client error for the home page counts only if an earlier probe got the page."""
 _REJECTED = (401, 403, 405, 413, 429)
@@ -158,7 +158,7 @@ class RouteDetector:
         self._is_suspected, self._probed_at_s = False, now_s
         self._is_home_working = any(result.status in SUCCESSES for result in results.values())
         self._expects_home_page |= self._is_home_working
-        self._defects.record_probes([result.defect for result in results.values() if result.status == HTTPStatus.OK])
+        self._defects.record_probes([result.defect for result in results.values() if result.status == _OK])
         results = {task_id: self._compare_with_earlier_probes(result) for task_id, result in results.items()}
         has_passed = any(not result.reason for result in results.values())
         self._has_passed_probe |= has_passed
@@ -166,7 +166,7 @@ class RouteDetector:
             task = self._failing.pop(task_id, None) or _FailingTask(result, started_s, now_s)
             if result.reason and (has_passed or self._affects_visitors(result, task.since_s)):
                 self._failing[task_id] = replace(task, result=result, last_s=now_s, probes=task.probes + 1)
-            elif result.reason == MISSING_CONTENT and result.status != HTTPStatus.TOO_MANY_REQUESTS:
+            elif result.reason == MISSING_CONTENT and result.status != _TOO_MANY_REQUESTS:
                 self._expects_home_page = False  # the application works without a public home page now
         if self._failing:
             self._probe_failed_at_s, self._failed_at_s, self._successes = now_s, now_s, 0
@@ -206,7 +206,7 @@ class RouteDetector:
         if result.reason == REDIRECT_LOOP:
             return self._are_visitors_looping
         if result.reason == MISSING_CONTENT:
-            is_throttled = result.status == HTTPStatus.TOO_MANY_REQUESTS and self._traffic.is_mostly_rejected(since_s)
+            is_throttled = result.status == _TOO_MANY_REQUESTS and self._traffic.is_mostly_rejected(since_s)
             return is_throttled or not self._traffic.has_any_success(since_s)
         if self._traffic.has_succeeded([result.redirected_to] if result.redirected_to else self._home, since_s):
             return False

@@ -1,6 +1,7 @@
 """Recognize common errors in the output of a failing workload, because only that output shows why an application fails.
 
-A problem gets a fixed description instead of the line, which could send secrets or personal data to a chat service.
+A problem gets a fixed description or the name of an exception class. The whole line could send secrets or personal data
+to a chat service.
 """
 
 from __future__ import annotations
@@ -36,6 +37,15 @@ _PATTERNS = {
     r"|no such (table|column)|unknown (column|database)",
     "a syntax error in its code or configuration": r"(syntax|parser?|(json|toml)decode|scanner|parsing) ?error"
     r"|unknown directive|(invalid|bad) config|\[emerg\].{0,80}unexpected",
+    "an exhausted sequence or integer column": r"maximum value of sequence|(integer|int) out of range"
+    r"|out of range value for column",
+    "a violated database constraint": r"violates [\w -]{1,20} constraint|constraint failed|duplicate entry",
+    "a slow database query": r"statement timeout|maximum statement execution time",
+    "data of another database version": r"files are incompatible|can't handle rdb format|unsupported redo log",
+    "a leftover PID or lock file": r"(pid|lock) ?file.{0,200}(exists|stale)|stale (pid|lock)|already running.{0,99}pid",
+    "a port that is already in use": r"address already in use|\beaddrinuse\b",
+    "a missing environment variable": r"environment variable.{0,80}(not set|missing|required)|unbound variable",
+    "an expired token or license": r"(token|licen[cs]e|api key) (has |is )?expired",
     "a failed DNS lookup": r"name or service not known|failure in name resolution|translate host name|no such host"
     r"|\benotfound\b|\beai_again\b|host not found",
     "a rejected certificate": r"certificate verify failed|certificate has expired|signed by unknown authority",
@@ -45,12 +55,14 @@ _PATTERNS = {
     "a missing file or module": r"no such file|\benoent\b|no module named|cannot find module",
 }
 """An earlier error is more specific, and often causes the later ones."""
+_EXCEPTION = re.compile(r"^(?:[a-z]\w{0,30}\.){0,8}([A-Z][A-Za-z]{1,40}(?:Error|Exception)): ", re.MULTILINE)
 
 
 def classify_output(output: str) -> str:
     """Describe the most specific error in a program's output, or return ""."""
     lowered = output.lower()
-    return next((description for description, pattern in _PATTERNS.items() if re.search(pattern, lowered)), "")
+    known = (description for description, pattern in _PATTERNS.items() if re.search(pattern, lowered))
+    return next(known, "") or "".join(f"the exception {name}" for name in _EXCEPTION.findall(output)[-1:])
 
 
 def select_tasks(view: View, problem: ClusterProblem) -> list[Task]:
