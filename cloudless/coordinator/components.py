@@ -116,7 +116,7 @@ from cloudless.coordinator.peers.heartbeat_stream import grpc_dial
 from cloudless.coordinator.peers.one_shot_rpc import query_bootstrap_status
 from cloudless.coordinator.peers.store_health import describe_health_problem
 from cloudless.coordinator.problems.backup_presence import BackupPresence
-from cloudless.coordinator.problems.log_check import LogCheck
+from cloudless.coordinator.problems.cause_check import CauseCheck
 from cloudless.coordinator.problems.monitor import ProblemMonitor
 from cloudless.coordinator.problems.observations import observe_cluster
 from cloudless.coordinator.problems.proxy_port_check import ProxyPortCheck
@@ -299,7 +299,7 @@ class Components:
             "self-check": self._build_self_check().run,
             "proxy-port-check": self._port_check.run,
             "route-dns-check": self._dns_check.run,
-            "log-check": self._log_check.run,
+            "cause-check": self._cause_check.run,
             # agents
             "sessions": self.sessions.run,
             "service-map": self.sessions.maps.run,
@@ -573,12 +573,20 @@ class Components:
         )
         self._dns_check = RouteDnsCheck(clock=self.clock, get_view=lambda: self.replica.machine)
         observe = partial(observe_cluster, self.replica, self.members, self.peers, self.quota)
-        self._log_check = LogCheck(
+        self._usage = UsageCollector(
+            self.settings.node_id,
+            self.replica,
+            self.sessions.usage,
+            self.sessions.request_usage,
+            self.credentials.dialler,
+        )
+        self._cause_check = CauseCheck(
             self.clock,
             lambda: self.replica.machine,
             lambda *request: read_recent_output(self.replica.machine, self.credentials.dialler, *request),
+            lambda node_ids: self._usage.collect(node_ids),
         )
-        self.problems = ProblemMonitor(self.replica, self.clock, observe, self._log_check)
+        self.problems = ProblemMonitor(self.replica, self.clock, observe, self._cause_check)
         self._notifier_dependencies = NotifierDependencies(
             self.settings.node_id,
             self.replica,
@@ -686,7 +694,6 @@ class Components:
                 get_handler=self.get_handler,
             )
         )
-        usage = UsageCollector(own_id, self.replica, self.sessions.usage, self.sessions.request_usage, dialler)
         return {
             "cluster": (
                 cluster,
@@ -714,7 +721,7 @@ class Components:
             "configs": (ConfigHandlers(access),),
             "registries": (RegistryLoginHandlers(access, self.issuer),),
             "certificates": (CertificateHandlers(access, self.issuer),),
-            "usage": (UsageHandlers(access, usage),),
+            "usage": (UsageHandlers(access, self._usage),),
             "volumes": (
                 VolumeHandlers(access, self.transfers),
                 VolumeImportHandler(access, self.transfers),

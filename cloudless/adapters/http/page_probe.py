@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import socket
 import ssl
 import threading
@@ -19,6 +20,7 @@ from cloudless.core.model.service_fault import (
     EMPTY_PAGE,
     INCOMPLETE_PAGE,
     INVALID_RESPONSE,
+    LOCAL_REDIRECT,
     MISSING_ASSET,
     REDIRECT_LOOP,
     REFUSED,
@@ -36,6 +38,7 @@ REDIRECTS_MAX = 2
 ASSETS_MAX = 2
 VISITS_MAX = 2
 """A page may redirect to itself once to set a cookie."""
+_LOCAL_URL = re.compile(r"https?://(localhost|127\.[\d.]+|0\.0\.0\.0|\[::1?\])([:/?#]|$)", re.IGNORECASE)
 _URL_PUNCTUATION = "%/?=&:@!$'()*+,;"
 
 
@@ -67,6 +70,8 @@ class PageProbe:
                 result, location = self._request(target)
                 if target != self._prefix:
                     result = replace(result, redirected_to=hash_page(quote(target, _URL_PUNCTUATION)))
+                if _LOCAL_URL.match(location) and not self._is_local_site():
+                    return replace(result, reason=result.reason or LOCAL_REDIRECT)
                 if not (target := self._find_redirect(target, result.status, location)):
                     break
             return replace(result, defect=MISSING_ASSET) if self._lacks_assets(visited[-1]) else result
@@ -79,6 +84,9 @@ class PageProbe:
         if self._socket is not None:
             with suppress(OSError):
                 self._socket.shutdown(socket.SHUT_RDWR)
+
+    def _is_local_site(self) -> bool:
+        return self._host.endswith(".localhost") or bool(_LOCAL_URL.match(f"http://{self._host}"))
 
     def _lacks_assets(self, page: str) -> bool:
         """Return whether the first stylesheets and scripts of the page that was just received all fail."""

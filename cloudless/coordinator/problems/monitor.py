@@ -15,7 +15,7 @@ from dataclasses import replace
 from loguru import logger
 
 from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
-from cloudless.coordinator.problems.log_check import LogCheck
+from cloudless.coordinator.problems.cause_check import CauseCheck
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.problem_groups.arrangement import arrange_problems
@@ -54,7 +54,7 @@ class ProblemMonitor:
         replica: Replica,
         clock: Clock,
         observe: Callable[[], Observations] | None = None,
-        logs: LogCheck | None = None,
+        logs: CauseCheck | None = None,
     ) -> None:
         self._logs = logs
         self._replica = replica

@@ -149,6 +149,22 @@ async def test_a_probe_finds_the_defect_of_a_page_with_status_200(node, body, mi
     assert result == ProbeResult("", 200, defect=defect)
 
 
+@pytest.mark.parametrize(
+    ("host", "location", "reason"),
+    [
+        ("app.test", "http://localhost:8080/", "local-redirect"),
+        ("app.test", "https://localhost.example.com/", ""),
+        ("app.localhost", "http://127.0.0.1", ""),
+    ],
+)
+async def test_a_probe_recognizes_a_redirect_to_the_visitors_own_machine(node, host, location, reason):
+    async def respond(request):
+        return web.Response(status=302, headers={"Location": location})
+
+    node._answer = respond
+    assert (await asyncio.to_thread(PageProbe(route(host), (HOST, await node.start_task())).run)).reason == reason
+
+
 async def test_a_slow_start_a_closed_port_and_a_pause_are_distinguished():
     async def watch(seconds, *, is_backup_freezing=False):
         for _ in range(seconds // 5):

@@ -15,6 +15,7 @@ from math import inf
 from cloudless.core.model.service_fault import (
     APPLICATION_ERROR,
     FAULT_TASKS_MAX,
+    LOCAL_REDIRECT,
     MISSING_CONTENT,
     NO_READY_TASK,
     REDIRECT_LOOP,
@@ -102,7 +103,7 @@ class RouteDetector:
         self._defects = PageDefects()
         self._task_ids: tuple[str, ...] = ()
         self._had_tasks = self._is_suspected = self._has_passed_probe = self._is_home_working = False
-        self._expects_home_page = self._are_visitors_looping = False
+        self._expects_home_page = self._are_visitors_looping = self._is_home_redirecting = False
         self._failing: dict[str, _FailingTask] = {}
         self._unserved_since_s: float | None = None
         self._probed_at_s = self._probe_failed_at_s = self._failed_at_s = self._updated_at_s = -inf
@@ -114,6 +115,7 @@ class RouteDetector:
         self.outage, self._failed_at_s, self._updated_at_s = outage, now_s, now_s
         self._expects_home_page = outage.fault.reason == MISSING_CONTENT
         self._are_visitors_looping = outage.fault.reason == REDIRECT_LOOP
+        self._is_home_redirecting = outage.fault.reason == LOCAL_REDIRECT
         self._defects.restore(outage.fault.reason)
         for page in outage.pages:
             self._traffic.record_success(page, now_s - SUSTAINED_S)
@@ -194,6 +196,7 @@ class RouteDetector:
             for (page, status), n in responses.items()
             if page and status in SUCCESSES and status not in _REDIRECTS
         }
+        self._is_home_redirecting = (self._is_home_redirecting or redirects > 0) and not _select(served, self._home)
         if _select(served, self._home) or 0 < redirects <= sum(served.values()):
             self._are_visitors_looping = False
         elif redirects >= max(LOOP_REDIRECTS_MIN, 2 * sum(served.values())):
@@ -203,8 +206,8 @@ class RouteDetector:
         """An application may reject only the probe, or have no home page."""
         if result.reason in (REFUSED, UNREACHABLE) or result.reason in PAGE_DEFECTS:
             return True
-        if result.reason == REDIRECT_LOOP:
-            return self._are_visitors_looping
+        if result.reason in (REDIRECT_LOOP, LOCAL_REDIRECT):
+            return self._are_visitors_looping if result.reason == REDIRECT_LOOP else self._is_home_redirecting
         if result.reason == MISSING_CONTENT:
             is_throttled = result.status == _TOO_MANY_REQUESTS and self._traffic.is_mostly_rejected(since_s)
             return is_throttled or not self._traffic.has_any_success(since_s)

@@ -33,6 +33,7 @@ from cloudless.core.problems.routes.route_facts import Report, RouteFacts, join_
 START_GRACE_MS = 60_000
 """How long a stopped workload may take to start before the 503 responses of its routes count as an outage."""
 _CONNECTION_FAILURES = (reasons.REFUSED, reasons.UNREACHABLE)
+_BAD_REDIRECTS = (reasons.REDIRECT_LOOP, reasons.LOCAL_REDIRECT)
 _NAME_FAILURES = frozenset({NAME_SERVER_DOWN, "name-server-fault"})
 _HOST_FAILURES = RUNTIME_FAILURES | _NAME_FAILURES | {"node-offline", SHUTTING_DOWN, DOCKER_FIREWALL_MISSING}
 _REJECTION_CAUSES: dict[int, str] = {
@@ -147,6 +148,9 @@ class BackendAnalysis:
             cause = f"{self._name} no longer accepts connections, even from its own node {hosts[0]}"
             fix, actions = self._suggest_fix(replace(fault, reason=reasons.TIMEOUT), urls[0])
             fix = f"{fix} Otherwise, check the firewall of {hosts[0]}."
+        if fault.reason in (reasons.TIMEOUT, reasons.INCOMPLETE_PAGE) and hosts and set(hosts).isdisjoint(proxies):
+            path = f"from {join_names(hosts)} to {join_names(proxies)}"
+            fix = f"{fix} If the application works on its own node, check the MTU and the packet loss {path}."
         if fault.reason == reasons.NO_READY_TASK:
             summary["since_ms"] = max(summary["since_ms"], self._record.updated_at_ms)
         problem = self._report(
@@ -174,6 +178,7 @@ class BackendAnalysis:
             reasons.INCOMPLETE_PAGE: f"{subject} stops sending its home page before the end",
             reasons.MISSING_ASSET: f"{subject} no longer serves the stylesheets and scripts of its home page",
             reasons.REDIRECT_LOOP: f"{subject} redirects its home page in a loop",
+            reasons.LOCAL_REDIRECT: f"{subject} redirects its visitors to localhost",
             reasons.TIMEOUT: f"{subject} accepts connections but does not respond",
             reasons.INVALID_RESPONSE: f"{subject} closes connections without a valid HTTP response",
         }.get(fault.reason, f"{subject} {meaning}")
@@ -192,7 +197,7 @@ class BackendAnalysis:
             return f"Run {logs} to find the cause.{also}", [logs]
         if fault.reason == reasons.TIMEOUT:
             return f"Run {logs} to find the cause.{also} If the application hangs, run {restart}.", [logs, restart]
-        if fault.reason == reasons.REDIRECT_LOOP:
+        if fault.reason in _BAD_REDIRECTS:
             check = "Check the application's base URL, and make it trust the X-Forwarded-Proto header."
             return f"{check} See {logs}.", [logs]
         protocol = " Check the route's `port` and `protocol`." * (fault.reason == reasons.INVALID_RESPONSE)
@@ -255,7 +260,7 @@ class BackendAnalysis:
 def _describe_effect(fault: ServiceFault) -> str:
     if fault.reason == reasons.TIMEOUT:
         return "time out"
-    if fault.reason in (reasons.UNREACHABLE, reasons.REDIRECT_LOOP) or fault.reason in PAGE_DEFECTS:
+    if fault.reason in (reasons.UNREACHABLE, *_BAD_REDIRECTS) or fault.reason in PAGE_DEFECTS:
         return "fail"
     return f"fail with status {fault.status or 502}"
 

@@ -49,7 +49,7 @@ class Site:
     def probe(self, task):
         self.probes += 1
         status = self.respond("/", task)
-        reason = {0: "timeout", 301: "redirect-loop", 500: "application-error"}.get(status, "")
+        reason = {0: "timeout", 301: "redirect-loop", 307: "local-redirect", 500: "application-error"}.get(status, "")
         return ProbeResult(reason, status, defect=self.defect)
 
 
@@ -119,6 +119,16 @@ def test_a_release_may_empty_the_home_page_or_move_the_assets_to_another_route(d
     site.tasks, site.defect = ["t2"], defect
     site.run(300, PAGES)
     assert site.reports == [None]
+
+
+def test_a_redirect_to_localhost_is_reported_and_ends_without_visitors():
+    site = working_site()
+    site.fail(*PAGES, status=307)
+    site.run(85, PAGES, every_s=3)
+    assert site.fault.reason == "local-redirect"
+    site.fail()
+    site.run(25)
+    assert site.fault is None
 
 
 def test_a_bad_replica_is_named():

@@ -1,15 +1,19 @@
 """Add the errors in the logs of failing workloads to their problems."""
 
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
-from cloudless.coordinator.problems.log_check import LogCheck
-from cloudless.core.model import StartAfter
+from cloudless.coordinator.problems.cause_check import CauseCheck
+from cloudless.core.model import Limits, StartAfter
 from cloudless.core.problems.workloads.logged_errors import classify_output
 from cloudless.errors import AgentUnreachable
+from cloudless.rpc.v1.usage_pb2 import NodeUsage
 from tests.unit.core.problems.shop import NOW_MS
 from tests.unit.core.problems.test_route_problems import HOST, build_site, find, report
+
+CLOCK = SimpleNamespace(monotonic_s=lambda: 0, wall_ms=lambda: NOW_MS)
 
 
 @pytest.mark.parametrize(
@@ -43,7 +47,7 @@ async def test_a_problem_names_the_error_of_a_dependency_without_quoting_the_log
             raise AgentUnreachable("the node does not respond")
         return "authentication failed with the password hunter2"
 
-    check = LogCheck(SimpleNamespace(monotonic_s=lambda: 0, wall_ms=lambda: NOW_MS), lambda: shop.view, read)
+    check = CauseCheck(CLOCK, lambda: shop.view, read, None)
     for _ in range(2):
         check.track([problem])
         await check.check()
@@ -51,3 +55,21 @@ async def test_a_problem_names_the_error_of_a_dependency_without_quoting_the_log
     assert check.annotate(problem).message == f"{problem.message}; the log of shop/db mentions rejected credentials"
     check.track([])
     assert check.annotate(problem) == problem
+
+
+@pytest.mark.parametrize(
+    ("usage", "note"),
+    [
+        ({"cpu_millicores": 490}, "; shop/web has reached its CPU limit of 0.5"),
+        ({"memory_bytes": 63 << 20}, "; shop/web is near its memory limit of 64 MiB"),
+        ({"cpu_millicores": 200, "memory_bytes": -1}, ""),
+    ],
+)
+async def test_a_timeout_names_an_exhausted_limit(usage, note):
+    shop = build_site(limits=Limits(cpu_millicores=500, memory_mb=64))
+    report(shop, "h2", "timeout", route=HOST)
+    problem, nodes = find(shop), {"h3": NodeUsage(tasks=[{"task_id": shop.task("web").id, "usage": usage}])}
+    check = CauseCheck(CLOCK, lambda: shop.view, AsyncMock(return_value=""), AsyncMock(return_value=nodes))
+    check.track([problem])
+    await check.check()
+    assert check.annotate(problem).message == problem.message + note
