@@ -584,7 +584,7 @@ class Components:
             self.clock,
             lambda: self.replica.machine,
             lambda *request: read_recent_output(self.replica.machine, self.credentials.dialler, *request),
-            lambda node_ids: self._usage.collect(node_ids),
+            self._usage.collect,
         )
         self.problems = ProblemMonitor(self.replica, self.clock, observe, self._cause_check)
         self._notifier_dependencies = NotifierDependencies(
