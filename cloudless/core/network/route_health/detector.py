@@ -47,6 +47,8 @@ LOOP_REDIRECTS_MIN = 5
 PROBE_PAUSE_S = 25.0
 """The minimum time between probes while the home page works."""
 ROUTINE_PROBE_PAUSE_S = 45.0
+LOG_DELAY_S = 15.0
+"""A response can reach the detector this long after the proxy has sent it."""
 NO_TASK_S = 60.0
 RECOVERY_S = 15.0
 INTERMITTENT_SUCCESSES_MIN = 10
@@ -210,7 +212,7 @@ class RouteDetector:
             return self._are_visitors_looping if result.reason == REDIRECT_LOOP else self._is_home_redirecting
         if result.reason == MISSING_CONTENT:
             is_throttled = result.status == _TOO_MANY_REQUESTS and self._traffic.is_mostly_rejected(since_s)
-            return is_throttled or not self._traffic.has_any_success(since_s)
+            return is_throttled or not self._traffic.has_any_success(since_s + LOG_DELAY_S)
         if self._traffic.has_succeeded([result.redirected_to] if result.redirected_to else self._home, since_s):
             return False
         if self._has_passed_probe:

@@ -38,7 +38,7 @@ _NAME_FAILURES = frozenset({NAME_SERVER_DOWN, "name-server-fault"})
 _HOST_FAILURES = RUNTIME_FAILURES | _NAME_FAILURES | {"node-offline", SHUTTING_DOWN, DOCKER_FIREWALL_MISSING}
 _REJECTION_CAUSES: dict[int, str] = {
     **dict.fromkeys((400, 421), "its settings may not allow this host name"),
-    401: "it now requires a password",
+    401: "it requires a password",
     403: "its files may be unreadable or missing, or it blocks the proxy's address",
     **dict.fromkeys((404, 410), "its files may be missing"),
     429: "its rate limit is exhausted; the limit may count all visitors under the proxy's address",
@@ -174,7 +174,7 @@ class BackendAnalysis:
             reasons.REFUSED: f"connections from the proxy on {proxies} to {subject} on {hosts} are refused",
             reasons.UNREACHABLE: f"the proxy on {proxies} cannot reach {subject} on {hosts}",
             reasons.MISSING_CONTENT: f"{subject} no longer serves its home page, and {loss}",
-            reasons.EMPTY_PAGE: f"{subject} now returns a blank home page",
+            reasons.EMPTY_PAGE: f"{subject} returns a blank home page",
             reasons.INCOMPLETE_PAGE: f"{subject} stops sending its home page before the end",
             reasons.MISSING_ASSET: f"{subject} no longer serves the stylesheets and scripts of its home page",
             reasons.REDIRECT_LOOP: f"{subject} redirects its home page in a loop",
@@ -200,8 +200,8 @@ class BackendAnalysis:
         if fault.reason in _BAD_REDIRECTS:
             check = "Check the application's base URL, and make it trust the X-Forwarded-Proto header."
             return f"{check} See {logs}.", [logs]
-        protocol = " Check the route's `port` and `protocol`." * (fault.reason == reasons.INVALID_RESPONSE)
-        return f"Run {logs} to find the cause.{protocol}", [logs]
+        protocol = " If the route is new, check its `port` and `protocol`."
+        return f"Run {logs} to find the cause.{protocol * (fault.reason == reasons.INVALID_RESPONSE)}", [logs]
 
     def _list_node_causes(self, fault: ServiceFault, proxies: list[str], hosts: list[str]) -> list[str]:
         kinds = {"firewall-blocks", "nftables-fault"} if fault.reason in _CONNECTION_FAILURES else PRESSURES

@@ -30,7 +30,7 @@ _PATTERNS = {
     "too little memory": r"out ?of ?memory|memoryerror|cannot allocate memory|allowed memory size",
     "too many open files": r"too many open files|\bemfile\b",
     "too many connections": r"too many (clients|connections)|remaining connection slots|max number of clients",
-    "a process limit": r"can(no|')t (fork|start new thread)|reached pm\.max_children",
+    "a process limit such as pids_limit": r"can(no|')t (fork|start new thread)|reached pm\.max_children",
     "rejected credentials": r"authentication failed|access denied for user|\bwrongpass\b|\bnoauth\b",
     "a database lock": r"database is locked|lock (wait )?timeout|deadlock (detected|found)",
     "a missing database, table or column": r"(relation|column|table|database) \S{1,200} does(n't| not) exist"
@@ -46,6 +46,7 @@ _PATTERNS = {
     "a port that is already in use": r"address already in use|\beaddrinuse\b",
     "a missing environment variable": r"environment variable.{0,80}(not set|missing|required)|unbound variable",
     "an expired token or license": r"(token|licen[cs]e|api key) (has |is )?expired",
+    "a crashed worker process": r"\bsig(segv|bus|abrt)\b|segmentation fault|core dumped",
     "a failed DNS lookup": r"name or service not known|failure in name resolution|translate host name|no such host"
     r"|\benotfound\b|\beai_again\b|host not found",
     "a rejected certificate": r"certificate verify failed|certificate has expired|signed by unknown authority",

@@ -91,6 +91,16 @@ def test_a_rejection_is_reported_only_if_a_working_site_loses_all_pages(build, m
     assert site.fault is None
 
 
+def test_a_success_that_is_logged_after_the_first_rejected_probe_does_not_hide_the_outage():
+    site = working_site()
+    site.fail(*PAGES, status=401)
+    site.detector.record_probes({"t1": site.probe("t1")}, site.now_s, site.now_s)
+    site.now_s += 5
+    site.detector.update({("/", 200): 1}, site.tasks, site.now_s, site.now_s * 1000)
+    site.run(60, PAGES)
+    assert site.fault.status == 401
+
+
 def test_a_rate_limit_that_rejects_most_visitors_is_reported():
     site = working_site()
     site.fail("/", "/a", status=429)
