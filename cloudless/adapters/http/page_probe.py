@@ -6,6 +6,7 @@ import re
 import socket
 import ssl
 import threading
+import zlib
 from contextlib import closing, suppress
 from dataclasses import replace
 from http import HTTPStatus
@@ -25,6 +26,7 @@ from cloudless.core.model.service_fault import (
     REDIRECT_LOOP,
     REFUSED,
     TIMEOUT,
+    UNDECODABLE_PAGE,
     UNREACHABLE,
 )
 from cloudless.core.network.proxy.request_log import hash_page
@@ -38,6 +40,7 @@ REDIRECTS_MAX = 2
 ASSETS_MAX = 2
 VISITS_MAX = 2
 """A page may redirect to itself once to set a cookie."""
+_GZIP_WBITS = 16 + zlib.MAX_WBITS
 _LOCAL_URL = re.compile(r"https?://(localhost|127\.[\d.]+|0\.0\.0\.0|\[::1?\])([:/?#]|$)", re.IGNORECASE)
 _URL_PUNCTUATION = "%/?=&:@!$'()*+,;"
 
@@ -144,6 +147,14 @@ class PageProbe:
             return INCOMPLETE_PAGE
         if self._is_aborted or response.headers.get_content_type() != "text/html":
             return ""
+        return self._decode_html(body, response.getheader("Content-Encoding", ""))
+
+    def _decode_html(self, body: bytes, encoding: str) -> str:
+        if encoding.lower() == "gzip":
+            try:
+                body = zlib.decompressobj(_GZIP_WBITS).decompress(body, BODY_BYTES_MAX)
+            except zlib.error:
+                return UNDECODABLE_PAGE
         self._html = body
         return "" if body.strip() else EMPTY_PAGE
 
@@ -152,6 +163,7 @@ class PageProbe:
             "Host": self._host,
             "User-Agent": "cloudless-probe",
             "Accept": "*/*",
+            "Accept-Encoding": "gzip",
             "Connection": "close",
             "Cookie": "; ".join(self._cookies.values()),
             "X-Forwarded-Host": self._host,

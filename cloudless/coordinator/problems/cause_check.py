@@ -37,7 +37,7 @@ class CauseCheck:
         self._read_output = read_output
         self._read_usage = read_usage
         self._problems: dict[str, ClusterProblem] = {}
-        self._notes: dict[str, str] = {}
+        self._notes: dict[str, tuple[str, str]] = {}
         self._read_at_s: dict[str, float] = {}
 
     def track(self, problems: Sequence[ClusterProblem]) -> None:
@@ -48,7 +48,7 @@ class CauseCheck:
             self._notes.pop(problem_id, None)
 
     def annotate(self, problem: ClusterProblem) -> ClusterProblem:
-        note = self._notes.get(problem.id)
+        note = "; ".join(filter(None, self._notes.get(problem.id, ())))
         return replace(problem, message=f"{problem.message}; {note}") if note else problem
 
     async def run(self) -> None:
@@ -68,10 +68,13 @@ class CauseCheck:
         await asyncio.gather(*reads)
 
     async def _update_note(self, problem: ClusterProblem, tasks: Sequence[Task]) -> None:
-        """An earlier note remains if its error has left the end of the log."""
-        notes = await asyncio.gather(self._describe_usage(problem, tasks), self._describe_output(problem, tasks))
-        if any(notes) and problem.id in self._read_at_s:
-            self._notes[problem.id] = "; ".join(filter(None, notes))
+        """An earlier note remains if the usage fluctuates or the error has left the end of the log."""
+        usage, output = await asyncio.gather(
+            self._describe_usage(problem, tasks), self._describe_output(problem, tasks)
+        )
+        if problem.id in self._read_at_s:
+            earlier_usage, earlier_output = self._notes.get(problem.id, ("", ""))
+            self._notes[problem.id] = usage or earlier_usage, output or earlier_output
 
     async def _describe_usage(self, problem: ClusterProblem, tasks: Sequence[Task]) -> str:
         if problem.reason not in (TIMEOUT, UNREACHABLE):

@@ -1,6 +1,7 @@
 """Detect failing routes behind a real Caddy, and closed ports of real sockets. Only the clock is simulated."""
 
 import asyncio
+import gzip
 import os
 import signal
 import socket
@@ -163,6 +164,15 @@ async def test_a_probe_recognizes_a_redirect_to_the_visitors_own_machine(node, h
 
     node._answer = respond
     assert (await asyncio.to_thread(PageProbe(route(host), (HOST, await node.start_task())).run)).reason == reason
+
+
+@pytest.mark.parametrize(("encode", "defect"), [(gzip.compress, ""), (bytes, "undecodable-page")])
+async def test_a_probe_decodes_the_page(node, encode, defect):
+    async def respond(request):
+        return web.Response(body=encode(b"<p>Hello"), content_type="text/html", headers={"Content-Encoding": "gzip"})
+
+    node._answer = respond
+    assert (await asyncio.to_thread(PageProbe(ROUTE, (HOST, await node.start_task())).run)).defect == defect
 
 
 async def test_a_slow_start_a_closed_port_and_a_pause_are_distinguished():

@@ -150,7 +150,8 @@ class BackendAnalysis:
             fix = f"{fix} Otherwise, check the firewall of {hosts[0]}."
         if fault.reason in (reasons.TIMEOUT, reasons.INCOMPLETE_PAGE) and hosts and set(hosts).isdisjoint(proxies):
             path = f"from {join_names(hosts)} to {join_names(proxies)}"
-            fix = f"{fix} If the application works on its own node, check the MTU and the packet loss {path}."
+            cause = f"{cause}, possibly because of the network {path}"
+            fix = f"{fix} If the site works through {hosts[0]}, check the MTU and the packet loss between the nodes."
         if fault.reason == reasons.NO_READY_TASK:
             summary["since_ms"] = max(summary["since_ms"], self._record.updated_at_ms)
         problem = self._report(
@@ -175,7 +176,8 @@ class BackendAnalysis:
             reasons.UNREACHABLE: f"the proxy on {proxies} cannot reach {subject} on {hosts}",
             reasons.MISSING_CONTENT: f"{subject} no longer serves its home page, and {loss}",
             reasons.EMPTY_PAGE: f"{subject} returns a blank home page",
-            reasons.INCOMPLETE_PAGE: f"{subject} stops sending its home page before the end",
+            reasons.INCOMPLETE_PAGE: f"only a part of the home page of {subject} arrives",
+            reasons.UNDECODABLE_PAGE: f"the home page of {subject} does not match its Content-Encoding header",
             reasons.MISSING_ASSET: f"{subject} no longer serves the stylesheets and scripts of its home page",
             reasons.REDIRECT_LOOP: f"{subject} redirects its home page in a loop",
             reasons.LOCAL_REDIRECT: f"{subject} redirects its visitors to localhost",

@@ -56,6 +56,7 @@ _PATTERNS = {
     "a missing file or module": r"no such file|\benoent\b|no module named|cannot find module",
 }
 """An earlier error is more specific, and often causes the later ones."""
+_CLIENT_DISCONNECTS = ("BrokenPipeError", "ConnectionResetError", "ClientAbortException")
 _EXCEPTION = re.compile(r"^(?:[a-z]\w{0,30}\.){0,8}([A-Z][A-Za-z]{1,40}(?:Error|Exception)): ", re.MULTILINE)
 
 
@@ -63,7 +64,8 @@ def classify_output(output: str) -> str:
     """Describe the most specific error in a program's output, or return ""."""
     lowered = output.lower()
     known = (description for description, pattern in _PATTERNS.items() if re.search(pattern, lowered))
-    return next(known, "") or "".join(f"the exception {name}" for name in _EXCEPTION.findall(output)[-1:])
+    exceptions = [name for name in _EXCEPTION.findall(output) if name not in _CLIENT_DISCONNECTS]
+    return next(known, f"the exception {exceptions[-1]}" if exceptions else "")
 
 
 def select_tasks(view: View, problem: ClusterProblem) -> list[Task]:

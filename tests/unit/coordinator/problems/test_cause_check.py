@@ -29,6 +29,7 @@ CLOCK = SimpleNamespace(monotonic_s=lambda: 0, wall_ms=lambda: NOW_MS)
         ("nextval: reached maximum value of sequence", "an exhausted sequence or integer column"),
         ("A server is already running. Check /app/tmp/pids/server.pid.", "a leftover PID or lock file"),
         ("KeyError: 'a'\njinja2.exceptions.UndefinedError: 'password'", "the exception UndefinedError"),
+        ("BrokenPipeError: [Errno 32] Broken pipe", ""),
         ('"GET / HTTP/1.1" 500 -', ""),
     ],
 )
