@@ -188,7 +188,8 @@ class BackendAnalysis:
     def _suggest_fix(self, fault: ServiceFault, url: str) -> tuple[str, list[ProblemAction]]:
         if fault.reason in _CONNECTION_FAILURES:
             explain = self._build_explain_action(url)
-            return f"Run {explain} to test the port, and check the firewalls between the nodes.", [explain]
+            check = "Check the firewalls between the nodes, and that Docker's bridges are up and have their addresses."
+            return f"Run {explain} to test the port. {check}", [explain]
         if fault.reason == reasons.NO_READY_TASK:
             explain = self._build_action("workload explain")
             return f"Run {explain} to see why.", [explain]
