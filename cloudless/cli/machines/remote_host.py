@@ -99,6 +99,14 @@ class Machine:
         """Run cloudless as root on the remote host, and return its exit code and output."""
         return self.ssh.run(self.as_root([PROGRAM, *arguments]))
 
+    def run_script(self, script: str, action: str) -> str:
+        """Run a shell script as root and return its output. Raises Unavailable with the message "cannot `action`"."""
+        result = self.ssh.run(self.as_root(["sh", "-ec", script]))
+        if result.code:
+            reason = result.err.strip() or f"the exit code is {result.code}"
+            raise Unavailable(f"cannot {action} on {self.ssh.target}: {reason}")
+        return result.out
+
     def as_root(self, arguments: Sequence[str]) -> str:
         """Return a shell command line that runs `arguments` as root, using sudo if necessary."""
         by_sudo = self.host is not None and self.host.needs_sudo

@@ -1,0 +1,1 @@
+"""The commands that maintain the hosts of a cluster over SSH."""
