@@ -61,6 +61,7 @@ class Rollout(Evolving):
     overlap_volumes: bool = False
     prefer_start_first: bool = False
     rollback_release: bool = False
+    require_snapshot: bool | None = None
 
     def surge_of(self, replicas: int) -> int:
         """Return the number of tasks that may exist in addition to `replicas` during a rollout.

@@ -1917,6 +1917,7 @@ class VolumeRecord(_message.Message):
     FAILOVERS_FIELD_NUMBER: _builtins.int
     UNDO_SNAPSHOTS_FIELD_NUMBER: _builtins.int
     ADMITTED_RELEASES_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_ERROR_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     """WORKLOAD.VOLUME.SLOT, or WORKLOAD.VOLUME if all tasks share it."""
@@ -1934,6 +1935,7 @@ class VolumeRecord(_message.Message):
     """Image volumes only: the kind of database that it contains, as last reported by its agent."""
     replaced_id: _builtins.str
     """Image volumes only: the ID of the directory that was left on another node when this empty volume was created."""
+    snapshot_error: _builtins.str
     @_builtins.property
     def move(self) -> Global___VolumeMove: ...
     @_builtins.property
@@ -1975,10 +1977,11 @@ class VolumeRecord(_message.Message):
         failovers: _abc.Iterable[Global___VolumeFailover] | None = ...,
         undo_snapshots: _abc.Iterable[Global___UndoSnapshot] | None = ...,
         admitted_releases: _abc.Iterable[_builtins.str] | None = ...,
+        snapshot_error: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["move", b"move", "protection", b"protection", "restore", b"restore", "switch", b"switch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["admitted_releases", b"admitted_releases", "agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "database", b"database", "failovers", b"failovers", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "protection", b"protection", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id", "restore", b"restore", "switch", b"switch", "undo_snapshots", b"undo_snapshots"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["admitted_releases", b"admitted_releases", "agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "database", b"database", "failovers", b"failovers", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "protection", b"protection", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id", "restore", b"restore", "snapshot_error", b"snapshot_error", "switch", b"switch", "undo_snapshots", b"undo_snapshots"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3218,6 +3221,7 @@ class Rollout(_message.Message):
     OVERLAP_VOLUMES_FIELD_NUMBER: _builtins.int
     PREFER_START_FIRST_FIELD_NUMBER: _builtins.int
     ROLLBACK_RELEASE_FIELD_NUMBER: _builtins.int
+    REQUIRE_SNAPSHOT_FIELD_NUMBER: _builtins.int
     strategy: Global___RolloutStrategy.ValueType
     max_surge: _builtins.int
     max_unavailable: _builtins.int
@@ -3245,6 +3249,7 @@ class Rollout(_message.Message):
     """Whether an update starts each new task first if that is safe and there is capacity for it. Since 0.12."""
     rollback_release: _builtins.bool
     """Whether a failure rolls back the whole release of the Compose project instead of this workload. Since 0.12."""
+    require_snapshot: _builtins.bool
     def __init__(
         self,
         *,
@@ -3265,10 +3270,11 @@ class Rollout(_message.Message):
         overlap_volumes: _builtins.bool = ...,
         prefer_start_first: _builtins.bool = ...,
         rollback_release: _builtins.bool = ...,
+        require_snapshot: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_auto_rollback", b"_auto_rollback", "_min_available", b"_min_available", "_progress_deadline_s", b"_progress_deadline_s", "auto_rollback", b"auto_rollback", "min_available", b"min_available", "progress_deadline_s", b"progress_deadline_s"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_auto_rollback", b"_auto_rollback", "_min_available", b"_min_available", "_progress_deadline_s", b"_progress_deadline_s", "_require_snapshot", b"_require_snapshot", "auto_rollback", b"auto_rollback", "min_available", b"min_available", "progress_deadline_s", b"progress_deadline_s", "require_snapshot", b"require_snapshot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_auto_rollback", b"_auto_rollback", "_min_available", b"_min_available", "_progress_deadline_s", b"_progress_deadline_s", "auto_promote", b"auto_promote", "auto_rollback", b"auto_rollback", "batch_size", b"batch_size", "canary", b"canary", "max_surge", b"max_surge", "max_surge_percent", b"max_surge_percent", "max_unavailable", b"max_unavailable", "max_unavailable_percent", b"max_unavailable_percent", "min_available", b"min_available", "min_available_percent", b"min_available_percent", "min_ready_s", b"min_ready_s", "overlap_volumes", b"overlap_volumes", "pause_s", b"pause_s", "prefer_start_first", b"prefer_start_first", "progress_deadline_s", b"progress_deadline_s", "rollback_release", b"rollback_release", "strategy", b"strategy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_auto_rollback", b"_auto_rollback", "_min_available", b"_min_available", "_progress_deadline_s", b"_progress_deadline_s", "_require_snapshot", b"_require_snapshot", "auto_promote", b"auto_promote", "auto_rollback", b"auto_rollback", "batch_size", b"batch_size", "canary", b"canary", "max_surge", b"max_surge", "max_surge_percent", b"max_surge_percent", "max_unavailable", b"max_unavailable", "max_unavailable_percent", b"max_unavailable_percent", "min_available", b"min_available", "min_available_percent", b"min_available_percent", "min_ready_s", b"min_ready_s", "overlap_volumes", b"overlap_volumes", "pause_s", b"pause_s", "prefer_start_first", b"prefer_start_first", "progress_deadline_s", b"progress_deadline_s", "require_snapshot", b"require_snapshot", "rollback_release", b"rollback_release", "strategy", b"strategy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__auto_rollback: _TypeAlias = _typing.Literal["auto_rollback"]  # noqa: Y015
     _WhichOneofArgType__auto_rollback: _TypeAlias = _typing.Literal["_auto_rollback", b"_auto_rollback"]  # noqa: Y015
@@ -3276,12 +3282,16 @@ class Rollout(_message.Message):
     _WhichOneofArgType__min_available: _TypeAlias = _typing.Literal["_min_available", b"_min_available"]  # noqa: Y015
     _WhichOneofReturnType__progress_deadline_s: _TypeAlias = _typing.Literal["progress_deadline_s"]  # noqa: Y015
     _WhichOneofArgType__progress_deadline_s: _TypeAlias = _typing.Literal["_progress_deadline_s", b"_progress_deadline_s"]  # noqa: Y015
+    _WhichOneofReturnType__require_snapshot: _TypeAlias = _typing.Literal["require_snapshot"]  # noqa: Y015
+    _WhichOneofArgType__require_snapshot: _TypeAlias = _typing.Literal["_require_snapshot", b"_require_snapshot"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__auto_rollback) -> _WhichOneofReturnType__auto_rollback | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__min_available) -> _WhichOneofReturnType__min_available | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__progress_deadline_s) -> _WhichOneofReturnType__progress_deadline_s | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__require_snapshot) -> _WhichOneofReturnType__require_snapshot | None: ...
 
 Global___Rollout: _TypeAlias = Rollout  # noqa: Y015
 

@@ -160,7 +160,8 @@ class VolumeRecord(Evolving):
 
     `protection` is set if the volume must have a standby. `switch` is the latest conversion, failover or revert, and
     `failovers` lists the failovers that no user has acknowledged. `undo_snapshots` is sorted from oldest to newest.
-    `admitted_releases` lists the pending releases that no longer wait for a snapshot.
+    `admitted_releases` lists the pending releases that no longer wait for a snapshot. `snapshot_error` is set while a
+    workload cannot start because the snapshot that it requires has failed.
 
     Two fields apply only to image volumes (`core.volumes.image_volumes`). `database` is the kind of database that the
     volume contains. `replaced_id` is the directory that was left on another node when this volume was created empty.
@@ -182,6 +183,7 @@ class VolumeRecord(Evolving):
     failovers: tuple[VolumeFailover, ...] = ()
     undo_snapshots: tuple[UndoSnapshot, ...] = ()
     admitted_releases: tuple[str, ...] = ()
+    snapshot_error: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
