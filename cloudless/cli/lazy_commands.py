@@ -13,14 +13,25 @@ from typing import Any
 
 import click
 
-ALIASES: Mapping[str, str] = {"ls": "list", "show": "get", "rm": "delete", "desc": "describe"}
-"""Command names that are common in other tools. A real command with the same name takes precedence."""
+from cloudless.cli.options.help import TieredHelpCommand
+
+ALIASES: Mapping[str, tuple[str, ...]] = {
+    "ls": ("list",),
+    "show": ("get",),
+    "desc": ("describe",),
+    "inspect": ("get", "show", "explain"),
+    **dict.fromkeys(("rm", "remove", "delete"), ("delete", "remove", "revoke")),
+}
+"""Command names that are common in other tools. Each selects the first listed command that the group has.
+
+A real command or an alias of the group with the same name takes precedence.
+"""
 
 _SHORT_HELP_LENGTH_MAX = 140
 """Maximum length of a command summary. It fits the first sentence of every command, so no summary is truncated."""
 
 
-class LazyGroup(click.Group):
+class LazyGroup(TieredHelpCommand, click.Group):
     """A click group that supports aliases and imports its commands on first use."""
 
     def __init__(
@@ -32,14 +43,15 @@ class LazyGroup(click.Group):
     ) -> None:
         super().__init__(*args, **kwargs)
         self._lazy = dict(lazy or {})
-        self._aliases = {**ALIASES, **(aliases or {})}
+        self._aliases = dict(aliases or {})
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         # Keep the declaration order so that related commands appear together.
         return [*self._lazy, *self.commands]
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        name = cmd_name if self._has_command(cmd_name) else self._aliases.get(cmd_name, cmd_name)
+        candidates = (cmd_name, self._aliases.get(cmd_name, ""), *ALIASES.get(cmd_name, ()))
+        name = next(filter(self._has_command, candidates), cmd_name)
         if name not in self._lazy:
             return self.commands.get(name)
         module, _, attribute = self._lazy[name][0].partition(":")

@@ -16,8 +16,11 @@ from typing import Any, NoReturn
 
 import click
 
+from cloudless.cli.command_table import ALIASES, COMMANDS, GROUP_BY_VERB
 from cloudless.cli.lazy_commands import LazyGroup
+from cloudless.cli.options.compose_project import build_project_options, list_given_flags
 from cloudless.cli.options.global_options import INVOKED, build_options, given_options
+from cloudless.cli.options.help import shows_all
 from cloudless.cli.output.broken_pipe import OutputClosedError, flush_or_discard
 from cloudless.cli.output.errors import show_error
 from cloudless.cli.output.terminal import guard_terminal
@@ -42,127 +45,6 @@ Exit codes:
   70  a bug in cloudless, or an error that this version does not recognize
   130 interrupted, or a confirmation was declined
 """
-
-_COMMANDS = {
-    "status": (
-        "cloudless.cli.commands.cluster.command_group:status",
-        "Show the cluster's health and problems. Same as `cluster status`.",
-    ),
-    "doctor": (
-        "cloudless.cli.commands.cluster.doctor:doctor",
-        "Diagnose problems and suggest fixes. Same as `cluster doctor`.",
-    ),
-    "cluster": (
-        "cloudless.cli.commands.cluster.command_group:cluster",
-        "Manage the coordinators: status, members, join, remove, backups.",
-    ),
-    "node": ("cloudless.cli.commands.node:node", "Manage the machines that run tasks: list, cordon, drain, label."),
-    "workload": (
-        "cloudless.cli.commands.workload.command_group:workload",
-        "Manage workloads: apply, list, scale, explain, logs, delete.",
-    ),
-    "compose": (
-        "cloudless.cli.commands.compose.command_group:compose",
-        "Run a Compose project: up, plan, ps, logs, exec, down.",
-    ),
-    "task": (
-        "cloudless.cli.commands.task:task",
-        "Inspect, restart and stop tasks: list, get, logs, exec, restart, stop.",
-    ),
-    "volume": (
-        "cloudless.cli.commands.volume:volume",
-        "Manage persistent volumes: list, get, move, adopt, release, delete.",
-    ),
-    "backup": (
-        "cloudless.cli.commands.backup.root:backup",
-        "Back up and restore volumes: target, enable, run, list, restore.",
-    ),
-    "namespace": (
-        "cloudless.cli.commands.namespace:namespace",
-        "List namespaces and change their settings.",
-    ),
-    "secret": (
-        "cloudless.cli.commands.secret:secret",
-        "Manage secrets for tasks: set, list, delete.",
-    ),
-    "config": (
-        "cloudless.cli.commands.config:config",
-        "Manage configuration files for tasks: set, list, get, delete.",
-    ),
-    "image": (
-        "cloudless.cli.commands.artifacts:image",
-        "Manage images that are stored in the cluster: push, list, delete.",
-    ),
-    "folder": ("cloudless.cli.commands.artifacts:folder", "Manage folders that tasks mount: push, list, delete."),
-    "ingress": ("cloudless.cli.commands.ingress:ingress", "List and troubleshoot HTTP routes: list, explain."),
-    "network": (
-        "cloudless.cli.commands.network:network",
-        "Configure service addresses, proxy nodes and ACME: get, set.",
-    ),
-    "certificate": (
-        "cloudless.cli.commands.certificate:certificate",
-        "Manage the HTTPS certificates of routes: list, set, delete, renew, root.",
-    ),
-    "registry": (
-        "cloudless.cli.commands.registry:registry",
-        "Manage credentials for private registries: login, list, logout.",
-    ),
-    "events": ("cloudless.cli.commands.events:events", "List or follow cluster events."),
-    "problem": ("cloudless.cli.commands.problem:problem", "Silence a known problem for a time: silence, unsilence."),
-    "notify": (
-        "cloudless.cli.commands.notify:notify",
-        "Send problems to email, chat or a webhook: add, list, test, delete.",
-    ),
-    "console": ("cloudless.cli.commands.console.command_group:console", "Open, publish or share the web console."),
-    "token": ("cloudless.cli.commands.token:token", "Manage join tokens for coordinators, agents and users."),
-    "credential": (
-        "cloudless.cli.commands.credential:credential",
-        "Manage credentials for CI pipelines: create, list, revoke.",
-    ),
-    "identity": ("cloudless.cli.commands.identity:identity", "List and revoke identities."),
-    "ca": ("cloudless.cli.commands.ca:ca", "Manage the certificate authorities and the cluster key."),
-    "login": ("cloudless.cli.commands.login:login", "Sign in to a cluster with a token."),
-    "logout": ("cloudless.cli.commands.login:logout", "Remove a context and its key from this machine."),
-    "whoami": ("cloudless.cli.commands.login:whoami", "Show your identity and permissions."),
-    "context": (
-        "cloudless.cli.commands.login:context",
-        "Manage and switch between cluster contexts: list, use, delete.",
-    ),
-    "dev": ("cloudless.cli.commands.dev:dev", "Run a test cluster on this machine."),
-    "coordinator": ("cloudless.cli.commands.run:coordinator", "Install or run a coordinator."),
-    "agent": ("cloudless.cli.commands.run:agent", "Install or run an agent."),
-    "etcd": (
-        "cloudless.cli.commands.etcd:etcd",
-        "Manage the etcd binary for coordinators on this machine: show, fetch, import.",
-    ),
-    "version": ("cloudless.cli.commands.version:version", "Print the version."),
-    "completion": (
-        "cloudless.cli.commands.completion:completion",
-        "Print the completion script for bash, zsh or fish.",
-    ),
-}
-_ALIASES = {
-    "nodes": "node", "workloads": "workload", "wl": "workload", "tasks": "task", "event": "events",
-    "coordinators": "cluster", "contexts": "context", "tokens": "token", "identities": "identity",
-    "certificates": "certificate", "cert": "certificate", "certs": "certificate",
-    "namespaces": "namespace", "ns": "namespace", "secrets": "secret", "volumes": "volume",
-    "registries": "registry", "configs": "config", "images": "image", "folders": "folder",
-    "credentials": "credential", "backups": "backup", "notifications": "notify", "notification": "notify",
-    "problems": "problem",
-}  # fmt: skip
-
-
-_GROUP_BY_VERB = {
-    **dict.fromkeys(
-        ("get", "list", "ls", "describe", "apply", "create", "delete", "scale", "explain", "logs"), "workload"
-    ),
-    "exec": "task",
-    **dict.fromkeys(("cordon", "uncordon", "drain", "label"), "node"),
-    **dict.fromkeys(("members", "leader"), "cluster"),
-    **dict.fromkeys(("up", "down", "start", "kill", "drill"), "dev"),
-}
-"""Maps each verb that users of verb-first tools may type to a command group that supports the verb."""
-
 
 _TRACING_MODULE = "cloudless.client.transport.tracing"
 """The tracing module, which is imported only if tracing is enabled."""
@@ -201,16 +83,31 @@ class Program(LazyGroup):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         name, command, rest = super().resolve_command(ctx, args)
+        if (flags := list_given_flags(ctx)) and not ctx.resilient_parsing and not _selects_project(command):
+            ctx.fail(f"option {flags[0]} selects a Compose project, so it cannot precede `{name}`")
         if _is_tracing_enabled() and not ctx.resilient_parsing:
             start_trace = importlib.import_module(_TRACING_MODULE).start_trace
             inner = command.get_command(ctx, rest[0]) if isinstance(command, click.Group) and rest else None
             ctx.with_resource(start_trace(" ".join(str(part.name) for part in (command, inner) if part is not None)))
         return name, command, rest
 
+    def format_help(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        from cloudless.cli.overview import write_overview
+
+        if shows_all(ctx):
+            super().format_help(ctx, formatter)
+        else:
+            self.format_usage(ctx, formatter)
+            write_overview(formatter)
+
     def _suggestion(self, name: str) -> str:
-        if name in _GROUP_BY_VERB:
-            return f"; specify the resource type first, for example `cloudless {_GROUP_BY_VERB[name]} {name}`"
+        if name in GROUP_BY_VERB:
+            return f"; specify the resource type first, for example `cloudless {GROUP_BY_VERB[name]} {name}`"
         return super()._suggestion(name)
+
+
+def _selects_project(command: click.Command | None) -> bool:
+    return command is not None and any("--project-name" in parameter.opts for parameter in command.params)
 
 
 def _build_progress_printer() -> ProgressHandler:
@@ -279,9 +176,9 @@ def _get_color_setting(ctx: click.Context) -> bool | None:
 
 @click.group(
     cls=Program,
-    lazy=_COMMANDS,
-    aliases=_ALIASES,
-    params=build_options(on_program=True),
+    lazy=COMMANDS,
+    aliases=ALIASES,
+    params=[*build_options(on_program=True), *build_project_options(hidden=True)],
     epilog=_EXIT_CODES,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100, "auto_envvar_prefix": None},
 )

@@ -13,6 +13,7 @@ import click
 from click.core import ParameterSource
 
 from cloudless.cli.options.client_options import Options
+from cloudless.cli.options.help import ExpertOption, TieredHelpCommand
 from cloudless.cli.options.name_completion import CONTEXT, NAMESPACE
 from cloudless.client.connection import DEFAULT_COORDINATORS, DEFAULT_TIMEOUT_S
 from cloudless.client.identity.namespace_source import NamespaceSource
@@ -105,42 +106,39 @@ def _set_no_color(ctx: click.Context, _: click.Parameter, value: bool) -> None:
 def build_options(*, on_program: bool) -> list[click.Parameter]:
     """Create the click parameters for the global options, such as `--coordinator`.
 
-    For a subcommand, only `-o` appears in the help, and environment variables are not read a second time.
+    For a subcommand, only `-o` appears in `--help`, and environment variables are not read a second time.
     """
-    hidden = not on_program
+    option = click.Option if on_program else ExpertOption
     envvar = "CLOUDLESS_COORDINATORS" if on_program else None
     return [
-        click.Option(
+        option(
             ["--coordinator", "-c"],
             multiple=True,
             envvar=envvar,
             expose_value=False,
             callback=_set_coordinators,
             metavar="HOST:PORT,…",
-            hidden=hidden,
             show_envvar=True,
             help="Coordinator addresses. One address is enough. dns+NAME:PORT and srv+NAME are looked up in "
             f"DNS. Default: the addresses in the context, or {','.join(DEFAULT_COORDINATORS)}",
         ),
-        click.Option(
+        option(
             ["--context"],
             type=CONTEXT,
             expose_value=False,
             callback=_set_context,
             metavar="NAME",
-            hidden=hidden,
             envvar="CLOUDLESS_CONTEXT" if on_program else None,
             show_envvar=True,
             help="Context to use (see `cloudless context list`). Default: the CI credential in "
             "CLOUDLESS_CREDENTIAL, or else the current context",
         ),
-        click.Option(
+        option(
             ["--timeout"],
             type=click.FloatRange(min=0.1),
             expose_value=False,
             callback=_set("timeout_s"),
             metavar="SECONDS",
-            hidden=hidden,
             help=f"Timeout for the request, including retries. Default: {DEFAULT_TIMEOUT_S:g}",
         ),
         click.Option(
@@ -150,39 +148,36 @@ def build_options(*, on_program: bool) -> list[click.Parameter]:
             callback=_set("output"),
             help="Output format. Default: table",
         ),
-        click.Option(
+        option(
             ["--consistency"],
             expose_value=False,
             callback=_set_consistency,
-            hidden=hidden,
             metavar="linearizable|stale|bounded:SECONDS",
             help="Read consistency. Default: linearizable",
         ),
-        click.Option(
+        option(
             ["--namespace", "-n"],
             type=NAMESPACE,
             expose_value=False,
             callback=_set_namespace,
             metavar="NAME",
-            hidden=hidden,
             envvar="CLOUDLESS_NAMESPACE" if on_program else None,
             show_envvar=True,
             help="Namespace to use, including for manifests that do not specify a namespace. Default: the "
             "context's namespace. If the context has no namespace, commands use `default` for a single "
             "object and all namespaces for lists",
         ),
-        click.Option(
+        option(
             ["--no-color"],
             is_flag=True,
             expose_value=False,
             callback=_set_no_color,
-            hidden=hidden,
             help="Disable colors (or set NO_COLOR)",
         ),
     ]
 
 
-class Command(click.Command):
+class Command(TieredHelpCommand):
     """A click command that also accepts the global options after its name."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:

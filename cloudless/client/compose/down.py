@@ -38,6 +38,7 @@ class DownOptions(DownSelection):
     stop_timeout: StopTimeout | None = None
     purge: bool = False
     assume_yes: bool = False
+    dry_run: bool = False
 
 
 def remove_project(client: Client, choice: ProjectOptions, options: DownOptions, hooks: Hooks) -> list[tuple[str, str]]:
@@ -55,6 +56,8 @@ def remove_project(client: Client, choice: ProjectOptions, options: DownOptions,
     facts = collect_file_facts(choice, project) if project else DeploymentFacts()
     plan = plan_down(deployed, record, project, replace(facts, volumes=frozenset(volumes)), options)
     send_stop_timeout(client, plan.removals, options.stop_timeout, dry_run=True)
+    if options.dry_run:
+        return _list_removed(plan)
     if plan.deletions and not options.assume_yes:
         hooks.confirm(client, _build_confirmation(record, [volumes[name] for name in plan.deletions], options))
     _record_volumes(client, namespace, project.name if project else choice.name, plan.removals)
@@ -68,6 +71,10 @@ def remove_project(client: Client, choice: ProjectOptions, options: DownOptions,
     _report_leftovers(namespace, plan)
     if options.volumes:
         _report_copies(client, namespace, volumes.keys() - set(plan.deletions))
+    return _list_removed(plan)
+
+
+def _list_removed(plan: DownPlan[Workload]) -> list[tuple[str, str]]:
     return [
         *(("service", get_service_name(workload)) for workload in plan.removals),
         *(("volume", name) for name in plan.deletions),

@@ -28,6 +28,7 @@ NOT_RUN = {
     "workload port-forward",
     "cluster free-ports", "backup key", "backup files", "backup download", "volume export",
     "cluster maintenance status", "compose logs", "compose cp", "compose port", "compose stats",
+    "up", "down", "exec", "logs",
 }  # fmt: skip
 ARGUMENTS = {
     "backup delete": "web --all",

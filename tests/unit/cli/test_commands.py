@@ -16,10 +16,11 @@ import yaml
 from click.testing import CliRunner, Result
 
 from cloudless.cli import root_command
+from cloudless.cli.command_table import COMMANDS
 from cloudless.cli.install.service_paths import Layout
 from cloudless.cli.install.systemd import ServiceState, Systemd
 from cloudless.cli.output.object_views import count_pending, format_taint
-from cloudless.cli.root_command import _COMMANDS, cli
+from cloudless.cli.root_command import cli
 from cloudless.client.operations.tasks.logs import LINE_BYTES_MAX, LineSplitter
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.diagnosis.facts import HostFacts, PortFacts
@@ -122,7 +123,7 @@ def test_help_and_version_import_click_and_nothing_slow(words: list[str]) -> Non
 def test_exit_codes_are_documented_and_match_the_one_table() -> None:
     from cloudless.errors import OUTCOMES
 
-    text = CliRunner().invoke(cli, ["--help"]).output.partition("Exit codes:")[2]
+    text = CliRunner().invoke(cli, ["--help-all"]).output.partition("Exit codes:")[2]
     documented = {int(line.split()[0]) for line in text.splitlines() if line.strip()}
     assert {outcome.exit_code for outcome in OUTCOMES.values()} <= documented
 
@@ -152,7 +153,7 @@ def test_completion_is_printed_for_both_names(shell: str) -> None:
 
 def test_every_command_listed_can_be_imported() -> None:
     context = click.Context(cli)
-    assert all(cli.get_command(context, name) for name in _COMMANDS)
+    assert all(cli.get_command(context, name) for name in COMMANDS)
 
 
 # --- failures -----------------------------------------------------------------------------------

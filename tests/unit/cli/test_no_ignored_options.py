@@ -13,6 +13,7 @@ import yaml
 from click.testing import CliRunner
 
 from cloudless.cli.commands.compose.docker_options import IGNORED_OPTIONS
+from cloudless.cli.commands.compose.options import ComposeCommand
 from cloudless.cli.main import cli
 from cloudless.cli.options.global_options import build_options
 from cloudless.rpc.v1.common_pb2 import CONSISTENCY_STALE
@@ -46,13 +47,15 @@ ALWAYS_LINEARIZABLE = {
     "compose ls",
     "compose plan",
     "compose ps",
+    "plan",
+    "ps",
     "workload explain",
     "workload wait",
 }
 """Read-only commands that ignore --consistency in some requests. Their result is never older than requested."""
 FIXED_OUTPUT = {"completion"}
 """Its output is a shell script, whatever format a wrapper selects."""
-COMPATIBILITY_FLAGS = {"--yes", "--rm", "--tty", "--all"}
+COMPATIBILITY_FLAGS = {"--yes", "--rm", "--tty", "--all", "--detach"}
 """Flags that request what the command does anyway."""
 
 _TEXT = ("--output json", "--output yaml", "--output name")
@@ -159,7 +162,8 @@ def test_the_console_warns_about_the_format_only_without_a_subcommand(run):
 def test_every_parameter_of_a_command_is_read(path):
     command = COMMANDS[path]
     discarded = [parameter for parameter in command.params if not parameter.expose_value and not parameter.callback]
-    ignored = IGNORED_OPTIONS.get(command.name, "").replace("=", "").split() if path.startswith("compose ") else ()
+    is_compose = isinstance(command, ComposeCommand)
+    ignored = IGNORED_OPTIONS.get(command.name, "").replace("=", "").split() if is_compose else ()
     assert [
         parameter.name for parameter in discarded if not {*COMPATIBILITY_FLAGS, *ignored} & set(parameter.opts)
     ] == []

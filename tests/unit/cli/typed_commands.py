@@ -39,7 +39,7 @@ def find_command(words: list[str]) -> tuple[click.Command, list[str]]:
         if found.name == "console" and rest[0].startswith("-"):  # this group also runs without a subcommand
             break
         word = rest.pop(0)
-        if word in ("--help", "--version"):
+        if word in ("--help", "--help-all", "--version"):
             return found, []
         if word.startswith("-"):
             rest.pop(0)
@@ -55,8 +55,9 @@ def check_options(command: str) -> click.Command:
     words = command.split()
     found, _ = find_command(words)
     options = {word.strip("[]") for word in words if re.match(r"\[?-", word) and word != "-"}
-    known = {name for one in (*found.params, *cli.params) for name in (*one.opts, *one.secondary_opts)}
-    assert options <= known | {"--help"}, f"there is no {', '.join(sorted(options - known))}"
+    shared = [option for option in cli.params if not option.hidden]  # the hidden options apply only to Compose
+    known = {name for one in (*found.params, *shared) for name in (*one.opts, *one.secondary_opts)}
+    assert options <= known | {"--help", "--help-all"}, f"there is no {', '.join(sorted(options - known))}"
     return found
 
 

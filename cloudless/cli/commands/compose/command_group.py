@@ -11,8 +11,8 @@ from cloudless.cli.commands.compose.docker_options import (
     build_ignored_options,
     parse_docker_arguments,
 )
-from cloudless.cli.commands.compose.options import build_project_options
 from cloudless.cli.lazy_commands import LazyGroup
+from cloudless.cli.options.compose_project import build_project_options
 from cloudless.cli.options.global_options import build_options
 
 _PACKAGE = "cloudless.cli.commands.compose"

@@ -18,8 +18,10 @@ from cloudless.cli.commands.compose.options import (
     yes_option,
 )
 from cloudless.cli.options.global_options import current
+from cloudless.cli.options.help import ExpertOption
 
 if TYPE_CHECKING:
+    from cloudless.client.compose.deployment import ServiceSelection
     from cloudless.client.transport.sync_client import Client
     from cloudless.core.compose.plan.placement import ServicePlacement
     from cloudless.rpc.v1.workload_pb2 import ApplyResult
@@ -44,6 +46,7 @@ def _deployment_options(command: Callable[..., Any]) -> Callable[..., Any]:
         ),
         click.option(
             "--bind-mounts/--no-bind-mounts",
+            cls=ExpertOption,
             default=None,
             help="Mount local paths such as ./data directly from this node (`--bind-mounts`), or copy them to the "
             "cluster (`--no-bind-mounts`). The project remembers the choice. Default: the remembered choice; a new "
@@ -75,42 +78,67 @@ def _deployment_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.option("--timestamps", is_flag=True, help="Prefix each log line with its time (UTC).")
 @click.option("--no-log-prefix", is_flag=True, help="Do not prefix log lines with the service name.")
 @click.option("--force-recreate", is_flag=True, help="Replace the tasks even if nothing has changed.")
-@click.option("--renew-anon-volumes", "-V", is_flag=True, help="Recreate the services with empty anonymous volumes.")
+@click.option(
+    "--renew-anon-volumes",
+    "-V",
+    cls=ExpertOption,
+    is_flag=True,
+    help="Recreate the services with empty anonymous volumes.",
+)
 @click.option("--remove-orphans", is_flag=True, help="Remove services that are no longer in the Compose files.")
 @click.option(
     "--rollback-on-failure",
+    cls=ExpertOption,
     is_flag=True,
     help="If a service fails, roll back the release that this command created. With safe releases, the cluster "
     "does this by default.",
 )
 @click.option(
     "--take-over/--no-take-over",
+    cls=ExpertOption,
     default=None,
     help="Migrate the project from the local Docker daemon: stop its containers and copy their volumes. "
     "Default: prompt.",
 )
+@click.option("--dry-run", is_flag=True, help="Show the changes without making them.")
 @yes_option
 @wait_option
-def up(services: tuple[str, ...], detach: bool, **params: Any) -> None:
+def up(detach: bool, dry_run: bool, **params: Any) -> None:
     """Build, push and start the services, then follow their logs.
 
     Services that have changed are updated. The command waits until the services are running. Exits with 10 if a service
     fails or keeps crashing, and with 3 if services are still starting after --wait-timeout. Ctrl-C leaves the services
     running.
     """
+    if dry_run:
+        return preview_up(params)
+    results, services = run_up(params), params["services"]
+    if not detach:
+        followed = {service: result for service, result in results.items() if not services or service in services}
+        _follow_logs(followed, timestamps=params["timestamps"], prefixed=not params["no_log_prefix"])
+
+
+def preview_up(params: Mapping[str, Any]) -> None:
+    """Print the plan for `up --dry-run`. Options whose effect the plan would omit are rejected."""
+    unplanned = {
+        "--force-recreate": params["force_recreate"],
+        "--pull": params["pull"] != "policy",
+        "--remove-orphans": params["remove_orphans"],
+        "--renew-anon-volumes": params["renew_anon_volumes"],
+    }
+    if flags := ", ".join(flag for flag, is_given in unplanned.items() if is_given):
+        raise click.UsageError(f"--dry-run cannot preview {flags}; omit {flags} to preview the other changes")
+    _show_plan(params)
+
+
+def run_up(params: Mapping[str, Any], *, with_next_steps: bool = False) -> Mapping[str, ApplyResult]:
+    """Deploy the project with the options of `up`, and print the result."""
+    from cloudless.cli.compose.next_steps import describe_next_steps
     from cloudless.cli.compose.terminal_hooks import DockerTakeoverHook, TerminalHooks
-    from cloudless.client.compose.deployment import Deployment, ServiceSelection
+    from cloudless.client.compose.deployment import Deployment
     from cloudless.client.compose.placement.service_nodes import read_placements
     from cloudless.client.compose.up import UpOptions, deploy_project
 
-    request = ServiceSelection(
-        services=services,
-        with_dependencies=not params["no_deps"],
-        build=params["build"],
-        scale=params["scale"],
-        pull=params["pull"],
-        bind_mounts=params["bind_mounts"],
-    )
     up_options = UpOptions(
         timeout_s=params["wait_timeout"],
         remove_orphans=params["remove_orphans"],
@@ -120,18 +148,33 @@ def up(services: tuple[str, ...], detach: bool, **params: Any) -> None:
         assume_yes=params["yes"],
     )
     with current().client() as client:
-        deployment = Deployment(client, get_project_selection(), request, TerminalHooks())
+        deployment = Deployment(client, get_project_selection(), _select_services(params), TerminalHooks())
         results = deploy_project(deployment, up_options, DockerTakeoverHook(params["take_over"]))
-        _show_results(client, results, read_placements(deployment))
-    click.echo(deployment.stopwatch.summarize(), err=True)
-    if not detach:
-        followed = {service: result for service, result in results.items() if not services or service in services}
-        _follow_logs(followed, timestamps=params["timestamps"], prefixed=not params["no_log_prefix"])
+        addresses = _show_results(client, results, read_placements(deployment))
+        click.echo(deployment.stopwatch.summarize(), err=True)
+        if with_next_steps:
+            for line in ("", *describe_next_steps(deployment, addresses)):
+                click.echo(line, err=True)
+    return results
+
+
+def _select_services(params: Mapping[str, Any]) -> ServiceSelection:
+    from cloudless.client.compose.deployment import ServiceSelection
+
+    return ServiceSelection(
+        services=params["services"],
+        with_dependencies=not params["no_deps"],
+        build=params["build"],
+        scale=params["scale"],
+        pull=params.get("pull", "policy"),
+        bind_mounts=params["bind_mounts"],
+    )
 
 
 def _show_results(
     client: Client, results: Mapping[str, ApplyResult], placements: Mapping[str, ServicePlacement]
-) -> None:
+) -> list[str]:
+    """Print the deployed services, and return the addresses that were printed as text."""
     from cloudless.cli.compose.placement_output import format_placements, to_document
     from cloudless.cli.output.formats import show_plain
     from cloudless.cli.output.serialization import to_plain
@@ -146,9 +189,11 @@ def _show_results(
             {"service": service, **to_plain(result), **to_document(placements[service])}
             for service, result in results.items()
         ]
-        return show_plain(options, documents)
+        show_plain(options, documents)
+        return []
     for line in format_placements(placements):
         click.echo(line, err=True)
+    addresses = []
     width = max(map(len, results), default=0)
     for service, result in results.items():
         if options.output == "name":
@@ -156,6 +201,8 @@ def _show_results(
             continue
         for address in read_addresses(client, result):
             click.echo(f"{service:<{width}}  {address}")
+            addresses.append(address)
+    return addresses
 
 
 def _follow_logs(results: Mapping[str, ApplyResult], *, timestamps: bool, prefixed: bool) -> None:
@@ -177,26 +224,29 @@ def _follow_logs(results: Mapping[str, ApplyResult], *, timestamps: bool, prefix
 
 @click.command("plan", cls=ProjectCommand)
 @_deployment_options
-def plan(
-    services: tuple[str, ...], no_deps: bool, build: bool | None, scale: dict[str, int], bind_mounts: bool | None
-) -> None:
+def plan(**params: Any) -> None:
     """Show the changes that `compose up` would make, and the node of each service.
 
     This command changes nothing. Exits with 0 if there are no changes, and with 1 if there are or may be changes. An
     image that has not been built yet cannot be compared, so its services are reported as "may change".
     """
-    from cloudless.cli.commands.workload.plan import EXIT_HAS_CHANGES, show_plans
+    from cloudless.cli.commands.workload.plan import EXIT_HAS_CHANGES
+
+    if _show_plan(params):
+        raise SystemExit(EXIT_HAS_CHANGES)
+
+
+def _show_plan(params: Mapping[str, Any]) -> bool:
+    """Print the plan, and return whether there are or may be changes."""
+    from cloudless.cli.commands.workload.plan import show_plans
     from cloudless.cli.compose.placement_output import format_placements, to_document
     from cloudless.cli.compose.terminal_hooks import DockerTakeoverHook, TerminalHooks
-    from cloudless.client.compose.deployment import Deployment, ServiceSelection
+    from cloudless.client.compose.deployment import Deployment
     from cloudless.client.compose.dry_run import preview_deployment
     from cloudless.client.compose.placement.service_nodes import predict_placements
 
-    request = ServiceSelection(
-        services=services, with_dependencies=not no_deps, build=build, scale=scale, bind_mounts=bind_mounts
-    )
     with current().client() as client:
-        deployment = Deployment(client, get_project_selection(), request, TerminalHooks())
+        deployment = Deployment(client, get_project_selection(), _select_services(params), TerminalHooks())
         steps, workload_plans, port_conflict = preview_deployment(deployment, DockerTakeoverHook())
         placements = predict_placements(deployment, workload_plans)
     is_for_programs = current().output in ("json", "yaml", "name")
@@ -214,8 +264,7 @@ def plan(
     has_changes = show_plans(workload_plans, is_all=not steps, extra_keys=extra_keys)
     if port_conflict:
         raise port_conflict
-    if has_changes or steps:
-        raise SystemExit(EXIT_HAS_CHANGES)
+    return has_changes or bool(steps)
 
 
 @click.command("down", cls=ProjectCommand)
@@ -225,6 +274,7 @@ def plan(
 @click.option(
     "--remove-orphans", is_flag=True, help="Also remove services that are missing or disabled in the Compose files."
 )
+@click.option("--dry-run", is_flag=True, help="List what would be removed without removing it.")
 @yes_option
 @same_project_option
 @stop_timeout_option
@@ -248,8 +298,9 @@ def down(services: tuple[str, ...], volumes: bool, purge: bool, **params: Any) -
         orphans=params["remove_orphans"],
         volumes=volumes,
         purge=purge,
+        dry_run=params["dry_run"],
         assume_yes=params["yes"],
     )
     with current().client() as client:
         for kind, name in remove_project(client, get_project_selection(), removal, TerminalHooks()):
-            show_done(current(), kind, name, "removed")
+            show_done(current(), kind, name, "would be removed" if removal.dry_run else "removed")

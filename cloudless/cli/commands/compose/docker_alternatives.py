@@ -104,7 +104,7 @@ _OPTIONS: Mapping[str, Mapping[str, str]] = {
         "--watch -w": _DEPLOY_CHANGES,
     },
 }
-_EVERY_COMMAND = {"--dry-run": "use `cloudless compose plan` to preview a deployment"}
+_EVERY_COMMAND = {"--dry-run": "only `up`, `down` and `rollback` accept it, as in `cloudless compose up --dry-run`"}
 
 
 def find_option_alternative(command: str, flag: str) -> str:

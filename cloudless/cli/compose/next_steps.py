@@ -1,0 +1,41 @@
+"""The closing lines of `cloudless up`, which say where the project is reachable and what to run next."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Sequence
+
+from cloudless.cli.options.global_options import current
+from cloudless.cli.options.unsupported_options import is_given
+from cloudless.client.compose.deployed_project import list_volumes
+from cloudless.client.compose.deployment import Deployment
+from cloudless.errors import CloudlessError
+
+
+def describe_next_steps(deployment: Deployment, addresses: Sequence[str]) -> Iterator[str]:
+    name, program = deployment.project.name, _build_program(deployment)
+    urls = [address for address in addresses if "://" in address]
+    yield f"Project {name} is deployed" + (f" at {', '.join(dict.fromkeys(urls or addresses))}" if addresses else ".")
+    yield f"To follow its logs, run `{program} logs -p {name} -f`."
+    if _lacks_backups(deployment):
+        yield "The project's volumes have no backup yet."
+        yield f"Next: {program} protect {name} --backup-to s3://BUCKET/{name} --notify ntfy://TOPIC"
+    else:
+        yield f"Next: run `{program} protect {name} --check` to see which failures the project survives."
+
+
+def _build_program(deployment: Deployment) -> str:
+    """Return `cloudless` with the options that a suggested command needs to reach the same cluster and namespace."""
+    options = current()
+    values = {"context": options.context, "coordinator": ",".join(options.coordinators)}
+    values["namespace"] = deployment.namespace
+    words = (word for name, value in values.items() if is_given(name) for word in (f"--{name}", value))
+    return shlex.join(["cloudless", *words])
+
+
+def _lacks_backups(deployment: Deployment) -> bool:
+    try:
+        volumes = list_volumes(deployment.client, deployment.namespace)
+    except CloudlessError:  # The deployment has succeeded, so a suggestion must not make the command fail.
+        return False
+    return bool(volumes) and not any(volume.last_backup_at_ms for volume in volumes.values())
