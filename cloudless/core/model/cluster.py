@@ -17,7 +17,7 @@ class ClusterRecord(Evolving):
     never reset. `automation_paused` is set in a cluster that was restored from a backup target. Until an admin resets
     it, the cluster runs no schedules, backups, pruning or notifications, because the original cluster may still exist.
     `restored_from` is the name of that target, and `restored_state_at_ms` is the time of the backup. No task starts
-    while the cluster is still `recovering` its artifacts and volumes.
+    while the cluster is still `recovering` its artifacts and volumes. A `drill` stays paused and isolates its tasks.
     """
 
     id: str
@@ -29,6 +29,7 @@ class ClusterRecord(Evolving):
     recovering: bool = False
     restored_from: str = ""
     restored_state_at_ms: int = 0
+    drill: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from cloudless.core.model.storage.standby import VolumeProtection
 from cloudless.core.model.unknown_fields import Evolving
 
 
@@ -16,9 +17,14 @@ class NamespaceRecord(Evolving):
     `privileged` allows users who are restricted to this namespace to use the features listed in
     `core.identity.privileges`. `priority_max` is the highest priority that these users can give a workload. If it is
     too high, their tasks take precedence over tasks in other namespaces.
+
+    `cloudless protect` sets `protected_at_ms`. All volumes except `excluded_volumes` inherit `volume_protection`.
     """
 
     name: str
     privileged: bool = False
     priority_max: int = 0
     updated_at_ms: int = 0
+    protected_at_ms: int = 0
+    volume_protection: VolumeProtection | None = None
+    excluded_volumes: tuple[str, ...] = ()

@@ -864,6 +864,7 @@ class ClusterRecord(_message.Message):
     RECOVERING_FIELD_NUMBER: _builtins.int
     RESTORED_FROM_FIELD_NUMBER: _builtins.int
     RESTORED_STATE_AT_MS_FIELD_NUMBER: _builtins.int
+    DRILL_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     created_at_ms: _builtins.int
     created_by: _builtins.str
@@ -880,6 +881,8 @@ class ClusterRecord(_message.Message):
     restored_from: _builtins.str
     """The backup target that the cluster was restored from, and the time of that backup. Since 0.9."""
     restored_state_at_ms: _builtins.int
+    drill: _builtins.bool
+    """Whether the cluster was restored for a drill, which isolates its tasks and cannot be resumed."""
     def __init__(
         self,
         *,
@@ -892,10 +895,11 @@ class ClusterRecord(_message.Message):
         recovering: _builtins.bool = ...,
         restored_from: _builtins.str = ...,
         restored_state_at_ms: _builtins.int = ...,
+        drill: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["automation_paused", b"automation_paused", "common_ports_freed", b"common_ports_freed", "created_at_ms", b"created_at_ms", "created_by", b"created_by", "feature_level", b"feature_level", "id", b"id", "recovering", b"recovering", "restored_from", b"restored_from", "restored_state_at_ms", b"restored_state_at_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["automation_paused", b"automation_paused", "common_ports_freed", b"common_ports_freed", "created_at_ms", b"created_at_ms", "created_by", b"created_by", "drill", b"drill", "feature_level", b"feature_level", "id", b"id", "recovering", b"recovering", "restored_from", b"restored_from", "restored_state_at_ms", b"restored_state_at_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2982,6 +2986,7 @@ class HeldVolume(_message.Message):
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
     DATABASE_FIELD_NUMBER: _builtins.int
     POOLED_FIELD_NUMBER: _builtins.int
+    HAS_DATA_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     namespace: _builtins.str
     name: _builtins.str
@@ -2990,6 +2995,8 @@ class HeldVolume(_message.Message):
     """Image volumes only: the kind of database that the volume contains. Empty if it contains none."""
     pooled: _builtins.bool
     """Whether the directory is in the node's Btrfs pool."""
+    has_data: _builtins.bool
+    """Image volumes only: whether the volume contains files outside of temporary, cache and log directories."""
     def __init__(
         self,
         *,
@@ -2999,10 +3006,11 @@ class HeldVolume(_message.Message):
         created_at_ms: _builtins.int = ...,
         database: _builtins.str = ...,
         pooled: _builtins.bool = ...,
+        has_data: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "database", b"database", "id", b"id", "name", b"name", "namespace", b"namespace", "pooled", b"pooled"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "database", b"database", "has_data", b"has_data", "id", b"id", "name", b"name", "namespace", b"namespace", "pooled", b"pooled"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4218,12 +4226,25 @@ class NamespaceRecord(_message.Message):
     PRIVILEGED_FIELD_NUMBER: _builtins.int
     UPDATED_AT_MS_FIELD_NUMBER: _builtins.int
     PRIORITY_MAX_FIELD_NUMBER: _builtins.int
+    PROTECTED_AT_MS_FIELD_NUMBER: _builtins.int
+    VOLUME_PROTECTION_FIELD_NUMBER: _builtins.int
+    EXCLUDED_VOLUMES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     privileged: _builtins.bool
     """Whether users who are restricted to this namespace may request root, host paths and other privileges."""
     updated_at_ms: _builtins.int
     priority_max: _builtins.int
     """The highest workload priority that users who are restricted to this namespace may set."""
+    protected_at_ms: _builtins.int
+    """The time of the last `cloudless protect`, or 0. Since 0.12, like the following fields."""
+    @_builtins.property
+    def volume_protection(self) -> Global___VolumeProtection:
+        """The standby settings that the volumes of the namespace inherit."""
+
+    @_builtins.property
+    def excluded_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The volumes that do not inherit these settings."""
+
     def __init__(
         self,
         *,
@@ -4231,10 +4252,13 @@ class NamespaceRecord(_message.Message):
         privileged: _builtins.bool = ...,
         updated_at_ms: _builtins.int = ...,
         priority_max: _builtins.int = ...,
+        protected_at_ms: _builtins.int = ...,
+        volume_protection: Global___VolumeProtection | None = ...,
+        excluded_volumes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["volume_protection", b"volume_protection"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "priority_max", b"priority_max", "privileged", b"privileged", "updated_at_ms", b"updated_at_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["excluded_volumes", b"excluded_volumes", "name", b"name", "priority_max", b"priority_max", "privileged", b"privileged", "protected_at_ms", b"protected_at_ms", "updated_at_ms", b"updated_at_ms", "volume_protection", b"volume_protection"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

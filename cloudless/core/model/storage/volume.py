@@ -191,7 +191,7 @@ class HeldVolume(Evolving):
     """A volume directory on an agent's disk, which may or may not have a volume record.
 
     `database` is the kind of database that an image volume contains, or "" for none. `pooled` means that the directory
-    is in the node's Btrfs pool.
+    is in the node's Btrfs pool. `has_data` means that an image volume contains files that are not temporary.
     """
 
     id: str
@@ -200,6 +200,7 @@ class HeldVolume(Evolving):
     created_at_ms: int = 0
     database: str = ""
     pooled: bool = False
+    has_data: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
