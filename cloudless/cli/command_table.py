@@ -81,6 +81,7 @@ COMMANDS = {
         "Send problems to email, chat or a webhook: add, list, test, delete.",
     ),
     "console": ("cloudless.cli.commands.console.command_group:console", "Open, publish or share the web console."),
+    "user": ("cloudless.cli.commands.user:user", "Manage users: invite, list, grant, remove."),
     "token": ("cloudless.cli.commands.token:token", "Manage join tokens for coordinators, agents and users."),
     "credential": (
         "cloudless.cli.commands.credential:credential",
@@ -115,7 +116,7 @@ ALIASES = {
     "namespaces": "namespace", "ns": "namespace", "secrets": "secret", "volumes": "volume",
     "registries": "registry", "configs": "config", "images": "image", "folders": "folder",
     "credentials": "credential", "backups": "backup", "notifications": "notify", "notification": "notify",
-    "problems": "problem", "deploy": "up",
+    "problems": "problem", "deploy": "up", "users": "user",
 }  # fmt: skip
 
 

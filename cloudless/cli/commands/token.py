@@ -103,7 +103,7 @@ def create(
         click.echo(response.token)
         # Include the token only on a terminal, for easy pasting. CI logs may capture stderr and must not contain it.
         secret = response.token if sys.stderr.isatty() else "-"
-        click.echo(_build_join_command(client, options, role, names, secret), err=True)
+        click.echo(build_join_command(client, options, role, names, secret), err=True)
 
 
 def _choose_namespaces(options: Options, role: str, bound: tuple[str, ...]) -> tuple[str, ...]:
@@ -118,7 +118,7 @@ def _choose_namespaces(options: Options, role: str, bound: tuple[str, ...]) -> t
     return bound or ((selected,) if selected else ())
 
 
-def _build_join_command(client: Client, options: Options, role: str, names: tuple[str, ...], secret: str) -> str:
+def build_join_command(client: Client, options: Options, role: str, names: tuple[str, ...], secret: str) -> str:
     """Build the command that a new host or user runs to join the cluster."""
     coordinators, context = _find_coordinators(client, options), options.find_context()
     join_addresses = ",".join(context.join_addresses) if context else ""

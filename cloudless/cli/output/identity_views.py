@@ -1,4 +1,4 @@
-"""Define the table and JSON output for tokens, identities, CI credentials and certificate authorities."""
+"""Define the table and JSON output for tokens, identities, users, CI credentials and certificate authorities."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from cloudless.cli.options.durations import format_age, format_duration
 from cloudless.cli.output.formats import Column, Listing
 from cloudless.cli.output.object_views import now_ms
 from cloudless.cli.output.serialization import format_enum, to_plain
+from cloudless.client.operations.users import User
 from cloudless.rpc.v1.identity_pb2 import Authority, EnrolledIdentity, Token
 from cloudless.rpc.v1.objects_pb2 import AuthorityPhase, AuthorityPurpose, IdentityRecord, Role
 
@@ -60,6 +61,35 @@ IDENTITIES: Listing[EnrolledIdentity] = Listing(
         Column("KEYS", lambda i: ",".join(key[:16] for key in i.record.key_hashes) or "-", wide=True),
     ],
 )
+
+
+def _format_invitations(user: User) -> str:
+    return format_remaining(max(token.expires_at_ms for token in user.invitations)) if user.invitations else "-"
+
+
+USERS: Listing[User] = Listing(
+    kind="user",
+    name=lambda user: user.name,
+    plain=lambda user: {
+        "name": user.name,
+        "state": user.state,
+        "role": _format_role(user.role),
+        "namespaces": list(user.namespaces),
+        "invitations": [to_plain(token) for token in user.invitations],
+    },
+    columns=[
+        Column("NAME", lambda user: user.name),
+        Column("ROLE", lambda user: _format_role(user.role)),
+        Column("NAMESPACES", lambda user: ",".join(user.namespaces) or "(all)"),
+        Column("STATE", lambda user: user.state),
+        Column("INVITATION EXPIRES IN", _format_invitations),
+    ],
+)
+
+
+def describe_user_removal(user: User) -> str:
+    tokens = "".join(f", and revoke token {token.id} for {', '.join(token.names)}" for token in user.invitations)
+    return f"Remove {user.name} ({_format_role(user.role)}, {user.state}){tokens}."
 
 
 def _format_last_use(record: IdentityRecord) -> str:

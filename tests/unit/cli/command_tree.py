@@ -61,6 +61,8 @@ ARGUMENTS = {
     "task restart": "web --no-wait",
     "task stop": "web --no-wait",
     "token create": "--role viewer --description Zoë",
+    "user grant": "web --role admin",
+    "user invite": "ann",
     "volume move": "web --cancel",
     "volume revert": "web 1",
     "workload apply": "-f wéb.yaml",

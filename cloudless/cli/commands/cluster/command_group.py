@@ -68,7 +68,7 @@ _LAZY = {
     cls=LazyGroup,
     lazy=_LAZY,
     aliases={
-        "info": "status", "health": "status", "ls": "members", "list": "members",
+        "info": "status", "inspect": "status", "health": "status", "ls": "members", "list": "members",
         "found": "bootstrap", "hygiene": "maintenance",
         "backup": "snapshot", "snapshots": "snapshot", "backups": "snapshot",
     },

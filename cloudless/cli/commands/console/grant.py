@@ -39,6 +39,7 @@ def grant(name: str, role: str | None, namespaces: tuple[str, ...], all_namespac
     from cloudless.cli.output.formats import show_done
     from cloudless.client.operations.sign_in import grant_role
 
+    name = name.removeprefix("user/")
     if not role and not account:
         raise click.UsageError("specify --role, --account or both")
     if all_namespaces and (namespaces or not role):

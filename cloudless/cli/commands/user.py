@@ -1,0 +1,116 @@
+"""The `user` commands, which combine the token, identity and role operations for people."""
+
+from __future__ import annotations
+
+import click
+
+from cloudless.cli.commands.console.grant import grant
+from cloudless.cli.lazy_commands import LazyGroup
+from cloudless.cli.options import confirmation
+from cloudless.cli.options.durations import Duration, format_duration
+from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.name_completion import NAMESPACE
+from cloudless.cli.options.unsupported_options import cluster_wide, ignores_namespace, no_names, rejects_namespace
+
+
+@click.group(cls=LazyGroup, aliases={"add": "invite", "create": "invite", "revoke": "remove"})
+def user() -> None:
+    """Manage the people who can access the cluster. For a CI pipeline, use `cloudless credential` instead."""
+
+
+@user.command(cls=Command)
+@click.argument("name")
+@click.option(
+    "--role",
+    type=click.Choice(("viewer", "operator", "admin")),
+    default="viewer",
+    show_default=True,
+    help="A viewer can read, an operator can also deploy, and an admin can also manage servers and users.",
+)
+@click.option(
+    "--bind",
+    "namespaces",
+    type=NAMESPACE,
+    multiple=True,
+    metavar="NAMESPACE",
+    help="Restrict a viewer or operator to this project's namespace. Can be repeated. Default: all namespaces.",
+)
+@click.option("--ttl", type=Duration(), default="24h", show_default=True, metavar="DURATION", help="Time to accept.")
+@click.option("--replace", is_flag=True, help="Invite an existing user. Accepting signs out the previous machine.")
+@confirmation.accepts_yes
+@no_names
+@rejects_namespace("use --bind NAMESPACE to restrict a user to a namespace.")
+def invite(name: str, role: str, namespaces: tuple[str, ...], ttl: int, replace: bool) -> None:
+    """Print a one-time token with which NAME signs in.
+
+    The token replaces any earlier invitation for NAME. For a user who needs only a browser, use `cloudless console
+    link` instead.
+    """
+    from cloudless.cli.commands.token import build_join_command
+    from cloudless.cli.output.formats import show_result
+    from cloudless.client.operations.users import invite_user
+
+    if ttl <= 0:
+        raise click.BadParameter("must be at least 1s", param_hint="--ttl")
+    options = current()
+    with options.client() as client:
+        token = invite_user(client, name, role, namespaces, ttl, replace_key=replace).token
+        command = build_join_command(client, options, role, (name,), "-")
+    document = {"name": name, "role": role, "namespaces": list(namespaces), "token": token, "command": command}
+    show_result(options, token, document)
+    click.echo(f"Invited {name} as {role} for {', '.join(namespaces) or 'all namespaces'}.", err=True)
+    click.echo(f"Next: send {name} the token privately. It is valid for {format_duration(ttl)}.", err=True)
+    click.echo(f"To sign in, {name} runs `{command}` and enters the token.", err=True)
+
+
+@user.command("list", cls=Command)
+@click.option("--all", "-a", "everything", is_flag=True, help="Include removed users.")
+@ignores_namespace("users are cluster-wide and do not belong to a namespace.")
+def list_command(everything: bool) -> None:
+    """List users and open invitations."""
+    from cloudless.cli.output.formats import show_list
+    from cloudless.cli.output.identity_views import USERS
+    from cloudless.client.operations.users import REMOVED, list_users
+
+    options = current()
+    with options.client() as client:
+        users = [entry for entry in list_users(client, options.read()) if everything or entry.state != REMOVED]
+    show_list(options, USERS, users, empty="no users found; add one with `cloudless user invite NAME`")
+
+
+user.add_command(grant)
+
+
+@user.command(cls=Command)
+@click.argument("names", nargs=-1, required=True)
+@click.option("--reason", default="", metavar="TEXT", help="Reason, which the removed user can see.")
+@click.option("--dry-run", is_flag=True, help="Show what would be revoked without revoking it.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@cluster_wide
+def remove(names: tuple[str, ...], reason: str, dry_run: bool, yes: bool) -> None:
+    """Revoke the access and the open invitations of users immediately.
+
+    Their console sessions and the tokens that they created stop working. CI credentials that they created stay valid.
+    """
+    from cloudless.cli.output.formats import show_done
+    from cloudless.cli.output.identity_views import describe_user_removal
+    from cloudless.client.operations.ci_credentials import warn_about_credentials_of
+    from cloudless.client.operations.users import get_users, remove_user
+
+    with current().client() as client:
+        users = get_users(client, [name.removeprefix("user/") for name in names])
+        for entry in users:
+            click.echo(describe_user_removal(entry), err=True)
+        warn_about_credentials_of(client, [entry.name for entry in users])
+        if not yes and not dry_run:
+            _confirm_removal()
+        for entry in users:
+            if not dry_run:
+                remove_user(client, entry, reason)
+            show_done(current(), "user", entry.name, "would be removed" if dry_run else "removed")
+
+
+def _confirm_removal() -> None:
+    if not confirmation.is_interactive():
+        raise click.UsageError("no user was removed, because there is no terminal to ask for confirmation; add --yes")
+    click.confirm(f"Continue on cluster {confirmation.describe_cluster()}?", abort=True, err=True)
