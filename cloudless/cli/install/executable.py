@@ -12,6 +12,7 @@ from pathlib import Path
 import click
 
 from cloudless import __version__
+from cloudless.cli.install.environments import PROGRAM_LINK, find_root
 from cloudless.cli.install.systemd_unit import PATH
 
 NAME = "cloudless"
@@ -20,6 +21,8 @@ _WRITABLE_BY_OTHERS = 0o002
 
 def find_program() -> tuple[str, ...]:
     """Return the command line that starts this cloudless installation. The command uses an absolute path."""
+    if root := find_root(Path(sys.prefix)):
+        return (str(root / PROGRAM_LINK),)  # This path stays valid after an upgrade.
     script = Path(sysconfig.get_path("scripts")) / NAME
     if script.is_file():
         return (str(script),)

@@ -114,7 +114,7 @@ class Installer:
         state = systemd.read_state(unit_name(role)) if systemd.is_available else ServiceState()
         is_running = state.is_running
         unit_changed = not _has_content(self.layout.unit_file(role), unit)
-        has_changes = unit_changed or self._needs_restart(role) or bool(file.find_changes({**desired, TOKEN: None}))
+        has_changes = unit_changed or self.needs_restart(role) or bool(file.find_changes({**desired, TOKEN: None}))
         has_changes |= isinstance(settings, AgentSettings) and install_network_tools(settings, self.progress)
         if isinstance(settings, AgentSettings):
             install_btrfs_tools(settings, self.progress)
@@ -248,7 +248,7 @@ class Installer:
             with self.progress.step("join the cluster"):
                 enroll_host(settings, token)
 
-    def _needs_restart(self, role: str) -> bool:
+    def needs_restart(self, role: str) -> bool:
         """Return whether the service runs another build, or a restart is still pending from an earlier change."""
         is_current = _has_content(self.layout.build_file(role), _describe_build())
         return not is_current or self.layout.restart_file(role).exists()

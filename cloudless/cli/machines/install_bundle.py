@@ -2,7 +2,7 @@
 
 The archive contains these files:
 
-    install.sh           creates or upgrades /opt/cloudless
+    install.sh           creates an environment beside the active one (see `cli.install.environments`)
     *.whl                cloudless, pip and the dependencies, as they are installed locally
     tested.txt           the dependency versions, for a host that must download other wheels from a package index
     pip.conf             the local package index settings, if there are any
@@ -10,6 +10,7 @@ The archive contains these files:
     restic.gz            the restic binary, for backups of volumes
 
 A host with the same Python version and CPU architecture can use the wheels and does not need a package index.
+An archive that is built on another system than Linux contains no native code, so the host downloads that.
 """
 
 from __future__ import annotations
@@ -26,11 +27,17 @@ from configparser import RawConfigParser
 from dataclasses import dataclass
 from pathlib import Path
 
-from cloudless.cli.machines.wheels import find_libraries, write_own_wheel, write_wheel
+from cloudless.cli.install.environments import ENVIRONMENTS, NAME_PREFIX, STAGED
+from cloudless.cli.machines.wheels import find_libraries, is_portable, write_own_wheel, write_wheel
 from cloudless.etcd.cache import PROGRAMS, SYSTEM_ROOT
 
 PROGRAMS_DIR = "/opt/cloudless"
 PROGRAM = f"{PROGRAMS_DIR}/bin/cloudless"
+STAGED_DIR = f"{PROGRAMS_DIR}/{STAGED}"
+ACTIVE_DIR = f'"$(dirname "$(dirname "$(readlink {PROGRAM} || echo {PROGRAM})")")"'
+"""A shell expression for the directory of the active environment."""
+TAKE_LOCK = f'if command -v flock >/dev/null; then exec 9<"$(dirname {PROGRAMS_DIR})"; flock 9; fi'
+"""A shell command that waits for other installations, such as an earlier attempt whose connection broke."""
 RESTIC_DIR = str(SYSTEM_ROOT.with_name("restic") / "uploaded")
 """A directory in the download cache, where coordinators and agents search for restic."""
 WITH_ETCD = "+etcd"
@@ -51,65 +58,86 @@ After a distribution upgrade, the environment's interpreter can be a newer Pytho
 INSTALL_SCRIPT = rf"""
 set -eu
 umask 022
-python=$1 like_here=$2 build=$3 rebuild=$4 dir={PROGRAMS_DIR}
+python=$1 like_here=$2 build=$3 rebuild=$4 activate=$5 dir={PROGRAMS_DIR}
 cd "$(dirname "$0")"
-# Another user may be adding this host, or an earlier attempt may still be running after its connection broke.
-if command -v flock >/dev/null; then
-  exec 9<"${{dir%/*}}"
-  flock 9
-fi
-brought=$(ls pip-*.whl 2>/dev/null | head -n 1)
-version() {{ "$dir/bin/python" -c '{PRINT_ENVIRONMENT_VERSION}' 2>/dev/null; }}
-# A rebuild replaces only the environment and its build ID, because the directory may also contain a data directory.
-entries="bin include lib lib64 pyvenv.cfg" previous="$dir/.previous"
-move() {{ if [ -e "$1/$3" ] || [ -L "$1/$3" ]; then rm -rf "${{2:?}}/$3"; mv "$1/$3" "$2/$3"; fi; }}
-restore() {{
-  [ -e "$dir/build" ] || for entry in $entries build; do move "$previous" "$dir" "$entry"; done
-  rm -rf "$previous"
-}}
-restore  # An earlier attempt may have been killed.
-trap restore EXIT
-if [ "$rebuild" = yes ] || ! version >/dev/null; then
-  if [ -e "$dir" ] && [ ! -e "$dir/pyvenv.cfg" ]; then
-    echo "$dir already exists and is not a Python environment; move it elsewhere" >&2
-    exit 1
-  fi
-  # Keep the old environment until the new one is complete, because the services may still be using it.
-  if [ -e "$dir" ]; then mkdir "$previous"; fi
-  for entry in build $entries; do move "$dir" "$previous" "$entry"; done
-  # Debian's Python lacks the package that installs pip into a new environment, so run pip from its wheel.
-  create() {{ rm -rf "${{dir:?}}/bin"; "$1" -m venv ${{brought:+--without-pip}} "$dir"; }}
-  create "$python"
-  # In an environment, Python may not find its standard library through a symlink from another directory.
-  version >/dev/null || create "$(readlink -f "$python")"
-fi
-if ! minor=$(version); then
-  echo "ERROR: $python cannot create a working virtual environment in $dir" >&2
+{TAKE_LOCK}
+if [ -e "$dir/bin" ] || [ -e "$dir/lib" ] || [ -e "$dir/build" ] &&
+  [ ! -e "$dir/pyvenv.cfg" ] && [ ! -e "$dir/{ENVIRONMENTS}" ]; then
+  echo "$dir already exists and is not a Python environment; move it elsewhere" >&2
   exit 1
 fi
-# Link to python3.N instead of python3, so that the services survive a distribution upgrade that keeps the old Python.
-exact="$(sed -n 's/^home *= *//p' "$dir/pyvenv.cfg")/python$minor"
-if [ -x "$exact" ]; then ln -sf "$exact" "$dir/bin/python"; fi
-rm -f "$dir/build"  # The build ID is written only after the installation is complete.
-# pip writes RECORD last. Remove packages without it, or pip would treat an interrupted installation as complete.
-for library in "$dir"/lib/python3*/site-packages/*.dist-info; do
-  [ -e "$library/RECORD" ] || rm -rf "$library"
-done
+active={ACTIVE_DIR}
+brought=$(ls pip-*.whl 2>/dev/null | head -n 1)
 pip=${{brought:+$brought/pip}}
+version() {{ "$1/bin/python" -c '{PRINT_ENVIRONMENT_VERSION}' 2>/dev/null; }}
+has_build() {{
+  [ "$rebuild" = no ] && found=$(cat "$1/build" 2>/dev/null) &&
+    [ "${{found%{WITH_ETCD}}}" = "${{build%{WITH_ETCD}}}" ] && "$1/bin/cloudless" --version >/dev/null 2>&1
+}}
+# Debian's Python lacks the package that installs pip into a new environment, so run pip from its wheel.
+venv() {{ rm -rf "${{new:?}}/bin"; "$1" -m venv ${{brought:+--without-pip}} "$new"; }}
+create_environment() {{
+  venv "$1"
+  # In an environment, Python may not find its standard library through a symlink from another directory.
+  version "$new" >/dev/null || venv "$(readlink -f "$1")"
+  if ! minor=$(version "$new"); then
+    echo "ERROR: $1 cannot create a working virtual environment in $dir" >&2
+    exit 1
+  fi
+  # Link to python3.N instead of python3, so that the services survive a distribution upgrade that keeps the old Python.
+  exact="$(sed -n 's/^home *= *//p' "$new/pyvenv.cfg")/python$minor"
+  if [ -x "$exact" ]; then ln -sf "$exact" "$new/bin/python"; fi
+}}
+# This keeps the libraries that a user has added. Hard links are safe, because pip never modifies a file in place.
+copy_libraries() {{
+  libraries=lib/python$minor/site-packages
+  copy() {{ rm -rf "${{new:?}}/$libraries"; cp "$1" "$active/$libraries" "$new/$libraries"; }}
+  copy -al 2>/dev/null || copy -a
+  # pip writes RECORD last. Remove packages without it, or pip would treat an interrupted installation as complete.
+  for library in "$new/$libraries"/*.dist-info; do
+    [ -e "$library/RECORD" ] || rm -rf "$library"
+  done
+  printf '#!/bin/sh\nexec %s -m pip "$@"\n' "$new/bin/python" >"$new/bin/pip"
+  chmod 755 "$new/bin/pip"
+}}
 install() {{
-  "$dir/bin/python" ${{pip:--m pip}} install --quiet --find-links . --retries 2 --disable-pip-version-check \
+  "$new/bin/python" ${{pip:--m pip}} install --quiet --find-links . --retries 2 --disable-pip-version-check \
     --root-user-action ignore "$@"
 }}
 take_brought() {{ install --no-index --no-deps --requirement tested.txt ${{brought:+"./$brought"}}; }}
-if [ "$like_here" != yes ] || ! take_brought 2>log; then
-  if [ -e pip.conf ]; then export PIP_CONFIG_FILE="$PWD/pip.conf"; fi
-  install --constraint tested.txt ${{brought:+"./$brought"}} ./cloudless-*.whl
+install_packages() {{
+  if [ "$like_here" != yes ] || ! take_brought 2>log; then
+    if [ -e pip.conf ]; then export PIP_CONFIG_FILE="$PWD/pip.conf"; fi
+    install --constraint tested.txt ${{brought:+"./$brought"}} ./cloudless-*.whl
+  fi
+  # Force the reinstallation, because a different build may have the same version.
+  install --no-index --no-deps --force-reinstall ./cloudless-*.whl
+  "$new/bin/cloudless" --version >/dev/null
+}}
+if has_build "$dir"; then
+  new=$active
+elif has_build {STAGED_DIR}; then
+  new=$(readlink {STAGED_DIR})
+else
+  mkdir -p "$dir/{ENVIRONMENTS}"
+  for other in "$dir/{ENVIRONMENTS}/{NAME_PREFIX}"*; do
+    [ -e "$other/build" ] || rm -rf "$other"  # An earlier attempt was killed.
+  done
+  new=$(mktemp -d "$dir/{ENVIRONMENTS}/{NAME_PREFIX}XXXXXX")
+  trap '[ -e "$new/build" ] || rm -rf "$new"' EXIT
+  chmod 755 "$new"
+  if [ "$rebuild" = no ] && version "$active" >/dev/null; then
+    create_environment "$(readlink -f "$active/bin/python")"
+    copy_libraries
+  else
+    create_environment "$python"
+  fi
+  install_packages
+  sync -f "$new"  # A power cut after the switch must not leave empty files.
 fi
-# Force the reinstallation, because a different build may have the same version.
-install --no-index --no-deps --force-reinstall ./cloudless-*.whl
-if [ -e etcd.tar.gz ] && ! "$dir/bin/cloudless" etcd show >log 2>&1; then
+if [ -e etcd.tar.gz ] && ! "$new/bin/cloudless" etcd show >log 2>&1; then
   # A binary for another CPU architecture is rejected. The coordinator then searches for etcd itself.
-  "$dir/bin/cloudless" etcd import etcd.tar.gz --sha256 "$(sha256sum etcd.tar.gz | cut -d ' ' -f 1)" >log 2>&1 || true
+  "$new/bin/cloudless" etcd import etcd.tar.gz --sha256 "$(sha256sum etcd.tar.gz | cut -d ' ' -f 1)" >log 2>&1 || true
 fi
 if [ -e restic.gz ]; then
   restic={RESTIC_DIR}/restic
@@ -120,7 +148,10 @@ if [ -e restic.gz ]; then
   # A host that cannot store or run this binary downloads restic when it is first needed.
   store_restic >log 2>&1 || rm -f "$restic.new" 2>/dev/null || true
 fi
-printf '%s\n' "$build" >"$dir/build"
+printf '%s\n' "$build" >"$new/build"
+sync "$new/build" "$new"
+ln -sfn "$new" {STAGED_DIR}
+[ "$activate" = no ] || "$new/bin/python" -I -m cloudless.cli.install.environments
 """.lstrip()
 
 
@@ -143,7 +174,8 @@ def make_bundle(environ: Mapping[str, str], etcd: Path | None, restic: Path | No
         own_wheel = write_own_wheel(directory)
         libraries = find_libraries()
         for library in libraries.values():
-            write_wheel(directory, library)
+            if is_linux() or is_portable(library):
+                write_wheel(directory, library)
         (directory / "install.sh").write_text(INSTALL_SCRIPT)
         pins = sorted(f"{library.metadata['Name']}=={library.version}\n" for library in libraries.values())
         (directory / "tested.txt").write_text("".join(pins))
@@ -182,10 +214,15 @@ def pip_settings(environ: Mapping[str, str]) -> str:
     return output.getvalue() if parser["global"] else ""
 
 
+def is_linux() -> bool:
+    """Return whether this machine's native code can be useful on a host."""
+    return platform.system() == "Linux"
+
+
 def matches_local_platform(version: tuple[int, int], machine: str, libc: str) -> bool:
     """Return whether a remote host has the same Python version, CPU architecture and libc as the local host."""
     local_libc = platform.libc_ver()[0] or "other"
-    return (version, machine, libc) == (sys.version_info[:2], platform.machine(), local_libc)
+    return is_linux() and (version, machine, libc) == (sys.version_info[:2], platform.machine(), local_libc)
 
 
 def _as_root(entry: tarfile.TarInfo) -> tarfile.TarInfo:

@@ -12,7 +12,7 @@ from pathlib import Path
 import click
 
 from cloudless.adapters.restic.binary_lookup import find_restic
-from cloudless.cli.machines.install_bundle import PROGRAM, Bundle, make_bundle, matches_local_platform
+from cloudless.cli.machines.install_bundle import PROGRAM, Bundle, is_linux, make_bundle, matches_local_platform
 from cloudless.cli.machines.membership import Membership
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.errors import StartupError, ToolMissing
@@ -58,7 +58,8 @@ class ProvisionRequest:
 
 def build_bundle(*, with_etcd: bool) -> Bundle:
     """Build the installation archive from the local installation of cloudless."""
-    etcd, restic = _find_local_etcd() if with_etcd else None, _find_local_restic()
+    etcd = _find_local_etcd() if with_etcd and is_linux() else None
+    restic = _find_local_restic() if is_linux() else None
     click.echo("packaging the local cloudless installation", err=True)
     return make_bundle(os.environ, etcd, restic)
 
@@ -82,8 +83,11 @@ def _find_local_restic() -> Path | None:
         return None
 
 
-def upload_bundle(machine: Machine, bundle: Bundle) -> None:
-    """Install cloudless on the remote host, unless this build is already installed. Raises StartupError."""
+def upload_bundle(machine: Machine, bundle: Bundle, *, activate: bool = True) -> None:
+    """Install cloudless on the remote host, unless this build is already installed. Raises StartupError.
+
+    Running services are not affected. With `activate`, they use the new build from their next start.
+    """
     host = machine.host
     if host is None or bundle.is_installed(host.build):
         return
@@ -97,13 +101,14 @@ def upload_bundle(machine: Machine, bundle: Bundle) -> None:
     same_platform = "yes" if matches_local_platform(host.python.version, host.machine, host.python.libc) else "no"
     rebuild = "yes" if host.has_outdated_python else "no"
     command = ["sh", "-c", _UNPACK, "sh", host.python.path, same_platform, bundle.build, rebuild]
+    command.append("yes" if activate else "no")
     lines: list[str] = []
     if machine.ssh.follow(machine.as_root(command), bundle.archive, lines.append):
         raise StartupError(
             f"cannot install cloudless on the remote host: {_find_error_line(lines)}",
             hint="check that the remote host can reach the Python package index (set by your local "
             "PIP_INDEX_URL or the host's pip settings). The host must download dependencies if its "
-            "Python version or CPU architecture differs from this machine's",
+            "operating system, Python version or CPU architecture differs from this machine's",
         )
 
 

@@ -66,6 +66,11 @@ def write_wheel(directory: Path, library: Distribution) -> Path | None:
     return _write(directory, library.metadata["Name"], library.version, files)
 
 
+def is_portable(library: Distribution) -> bool:
+    """Return whether a library was installed from a wheel that works on every operating system."""
+    return _tag(library.read_text("WHEEL") or "").endswith("-any")
+
+
 def _own_distribution() -> Distribution:
     try:
         return distribution(OWN)

@@ -27,3 +27,8 @@ def test_the_fallback_command_runs_when_no_script_is_installed(tmp_path: Path, m
     assert result.returncode == 0, result.stderr
     # A module without a `__main__` block also exits with 0, but prints nothing.
     assert __version__ in result.stdout
+
+
+def test_units_do_not_refer_to_an_environment_that_an_upgrade_deletes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sys, "prefix", "/opt/cloudless/environments/env.abc123")
+    assert find_program() == ("/opt/cloudless/bin/cloudless",)

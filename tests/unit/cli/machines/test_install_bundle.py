@@ -1,15 +1,20 @@
 """The scripts that inspect and install cloudless on another host, with a real virtual environment and a fake pip."""
 
 import gzip
+import io
 import os
+import platform
 import subprocess
 import sys
+import tarfile
 import time
+from importlib.metadata import distribution
 from pathlib import Path
 
 import pytest
 
-from cloudless.cli.machines import install_bundle
+import cloudless
+from cloudless.cli.machines import install_bundle, remote_install
 from cloudless.cli.machines.host_inspection import INSPECT_SCRIPT, parse_host
 from cloudless.cli.machines.install_bundle import INSTALL_SCRIPT, PROGRAMS_DIR, RESTIC_DIR
 from tests.waiting import DEADLINE_S
@@ -23,8 +28,12 @@ if "PIP_FAILS" in os.environ:
 libraries, program = pathlib.Path(sysconfig.get_path("purelib")), pathlib.Path(sys.prefix, "bin/cloudless")
 with open(os.environ["PIP_SEEN"], "a") as seen:
     print(*sorted(path.name for path in libraries.glob("*.dist-info")), file=seen)
-(libraries / "library.py").touch()
-program.write_text(f"#!/bin/sh\\nexec {sys.executable} -c 'import library'\\n")
+for name, text in (("library.py", f"print({os.environ['BUILD']!r})"), ("source.pth", os.environ["SOURCE"])):
+    (libraries / name).unlink(missing_ok=True)
+    (libraries / name).write_text(text)
+if "PIP_KILLS" in os.environ:
+    os.kill(os.getppid(), 9)
+program.write_text(f"#!/bin/sh\\nexec {sys.executable} -B -c 'import library'\\n")
 program.chmod(0o755)
 """
 
@@ -40,12 +49,26 @@ class Host:
         (root / "bin/python3").symlink_to(MINOR)
         (root / "sent/pip-1.whl/pip/__main__.py").write_text(PIP)
         script = INSTALL_SCRIPT.replace(PROGRAMS_DIR, str(self.programs)).replace("ls pip-", "ls -d pip-")
+        script = script.replace("sync -f", "sync")  # Other tests write to the same file system.
         (root / "sent/install.sh").write_text(script.replace(RESTIC_DIR, str(root / "cache")))
 
-    def install(self, build="build-1", rebuild="no", **environ):
-        command = ["sh", self.root / "sent/install.sh", self.root / "bin/python3", "yes", build, rebuild]
+    def install(self, build="build-1", rebuild="no", activate="yes", **environ):
+        command = ["sh", self.root / "sent/install.sh", self.root / "bin/python3", "yes", build, rebuild, activate]
+        environ |= {"BUILD": build, "SOURCE": str(Path(cloudless.__file__).parents[1])}
         environ |= {"PATH": os.environ["PATH"], "PIP_SEEN": str(self.root / "seen")}
         return subprocess.run(command, env=environ, timeout=DEADLINE_S).returncode
+
+    def install_like_0_11(self):
+        subprocess.run([self.root / "bin/python3", "-m", "venv", "--without-pip", self.programs], check=True)
+        environ = {"BUILD": "build-1", "SOURCE": "", "PIP_SEEN": os.devnull}
+        subprocess.run([self.programs / "bin/python", "-c", PIP], env=environ, check=True)
+        (self.programs / "build").write_text("build-1\n")
+
+    def run(self, program="cloudless", *arguments):
+        return subprocess.check_output([self.programs / "bin" / program, *arguments], text=True).strip()
+
+    def list_environments(self):
+        return sorted((self.programs / "environments").iterdir())
 
     def inspect(self):
         script = INSPECT_SCRIPT.replace(PROGRAMS_DIR, str(self.programs)).replace("command -v sudo", "false")
@@ -116,15 +139,49 @@ def test_a_rebuild_keeps_a_data_directory_inside_the_installation_directory(host
     (host.programs / "data/rows").write_text("the only copy")
     assert bool(host.install("build-2", rebuild="yes", **environ)) == bool(environ)
     assert (host.programs / "data/rows").read_text() == "the only copy"
-    assert not (host.programs / ".previous").exists()
+    assert len(host.list_environments()) == 1
 
 
-def test_a_rebuild_that_was_killed_is_undone_by_the_next_attempt(host):
-    (host.programs / ".previous").mkdir()
-    for name in ("build", "bin", "pyvenv.cfg"):
-        (host.programs / name).rename(host.programs / ".previous" / name)
-    assert host.install("build-2", rebuild="yes", PIP_FAILS="yes") != 0
-    assert host.inspect() == ("build-1", False)
+def test_a_killed_installation_changes_nothing_and_is_removed_by_the_next_attempt(host):
+    assert host.install("build-2", PIP_KILLS="yes") != 0
+    assert (host.run(), host.inspect()) == ("build-1", ("build-1", False))
+    assert host.install("build-2", activate="no") == 0
+    assert len(host.list_environments()) == 2
+
+
+def test_a_staged_build_is_unused_until_it_is_activated(host):
+    assert host.install("build-2", activate="no") == 0
+    assert (host.run(), host.inspect()) == ("build-1", ("build-1", False))
+    assert host.install("build-2", PIP_FAILS="yes") == 0
+    assert (host.run(), host.inspect()) == ("build-2", ("build-2", False))
+
+
+def test_adding_etcd_keeps_the_environment(host):
+    before = host.list_environments()
+    assert host.install("build-1+etcd") == 0
+    assert (host.list_environments(), host.inspect()) == (before, ("build-1+etcd", False))
+
+
+@pytest.mark.parametrize("install", [Host.install, Host.install_like_0_11])
+def test_a_running_process_keeps_its_modules_and_added_libraries_survive(tmp_path, install):
+    install(host := Host(tmp_path))
+    (host.programs / "lib" / MINOR / "site-packages/added.py").touch()
+    python = (host.programs / "bin/cloudless").resolve().with_name("python")
+    start_helper = "import os, sys; input(); os.execl(sys.executable, sys.executable, '-Bc', 'import library')"
+    with subprocess.Popen([python, "-c", start_helper], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as service:
+        assert host.install("build-2") == 0
+        assert host.run() == "build-2"
+        assert service.communicate(b"\n")[0] == b"build-1\n"
+    assert host.install("build-3") == 0
+    assert host.run("python", "-c", "import added, library") == "build-3"
+    assert len(host.list_environments()) == 1
+
+
+def test_an_unrelated_directory_is_not_overwritten(tmp_path, capfd):
+    host = Host(tmp_path)
+    (host.programs / "lib").mkdir(parents=True)
+    assert host.install() != 0
+    assert "is not a Python environment" in capfd.readouterr().err
 
 
 def test_the_installation_completes_if_restic_cannot_be_stored(host):
@@ -140,3 +197,16 @@ def test_restic_does_not_change_the_build_id(tmp_path, monkeypatch):
     monkeypatch.setattr(install_bundle, "write_own_wheel", lambda directory: file)
     monkeypatch.setattr(install_bundle, "find_libraries", dict)
     assert install_bundle.make_bundle({}, None, file).build == install_bundle.make_bundle({}, None, None).build
+
+
+def test_a_bundle_from_macos_contains_no_native_code(tmp_path, monkeypatch):
+    (tmp_path / "own").touch()
+    monkeypatch.setattr(platform, "system", lambda: "Darwin")
+    monkeypatch.setattr(platform, "libc_ver", lambda: ("", ""))
+    monkeypatch.setattr(install_bundle, "write_own_wheel", lambda directory: tmp_path / "own")
+    monkeypatch.setattr(install_bundle, "find_libraries", lambda: {n: distribution(n) for n in ("click", "bcrypt")})
+    with tarfile.open(fileobj=io.BytesIO(remote_install.build_bundle(with_etcd=True).archive)) as archive:
+        names = {name.partition("-")[0] for name in archive.getnames()}
+        assert names - {"./pip.conf"} == {".", "./click", "./install.sh", "./tested.txt"}
+        assert b"bcrypt==" in archive.extractfile("./tested.txt").read()
+    assert not install_bundle.matches_local_platform(sys.version_info[:2], platform.machine(), "other")
