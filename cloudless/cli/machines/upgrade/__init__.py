@@ -1,0 +1,1 @@
+"""Upgrade the hosts of a cluster over SSH, one service at a time."""

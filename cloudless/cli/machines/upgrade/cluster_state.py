@@ -1,0 +1,105 @@
+"""Decide in which order services restart, and whether the next restart is safe."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+from cloudless.cli.install.service_paths import AGENT, COORDINATOR
+from cloudless.cli.machines.cluster_hosts import ClusterHost, list_hosts
+from cloudless.client.operations.cluster.status import get_status
+from cloudless.client.operations.volumes.volume_lookup import list_volumes
+from cloudless.client.transport.sync_client import Client
+from cloudless.core.diagnosis.member_rules import STANDBY
+from cloudless.core.diagnosis.upgrade_check import VOTERS_MIN
+from cloudless.errors import MethodNotAllowed
+from cloudless.rpc.v1.objects_pb2 import FAILOVER_MODE_AUTO
+from cloudless.rpc.v1.volume_pb2 import PersistentVolume
+
+
+@dataclass(frozen=True, slots=True)
+class Service:
+    """The coordinator or the agent of a host."""
+
+    host: str
+    role: str
+
+    def __str__(self) -> str:
+        return f"the {self.role} on {self.host}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClusterState:
+    """The cluster at one point in time. `versions` omits spares and stopped coordinators, which report no version."""
+
+    hosts: Mapping[str, ClusterHost]
+    versions: Mapping[Service, str]
+    leader_id: str
+    feature_level: str
+    volumes: Sequence[PersistentVolume] = ()
+
+    @property
+    def voters(self) -> list[Service]:
+        members = ((name, host.member) for name, host in self.hosts.items())
+        return [Service(name, COORDINATOR) for name, member in members if member and not member.learner]
+
+    def sort(self, services: Iterable[Service]) -> list[Service]:
+        """Return the restart order: followers, leaders, spares, agents, and finally the agents of fenced tasks."""
+
+        def rank(service: Service) -> tuple[bool, ...]:
+            member = self.hosts[service.host].member if service.host in self.hosts else None
+            if service.role == AGENT or member is None:
+                return True, bool(self.list_fenced_volumes(service))
+            return False, member.learner, member.name == self.leader_id, member.raft_leader
+
+        return sorted(services, key=lambda service: (rank(service), service.host))
+
+    def pauses_writes(self, service: Service) -> bool:
+        return service in self.voters and len(self.voters) < VOTERS_MIN
+
+    def list_fenced_volumes(self, service: Service) -> list[PersistentVolume]:
+        """Return the volumes whose tasks cannot renew their fence's lease while a service restarts."""
+        return [
+            volume
+            for volume in self.volumes
+            if volume.task_ids and volume.protection.failover == FAILOVER_MODE_AUTO
+            if service == Service(volume.node_id, AGENT) or self.pauses_writes(service)
+        ]
+
+    def get_fence_s(self, service: Service) -> float:
+        return min((volume.protection.stop_after_s for volume in self.list_fenced_volumes(service)), default=math.inf)
+
+    def list_blockers(self, selected: Collection[str]) -> Iterator[str]:
+        """Yield the reasons to postpone a restart. Every voter and every service of the selected hosts must work."""
+        if not self.leader_id:
+            yield "the cluster has no leader"
+        for name, host in self.hosts.items():
+            member, node = host.member, host.node
+            if member and (name in selected or not member.learner):
+                if member.health not in ("healthy", STANDBY):
+                    yield f"coordinator {member.name} is {member.health}"
+                elif not member.learner and Service(name, COORDINATOR) not in self.versions:
+                    yield f"coordinator {member.name} is not running"
+            if node and name in selected and (node.phase in ("OFFLINE", "ENROLLING") or node.info.restarting):
+                yield f"the agent on {name} is not connected"
+
+
+def observe_cluster(client: Client) -> ClusterState:
+    hosts, status = list_hosts(client), get_status(client)
+    running = {coordinator.record.id: coordinator.record.version for coordinator in status.coordinators}
+    versions = {Service(name, AGENT): host.node.info.version for name, host in hosts.items() if host.node}
+    for name, host in hosts.items():
+        if host.member and host.member.name in running:
+            versions[Service(name, COORDINATOR)] = running[host.member.name]
+    volumes: Sequence[PersistentVolume] = ()
+    with suppress(MethodNotAllowed):  # The coordinators do not support volumes.
+        volumes = list_volumes(client)
+    return ClusterState(
+        hosts=hosts,
+        versions=versions,
+        leader_id=status.header.leader_id,
+        feature_level=status.feature_level,
+        volumes=volumes,
+    )

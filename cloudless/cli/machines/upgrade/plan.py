@@ -1,0 +1,68 @@
+"""Plan an upgrade to the version of this CLI, and describe the plan."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+
+from cloudless import __version__
+from cloudless.cli.install.service_paths import AGENT
+from cloudless.cli.machines.upgrade.cluster_state import ClusterState, Service
+from cloudless.core.versions import level_of, parse_version
+from cloudless.errors import Conflict
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UpgradePlan:
+    """`remaining` lists the services that still run another version after the `restarts`."""
+
+    state: ClusterState
+    restarts: list[Service]
+    remaining: list[Service]
+
+    @property
+    def hosts(self) -> list[str]:
+        return sorted({service.host for service in self.restarts})
+
+    @property
+    def can_finish(self) -> bool:
+        return not self.remaining and self.state.feature_level != level_of(__version__)
+
+
+def require_no_downgrade(state: ClusterState) -> None:
+    for service, version in state.versions.items():
+        if (parse_version(version) or ()) > (parse_version(__version__) or ()):
+            raise Conflict(
+                f"{service} runs cloudless {version}, which is newer than this CLI ({__version__})",
+                hint="install the new version on this machine first. To downgrade, see docs/guides/upgrade.md",
+            )
+
+
+def plan_upgrade(state: ClusterState, pending: Collection[Service]) -> UpgradePlan:
+    """Plan to restart the pending services. Agents are left out if they would become newer than a voter."""
+    outdated = {service for service, version in state.versions.items() if version != __version__}
+    if outdated.intersection(state.voters).difference(pending):
+        pending = [service for service in pending if service.role != AGENT]
+    return UpgradePlan(state=state, restarts=state.sort(pending), remaining=state.sort(outdated.difference(pending)))
+
+
+def describe_steps(plan: UpgradePlan, *, backup: bool, finish: bool) -> Iterator[str]:
+    if backup:
+        yield "Back up the cluster state."
+    if plan.restarts:
+        yield f"Install the new version beside the old version on {', '.join(plan.hosts)}."
+    for service in plan.restarts:
+        yield " ".join(_describe_restart(plan.state, service))
+    if finish:
+        yield "Finish the upgrade, which enables the new features. Afterward, you cannot downgrade."
+
+
+def _describe_restart(state: ClusterState, service: Service) -> Iterator[str]:
+    version = state.versions.get(service, "")
+    detail = f"another build of {version}" if version == __version__ else version or "spare"
+    yield f"Restart {service} ({detail})."
+    if state.pauses_writes(service):
+        yield "The cluster accepts no changes for a few seconds."
+    if volumes := state.list_fenced_volumes(service):
+        names = ", ".join(f"{volume.namespace}/{volume.name}" for volume in volumes)
+        yield f"The restart must fit within the {state.get_fence_s(service):g} s fence of {names}."

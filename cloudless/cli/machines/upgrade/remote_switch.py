@@ -1,0 +1,53 @@
+"""Run `cli.install.service_switch` on a remote host, so that a switch completes even if the connection breaks."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection
+
+from cloudless.cli.machines.install_bundle import ACTIVE_DIR, PROGRAMS_DIR, STAGED_DIR, TAKE_LOCK, Bundle
+from cloudless.cli.machines.remote_host import Machine
+from cloudless.errors import StartupError, Unavailable
+
+LOG_FILE = f"{PROGRAMS_DIR}/upgrade.log"
+_MODULE = "cloudless.cli.install.service_switch"
+_SSH_FAILED = 255
+
+SWITCH_SCRIPT = f"""
+trap '' HUP
+{TAKE_LOCK}
+if grep -qs "^$1" {STAGED_DIR}/build; then new=$(readlink {STAGED_DIR})
+elif grep -qs "^$1" {PROGRAMS_DIR}/build; then new={ACTIVE_DIR}
+else echo "error: another command has replaced the uploaded build"; exit 1
+fi
+# A scope survives the end of the login session. It has the weights of the services, so it measures their load time.
+scope="systemd-run --scope --quiet --collect --property CPUWeight=5000 --property IOWeight=1000"
+$scope true >/dev/null 2>&1 || scope=
+$scope "$new/bin/python" -I -m {_MODULE} switch "$2" "$3" </dev/null >{LOG_FILE} 2>&1
+code=$?
+cat {LOG_FILE}
+exit $code
+"""
+
+
+def list_current_roles(machine: Machine, bundle: Bundle) -> Collection[str]:
+    """Wait for any installation or switch on the host, and return the roles that already run the bundle's build."""
+    query = f"grep -qs '^{bundle.build}' {PROGRAMS_DIR}/build && {ACTIVE_DIR}/bin/python -I -m {_MODULE} current"
+    roles = machine.run_script(f"{TAKE_LOCK}; {query} || true", "read the installed version").splitlines()
+    return () if machine.host and machine.host.has_outdated_python else roles
+
+
+def switch_service(machine: Machine, bundle: Bundle, role: str, fence_s: float = math.inf) -> None:
+    """Restart a service with the uploaded build, and wait until it has rejoined the cluster."""
+    command = machine.as_root(["sh", "-c", SWITCH_SCRIPT, "sh", bundle.build, role, str(fence_s)])
+    code = machine.ssh.follow(command, b"", machine.report)
+    if code == _SSH_FAILED:
+        raise Unavailable(
+            f"the connection to {machine.ssh.target} broke during the upgrade of its {role}",
+            hint="the host completes a restart that has begun; run this command again to continue",
+        )
+    if code:
+        raise StartupError(
+            f"the upgrade stopped at the {role} on {machine.ssh.target}; see its output above",
+            hint="fix the problem and run this command again; it skips the services that are already upgraded",
+        )

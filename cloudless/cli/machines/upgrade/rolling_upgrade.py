@@ -1,0 +1,86 @@
+"""Carry out an upgrade, and stop at the first failure.
+
+No service restarts until every host has the new build. The progress is read from the hosts, so any administrator can
+continue an interrupted upgrade. Planning waits for the switches that an interrupted run has left running.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+
+from cloudless import __version__
+from cloudless.cli.machines.install_bundle import Bundle
+from cloudless.cli.machines.remote_host import Machine
+from cloudless.cli.machines.remote_install import upload_bundle
+from cloudless.cli.machines.upgrade.cluster_state import ClusterState, Service, observe_cluster
+from cloudless.cli.machines.upgrade.plan import UpgradePlan, plan_upgrade, require_no_downgrade
+from cloudless.cli.machines.upgrade.remote_switch import list_current_roles, switch_service
+from cloudless.client.operations.polling import wait_for
+from cloudless.client.transport.sync_client import Client
+from cloudless.errors import CloudlessError, StartupError, WaitTimeout
+
+CONCURRENT_HOSTS_MAX = 8
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RollingUpgrade:
+    """An upgrade of `machines`, which are keyed by host name. `timeout_s` limits each wait for a healthy cluster."""
+
+    client: Client
+    machines: Mapping[str, Machine]
+    bundle: Bundle
+    timeout_s: float
+    allow_task_restart: bool = False
+
+    def plan(self) -> UpgradePlan:
+        current = {name: list_current_roles(machine, self.bundle) for name, machine in self.machines.items()}
+        state = self._wait_until_healthy()
+        require_no_downgrade(state)
+        services = (Service(name, role) for name, host in state.hosts.items() if name in current for role in host.ids)
+        return plan_upgrade(state, [service for service in services if service.role not in current[service.host]])
+
+    def run(self, plan: UpgradePlan) -> None:
+        self._upload([self.machines[name] for name in plan.hosts])
+        pending, state = plan.restarts, self._wait_until_healthy()
+        while pending:
+            service, *pending = state.sort(pending)  # The leaders may have changed.
+            machine = self.machines[service.host]
+            machine.report(f"restarting the {service.role}")
+            fence_s = math.inf if self.allow_task_restart else state.get_fence_s(service)
+            switch_service(machine, self.bundle, service.role, fence_s)
+            state = self._wait_until_healthy(service)
+
+    def _upload(self, machines: list[Machine]) -> None:
+        def upload(machine: Machine) -> None:
+            try:
+                upload_bundle(machine, self.bundle, activate=False)
+            except CloudlessError as error:
+                machine.fail(error)
+
+        with ThreadPoolExecutor(CONCURRENT_HOSTS_MAX) as pool:
+            list(pool.map(upload, machines))
+        if failed := [machine.ssh.target for machine in machines if machine.error]:
+            raise StartupError(
+                f"cannot install the new version on {', '.join(failed)}; no service was restarted",
+                hint="fix the errors shown above and run this command again",
+            )
+
+    def _wait_until_healthy(self, upgraded: Service | None = None) -> ClusterState:
+        def poll() -> tuple[bool, ClusterState, str]:
+            state = observe_cluster(self.client)
+            blockers = list(state.list_blockers(self.machines))
+            if upgraded and state.versions.get(upgraded, __version__) != __version__:
+                blockers.append(f"{upgraded} still reports version {state.versions[upgraded]}")
+            return not blockers, state, "; ".join(blockers)
+
+        try:
+            return wait_for(poll, self.timeout_s, "healthy: the cluster")
+        except WaitTimeout as error:
+            error.hint = (
+                "run `cloudless doctor`, fix the problem, and run this command again. To reinstall a service that "
+                "does not start, use `cloudless node add`"
+            )
+            raise

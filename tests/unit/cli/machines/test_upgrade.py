@@ -1,0 +1,166 @@
+"""`cloudless upgrade` against a model of a cluster, whose hosts record what happens to them."""
+
+import json
+import math
+from contextlib import nullcontext
+from types import SimpleNamespace
+from unittest.mock import MagicMock
+
+import pytest
+from click.testing import CliRunner
+
+from cloudless import __version__
+from cloudless.cli.commands.hosts import upgrade as command
+from cloudless.cli.machines import cluster_hosts, remote_install
+from cloudless.cli.machines.cluster_hosts import ClusterHost
+from cloudless.cli.machines.remote_host import Machine
+from cloudless.cli.machines.upgrade import rolling_upgrade
+from cloudless.cli.machines.upgrade.cluster_state import ClusterState, Service
+from cloudless.cli.options.client_options import Options
+from cloudless.client.operations.cluster import backups, upgrade
+from cloudless.core.versions import level_of
+from cloudless.errors import StartupError
+from cloudless.rpc.v1.backup_pb2 import StoreBackupResponse
+from cloudless.rpc.v1.cluster_pb2 import Member
+from cloudless.rpc.v1.node_pb2 import Node
+from cloudless.rpc.v1.volume_pb2 import PersistentVolume
+
+ORDER = ["coordinator c", "coordinator b", "coordinator a", "agent a", "agent c", "agent b"]
+
+
+class Cluster:
+    """Host a is the leader. Host b is the etcd leader and has a fenced volume."""
+
+    def __init__(self):
+        self.members = {name: Member(name=name, health="healthy", raft_leader=name == "b") for name in "abc"}
+        self.versions = {Service(name, role): "0.11.0" for name in "abc" for role in ("coordinator", "agent")}
+        self.feature_level, self.events, self.fences, self.failing, self.damaging = "0.11", [], {}, "", ""
+
+    @property
+    def hosts(self):
+        return {n: ClusterHost(name=n, node=Node(id=n, phase="READY"), member=self.members.get(n)) for n in "abc"}
+
+    @property
+    def restarts(self):
+        return [event for event in self.events if event in ORDER]
+
+    def select(self, names):
+        return [self.hosts[name] for name in names]
+
+    def connect(self, host):
+        return Machine(SimpleNamespace(target=host.name), id=host.name)
+
+    def observe_cluster(self, client):
+        protection = {"failover": "FAILOVER_MODE_AUTO", "stop_after_s": 15}
+        volumes = [PersistentVolume(namespace="shop", name="db", node_id="b", task_ids=["t"], protection=protection)]
+        level = self.feature_level
+        return ClusterState(
+            hosts=self.hosts, versions=self.versions, leader_id="a", feature_level=level, volumes=volumes
+        )
+
+    def list_current_roles(self, machine, bundle):
+        return [s.role for s, version in self.versions.items() if (s.host, version) == (machine.id, __version__)]
+
+    def record(self, event):
+        if event == self.failing:
+            raise StartupError(f"{event} failed")
+        if event == self.damaging:
+            self.members["c"].health = "dead"
+        self.events.append(event)
+
+    def upload_bundle(self, machine, bundle, activate):
+        assert not activate
+        self.record(f"upload {machine.id}")
+
+    def switch_service(self, machine, bundle, role, fence_s):
+        self.record(event := f"{role} {machine.id}")
+        self.versions[Service(machine.id, role)] = __version__
+        if fence_s < math.inf:
+            self.fences[event] = fence_s
+
+    def store_backup(self, client):
+        self.record("backup")
+        return StoreBackupResponse(backup={"name": "before"})
+
+    def finish_upgrade(self, client):
+        self.record("finish")
+        self.feature_level = level_of(__version__)
+        return self
+
+
+@pytest.fixture
+def cluster(monkeypatch):
+    cluster = Cluster()
+    for name in ("observe_cluster", "list_current_roles", "upload_bundle", "switch_service"):
+        monkeypatch.setattr(rolling_upgrade, name, getattr(cluster, name))
+    monkeypatch.setattr(backups, "store_backup", cluster.store_backup)
+    monkeypatch.setattr(upgrade, "finish_upgrade", cluster.finish_upgrade)
+    monkeypatch.setattr(cluster_hosts, "open_cluster_hosts", lambda options, access: nullcontext(cluster))
+    monkeypatch.setattr(remote_install, "build_bundle", MagicMock())
+    monkeypatch.setattr(Options, "client", MagicMock())
+    return cluster
+
+
+def run(*arguments, answers=None):
+    return CliRunner().invoke(command.upgrade, ["--wait-timeout=0", "-c", "127.0.0.1:1", *arguments], input=answers)
+
+
+def test_the_backup_and_all_uploads_precede_the_restarts_and_yes_does_not_finish(cluster):
+    assert "run `cloudless upgrade --finish`" in run("-y").stdout
+    assert (cluster.events[0], cluster.events[4:], cluster.fences) == ("backup", ORDER, {"agent b": 15})
+
+
+@pytest.mark.parametrize("failing", ["backup", "upload b", *ORDER, "finish"])
+def test_a_repeated_upgrade_restarts_each_service_once(cluster, failing):
+    cluster.failing = failing
+    assert run("-y", "--finish").exit_code != 0
+    cluster.failing = ""
+    assert json.loads(run("-y", "--finish", "-o", "json").stdout)["finished"]
+    assert cluster.restarts == ORDER
+    cluster.events.clear()
+    assert (run("--finish").exit_code, cluster.events) == (0, [])
+
+
+@pytest.mark.parametrize(("arguments", "code"), [([], 2), (["--dry-run", "--finish", "-y"], 0)])
+def test_an_unconfirmed_plan_changes_nothing(cluster, arguments, code):
+    result = run(*arguments)
+    assert (result.exit_code, cluster.events) == (code, [])
+    assert "15 s fence of shop/db" in result.stderr
+
+
+@pytest.mark.parametrize(("answer", "last"), [("", "agent b"), ("y", "finish")])
+def test_finishing_has_its_own_confirmation(cluster, monkeypatch, answer, last):
+    monkeypatch.setattr(command, "is_interactive", lambda: True)
+    assert (run(answers=f"y\n{answer}\n").exit_code, cluster.events[-1]) == (0, last)
+
+
+def test_no_service_restarts_while_a_voter_is_down(cluster):
+    cluster.damaging = "coordinator c"
+    for hosts in ("", "ab"):
+        assert "coordinator c is dead" in str(run("-y", *hosts).exception)
+    assert cluster.restarts == ["coordinator c"]
+
+
+def test_an_agent_never_becomes_newer_than_a_voter(cluster):
+    assert "cannot finish" in str(run("-y", "--finish", "c").exception)
+    assert "the agent on c" in run("-y", "c").stdout
+    assert cluster.events == ["backup", "upload c", "coordinator c"]
+
+
+def test_a_spare_follows_the_only_voter_on_which_every_fence_depends(cluster):
+    cluster.members = {"a": cluster.members["a"], "b": Member(name="b", learner=True, health="standby")}
+    del cluster.versions[Service("b", "coordinator")], cluster.versions[Service("c", "coordinator")]
+    assert "accepts no changes" in run("-y").stderr
+    assert cluster.restarts[:2] == ["coordinator a", "coordinator b"]
+    assert cluster.fences == {"coordinator a": 15, "agent b": 15}
+
+
+def test_the_backup_and_the_speed_check_can_be_skipped(cluster):
+    run("-y", "--no-backup", "--allow-task-restart")
+    assert (cluster.events[3:], cluster.fences) == (ORDER, {})
+
+
+def test_an_older_cli_does_not_downgrade(cluster):
+    cluster.versions[Service("c", "coordinator")] = "99.0.0"
+    assert "newer than this CLI" in str(run("-y").exception)
+    assert not cluster.events
