@@ -28,6 +28,7 @@ _OPTIONAL_METADATA = (
     "id_token_signing_alg_values_supported",
     "token_endpoint_auth_methods_supported",
 )
+_UNSUPPORTED_ALGORITHMS = ("HS256", "HS384", "HS512", "none")
 _RESPONSE_ERRORS = (AuthlibBaseError, JoseError, ValueError, KeyError, TypeError)
 
 
@@ -46,12 +47,18 @@ def discover(issuer: str) -> dict[str, Any]:
         document = dict(response.json())
     except (requests.RequestException, ValueError, TypeError) as error:
         raise Unavailable(f"cannot read {url}: {_describe_failure(error)}") from error
+    if "{tenantid}" in str(document.get("issuer")):
+        raise Unavailable(
+            f"the issuer {issuer!r} serves several Microsoft Entra tenants; replace `common` or `organizations` in "
+            "the URL with your tenant ID"
+        )
     if document.get("issuer") != issuer:
         reported = str(document.get("issuer"))[:ERROR_LENGTH_MAX]
         raise Unavailable(f"the OIDC provider reports the issuer {reported!r} instead of {issuer!r}")
     for name in _ENDPOINTS:
         _require_https(name, str(document.get(name)))
     _require_https("userinfo_endpoint", str(document.get("userinfo_endpoint") or issuer))
+    _require_public_key_signatures(document.get("id_token_signing_alg_values_supported"))
     return {name: document[name] for name in ("issuer", *_ENDPOINTS, *_OPTIONAL_METADATA) if document.get(name)}
 
 
@@ -96,6 +103,14 @@ def _build_application(metadata: Mapping[str, Any], client_id: str, secret: str)
     }
     framework = FrameworkIntegration("cloudless")
     return _Application(framework, client_id=client_id, client_secret=secret, client_kwargs=options, **metadata)
+
+
+def _require_public_key_signatures(algorithms: object) -> None:
+    if isinstance(algorithms, list) and algorithms and all(name in _UNSUPPORTED_ALGORITHMS for name in algorithms):
+        raise Unavailable(
+            f"the OIDC provider signs ID tokens with {algorithms[0]}, but cloudless needs a public-key algorithm such "
+            "as RS256; in Authentik, select a signing key in the provider's settings"
+        )
 
 
 def _require_https(name: str, url: str) -> None:

@@ -27,7 +27,7 @@ KEY = ECKey.generate_key(parameters={"kid": "1"})
 
 class Provider:
     def __init__(self, site):
-        self.site, self.key, self.claims = site, KEY, {}
+        self.site, self.key, self.claims, self.metadata = site, KEY, {}, {}
 
     async def handle(self, request):
         if request.path == "/jwks_uri":
@@ -39,7 +39,7 @@ class Provider:
             "id_token_signing_alg_values_supported": ["ES256"],
             "token_endpoint_auth_methods_supported": ["client_secret_post"],
         }
-        return web.json_response({"issuer": self.issuer, **endpoints, **supported})
+        return web.json_response({"issuer": self.issuer, **endpoints, **supported, **self.metadata})
 
     def _issue(self, form):
         assert (form["client_id"], form.get("client_secret")) == ("console", self.secret or None)
@@ -165,6 +165,18 @@ async def test_a_wrong_issuer_keeps_the_previous_settings(site, provider):
         problem = await site.admin.call("PUT", SETTINGS, {"issuer": issuer, "clientId": "console"}, status=400)
         assert reason in problem["detail"]
     await provider.sign_in()
+
+
+@pytest.mark.parametrize(
+    ("metadata", "advice"),
+    [
+        ({"id_token_signing_alg_values_supported": ["HS256"]}, "select a signing key"),
+        ({"issuer": "https://login.example.com/{tenantid}/v2.0"}, "your tenant ID"),
+    ],
+)
+async def test_an_unusable_provider_is_rejected_with_advice(provider, metadata, advice):
+    provider.metadata = metadata
+    assert advice in (await provider.configure(status=400))["detail"]
 
 
 async def test_a_public_client_sends_no_secret(provider):
