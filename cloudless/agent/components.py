@@ -448,7 +448,12 @@ class Components:
         await self._pulled_images.load()
         self._agent_id = head.agent_id
         parts = await build_parts(
-            self._settings, head.agent_id, self.runner.tasks, self._on_changed, lambda: self._gate.head.cluster_id
+            self._settings,
+            head.agent_id,
+            self.runner.tasks,
+            self._on_changed,
+            lambda: self._gate.head.cluster_id,
+            self.runner.interrupt,
         )
         data_dir = self._settings.data_dir
         files = MapFiles(data_dir, find_memory_dir(data_dir), head.agent_id, self.network.local_map, self._clock)

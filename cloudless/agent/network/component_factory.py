@@ -27,6 +27,7 @@ async def build_parts(
     tasks: Mapping[str, LocalTask],
     on_changed: Callable[[], None],
     find_cluster_id: Callable[[], str],
+    restart_task: Callable[[str, str], None],
 ) -> NetworkParts:
     """Create the service network components without starting them.
 
@@ -38,7 +39,9 @@ async def build_parts(
     parts.kernel = rules or PlainModeRules(settings, kernel_fault)
     process = NameServerProcess(settings.data_dir, "0.0.0.0" if rules else "127.0.0.1")
     name_server = NameServer(process, settings.node_id, rules, on_changed)
-    parts.names = names = TaskDns(name_server, ContainerNetworks(settings, find_cluster_id), tasks, on_changed)
+    parts.names = names = TaskDns(
+        name_server, ContainerNetworks(settings, find_cluster_id), tasks, on_changed, restart_task
+    )
     parts.proxy = parts.proxy_control = proxy = Proxy(settings, name_server, on_changed, kernel_mode=rules is not None)
     for kind, health in ((NAME_SERVER_DOWN, name_server.health), (PROXY_DOWN, proxy.health)):
         parts.monitors.append(OutageMonitor(kind, health, SystemClock(), on_changed))

@@ -58,7 +58,9 @@ class Agent:
         self.tasks = {}
         self.rules = None if cluster else host.do(KernelRules, settings, name, self.tasks, lambda: None)
         self.server = NameServer(NameServerProcess(data, "0.0.0.0"), "n1", self.rules, lambda: None)
-        self.names = TaskDns(self.server, ContainerNetworks(settings, lambda: cluster), {}, lambda: None)
+        self.names = TaskDns(
+            self.server, ContainerNetworks(settings, lambda: cluster), {}, lambda: None, lambda *_: None
+        )
         self.parts = [part for part in (self.rules, self.names) if part]
         self.executors = {
             ExecutorKind.PROCESS: ProcessExecutor(data / "tasks", cgroup_parent=""),

@@ -1,14 +1,15 @@
 """Configure each task to resolve service names through the node's name server.
 
-If that is not possible, the task starts with the host's resolver. Workloads that use the defaults from before version
-0.3 also use the host's resolver, because a name such as `db` may refer to a machine and must keep that meaning.
+If that is not possible, the task starts with the host's resolver. A service that started before the name server was
+available is restarted once it is. Workloads that use the defaults from before version 0.3 always use the host's
+resolver, because a name such as `db` may refer to a machine and must keep that meaning.
 """
 
 from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 
 from loguru import logger
@@ -18,11 +19,12 @@ from cloudless.adapters.process.resolver_files import RESOLV_CONF, find_resolver
 from cloudless.agent.network.dns.docker_networks import ContainerNetworks
 from cloudless.agent.network.dns.server import NameServer
 from cloudless.agent.tasks.lifecycle_hooks import StartHook
-from cloudless.core.model import ExecutorKind, NodeNetwork, TaskDesired
+from cloudless.core.model import ExecutorKind, NodeNetwork, RestartCondition, TaskDesired, TaskState
 from cloudless.core.network.dns.clients import needs_rules
 from cloudless.core.network.dns.domains import namespace_domain
 from cloudless.core.network.dns.resolver import build_resolver
 from cloudless.core.network.service_map import MappedService, ProxySecrets, ServiceMap
+from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.errors import ExecutorUnavailable, TemporaryError
 from cloudless.ports import StartRequest
 
@@ -32,34 +34,40 @@ PLAIN_MODE_MESSAGE = (
 )
 _CANNOT_RESTRICT = "cannot block the task's internet access"
 TASKS_SHOWN_MAX = 3
-PRUNE_PERIOD_S = 5.0
+CHECK_PERIOD_S = 5.0
+RESTART_REASON = "restarting because the task started before cluster DNS was available"
 
 
 class TaskDns(StartHook):
     """The service network component that provides DNS for tasks. It is also a task start hook.
 
-    `tasks` is a live mapping of the node's tasks by ID, which other code modifies.
+    `tasks` is a live mapping of the node's tasks by ID, which other code modifies. `restart_task` receives a task ID
+    and a reason.
     """
 
     def __init__(
         self,
         server: NameServer,
         networks: ContainerNetworks,
-        tasks: Mapping[str, object],
+        tasks: Mapping[str, LocalTask],
         on_changed: Callable[[], None],
+        restart_task: Callable[[str, str], None],
     ) -> None:
         self._server = server
         self._networks = networks
         self._tasks = tasks
         self._on_changed = on_changed
         self._faults: dict[str, str] = {}
+        self._restart_task = restart_task
+        self._started_early: set[str] = set()
+        self._restarted: set[str] = set()
 
     async def apply(self, services: ServiceMap, secrets: ProxySecrets) -> None:
         await self._server.apply(services, secrets)
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
-            for loop in (self._server.run, self._networks.run, self._prune_errors):
+            for loop in (self._server.run, self._networks.run, self._run_checks):
                 group.create_task(loop())
 
     def describe(self, status: NodeNetwork) -> NodeNetwork:
@@ -92,6 +100,7 @@ class TaskDns(StartHook):
         container = request.spec.container
         if container.no_network:
             return request
+        self._started_early.discard(desired.id)
         try:
             request = await self._set_up(desired, request)
         except ExecutorUnavailable:
@@ -121,11 +130,14 @@ class TaskDns(StartHook):
 
     async def _set_up(self, desired: TaskDesired, request: StartRequest) -> StartRequest:
         services, is_plain = self._server.services, self._server.kernel is None
-        if services is None or (is_plain and request.spec.executor is not ExecutorKind.DOCKER):
+        if is_plain and request.spec.executor is not ExecutorKind.DOCKER:
+            return request
+        if services is None:
+            self._started_early.add(desired.id)
             return request
         service = await self._server.find_service(desired.namespace, desired.workload)
         service = service or MappedService(namespace=desired.namespace, name=desired.workload)
-        if service.open_ports and not (request.spec.container.internal_only or service.shared_networks):
+        if _uses_host_resolver(service, desired):
             return request
         if is_plain:
             networks = await self._networks.ensure_shared(services, service, request.spec.container)
@@ -135,7 +147,11 @@ class TaskDns(StartHook):
             request = await self._add_bridge(services, service, desired, request)
         elif fault := await asyncio.to_thread(find_resolver_problem):
             raise TemporaryError(fault)
-        return await self._add_resolver(services, desired.namespace, request)
+        try:
+            return await self._add_resolver(services, desired.namespace, request)
+        except TemporaryError:
+            self._started_early.add(desired.id)
+            raise
 
     async def _add_bridge(
         self, services: ServiceMap, service: MappedService, desired: TaskDesired, request: StartRequest
@@ -171,12 +187,58 @@ class TaskDns(StartHook):
         if rules_error and not await asyncio.to_thread(is_answering, services.name_server, services.domain):
             raise TemporaryError("the nftables rules did not redirect DNS queries to the node's name server")
 
-    async def _prune_errors(self) -> None:
+    async def _run_checks(self) -> None:
         while True:
-            await asyncio.sleep(PRUNE_PERIOD_S)
-            for task_id in self._faults.keys() - self._tasks.keys():
-                self._clear_error(task_id)
+            await asyncio.sleep(CHECK_PERIOD_S)
+            await self.check_tasks()
+
+    async def check_tasks(self) -> None:
+        """Restart a task that started too early. Only one task restarts per call, so that replicas take turns."""
+        for task_id in self._faults.keys() - self._tasks.keys():
+            self._clear_error(task_id)
+        self._started_early.intersection_update(self._tasks)
+        self._restarted.intersection_update(self._tasks)
+        if not self._started_early or (services := self._server.services) is None:
+            return
+        if self._server.kernel is not None:
+            try:
+                await self._check_name_server(services)
+            except TemporaryError:
+                return
+        for task in self._list_early_tasks(services):
+            self._started_early.remove(task.id)
+            if task.id not in self._restarted and _may_restart(task):
+                self._restarted.add(task.id)
+                logger.info("task {task}: {}", RESTART_REASON, task=task.id)
+                self._restart_task(task.id, RESTART_REASON)
+                return
+            self._faults.setdefault(task.id, "cluster DNS was not available yet")
+            self._on_changed()
+
+    def _list_early_tasks(self, services: ServiceMap) -> Iterator[LocalTask]:
+        """Yield the running tasks that should use cluster DNS but do not. Sidecars restart with their owners."""
+        by_name = {(service.namespace, service.name): service for service in services.services}
+        for task_id in sorted(self._started_early & self._tasks.keys()):
+            task = self._tasks[task_id]
+            service = by_name.get((task.desired.namespace, task.desired.workload))
+            if service is None or task.state is not TaskState.RUNNING:
+                continue
+            if _uses_host_resolver(service, task.desired) or task.desired.spec.container.sidecar_of.shares_network:
+                self._started_early.remove(task_id)
+            else:
+                yield task
 
     def _clear_error(self, task_id: str) -> None:
         if self._faults.pop(task_id, ""):
             self._on_changed()
+
+
+def _uses_host_resolver(service: MappedService, desired: TaskDesired) -> bool:
+    return service.open_ports and not (desired.spec.container.internal_only or service.shared_networks)
+
+
+def _may_restart(task: LocalTask) -> bool:
+    """Return whether a task is a service whose policy allows restarts. Interrupting a job could repeat its effects."""
+    condition = task.desired.spec.restart_policy.condition
+    is_service = condition is RestartCondition.ALWAYS or bool(task.ports)
+    return is_service and condition is not RestartCondition.NEVER and not task.desired.run
