@@ -100,6 +100,7 @@ class VolumeStore:
         self._metadata: dict[str, VolumeMetadata] = {}
         self._deleting: set[str] = set()
         self._databases: dict[str, str] = {}
+        self._ids_with_data: set[str] = set()
         self._reserved = 0
         self._pooled_ids: set[str] = set()
         self.pool: Pool | None = None
@@ -117,6 +118,7 @@ class VolumeStore:
             replace(volume, database=self._databases[volume.id]) if volume.id in self._databases else volume
             for volume in volumes
         ]
+        volumes = [replace(volume, has_data=True) if volume.id in self._ids_with_data else volume for volume in volumes]
         return tuple(sorted(volumes, key=lambda volume: (volume.namespace, volume.name, volume.id)))
 
     async def load(self, agent_id: str) -> None:
@@ -191,6 +193,12 @@ class VolumeStore:
         """Record the kind of database that a volume contains, or "" for none. The value is not stored on disk."""
         if self._databases.get(volume_id, "") != database:
             self._databases[volume_id] = database
+            self._on_change()
+
+    def mark_has_data(self, volume_id: str) -> None:
+        """Report that a volume contains data until the agent restarts, so that short-lived files cause one update."""
+        if volume_id not in self._ids_with_data:
+            self._ids_with_data.add(volume_id)
             self._on_change()
 
     async def was_purged(self, volume_id: str) -> bool:

@@ -15,6 +15,8 @@ from cloudless.core.model import ExecutorKind, TaskDesired, Volume, WorkloadMode
 from cloudless.core.volumes.names import IMAGE_VOLUME, build_volume_name
 
 LEVEL = "0.4"
+DATA_WAIT_LEVEL = "0.12"
+"""Agents report `has_data` from this feature level on, and services that are created from then on wait for it."""
 NAME_LENGTH_MAX = 200
 _RESERVED = re.compile(rb"[^A-Za-z0-9_.~-]")
 

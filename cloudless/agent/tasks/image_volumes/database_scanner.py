@@ -13,9 +13,11 @@ from pathlib import Path
 
 from cloudless.adapters.host.database_detection import ENTRIES_MAX, find_databases
 from cloudless.agent.state.volumes import VolumeStore
+from cloudless.agent.tasks.image_volumes.data_detection import contains_data
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
 from cloudless.core.model.release import SAFE_RELEASES_LEVEL
 from cloudless.core.versions import has_reached
+from cloudless.core.volumes.image_volumes import DATA_WAIT_LEVEL
 
 INTERVAL_SHARE = 0.25
 INTERVAL_MAX_S = 120.0
@@ -47,7 +49,14 @@ class DatabaseScanner:
         for volume_id, (started_s, due_s) in list(self._times_s.items()):
             if due_s <= now_s:
                 self._volumes.set_database(volume_id, await self._inspect(volume_id))
+                await self._detect_data(volume_id)
                 self._times_s[volume_id] = started_s, now_s + min(INTERVAL_MAX_S, (now_s - started_s) * INTERVAL_SHARE)
+
+    async def _detect_data(self, volume_id: str) -> None:
+        store = self._state.store
+        is_reported = has_reached(self._state.feature_level, DATA_WAIT_LEVEL) and volume_id in store.list_ids()
+        if is_reported and await asyncio.to_thread(contains_data, store.path_of(volume_id)):
+            self._volumes.mark_has_data(volume_id)
 
     def _list_mounted_ids(self) -> list[str]:
         if not has_reached(self._state.feature_level, SAFE_RELEASES_LEVEL):

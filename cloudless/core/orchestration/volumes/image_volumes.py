@@ -7,6 +7,7 @@ These volumes are called image volumes.
     ────────────────────────────────────────────────────  ───────────────────────────  ───────────────────
     is available, cordoned or full                        the task runs there          the task runs there
     was shut down or rebooted recently                    the task waits               the task waits
+    is unreachable for less than `data_grace_s`           the task waits               the task waits
     is lost, removed or drained, or has a new disk        the task starts elsewhere    the task waits
     has a runtime failure or is under disk pressure       the task waits               the task waits
     is excluded by the placement or by another volume     the task starts elsewhere    the task waits
@@ -27,6 +28,7 @@ from cloudless.core.orchestration.node_downtime import node_downtime_s, return_g
 from cloudless.core.orchestration.placement_requests import build_placement_request
 from cloudless.core.orchestration.task_inventory import Occupant, tasks_of
 from cloudless.core.orchestration.task_transactions import Template
+from cloudless.core.orchestration.volumes.data_grace import data_grace_s
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.scheduling import find_eviction_reason, find_static_obstacle
 from cloudless.core.state.cluster_view import Node, Task, View, feature_level_of
@@ -86,7 +88,7 @@ def find_slot_binding(
     name = build_image_volume_name(record.name, slot)
     stored = find_volume(view, namespace, name)
     if stored is not None:
-        starts_empty = _starts_with_empty_volume(view, record, template, stored.record, declared, unreachable_s)
+        starts_empty = _starts_with_empty_volume(view, record, template, slot, stored.record, declared, unreachable_s)
     elif keys.volume(namespace, name) in view.quarantined:
         starts_empty = False
     elif copies := find_copies(view, namespace, name):
@@ -237,6 +239,7 @@ def _starts_with_empty_volume(
     view: View,
     record: WorkloadRecord,
     template: Template,
+    slot: int,
     volume: VolumeRecord,
     declared: Binding,
     unreachable_s: Mapping[str, float],
@@ -253,7 +256,8 @@ def _starts_with_empty_volume(
     absent_s = node_downtime_s(view, volume.node_id, unreachable_s)
     node = view.nodes.get(volume.node_id)
     if absent_s is not None or node is None or node.info is None:
-        return absent_s is not None and absent_s >= max(record.spec.lost_after_s, return_grace_s(node))
+        wait_s = max(record.spec.lost_after_s, return_grace_s(node), data_grace_s(view, record, slot, volume.node_id))
+        return absent_s is not None and absent_s >= wait_s
     return node.info.agent_id != volume.agent_id or _excludes(node, record, template)
 
 
