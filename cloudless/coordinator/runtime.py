@@ -135,7 +135,9 @@ class Coordinator:
         This can take weeks, so the coordinator's certificates are renewed in the meantime.
         """
         assert self._formation is not None
-        renewal = asyncio.create_task(self._credentials.renew_until_joined(), name="own-credentials-while-forming")
+        renewal = asyncio.create_task(
+            self._credentials.renew_until_joined(self._formation.list_peers), name="own-credentials-while-forming"
+        )
         try:
             await self._formation.form()
         except PortsChanged:

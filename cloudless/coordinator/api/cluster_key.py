@@ -84,6 +84,8 @@ class ClusterKeyHandlers:
         )
         if isinstance(caller, Forbidden) or identity.kind is not IdentityKind.COORDINATOR:
             raise Denied(f"access to the cluster key is denied: {identity.subject} is not a registered coordinator")
+        if request.handover:
+            return pb.FetchClusterKeyResponse(handover=self._issuer.build_handover())
         if request.name not in required_keys(view):
             raise NotFound("the requested cluster key is not in use")
         key = self._issuer.find_key(request.name)

@@ -98,6 +98,7 @@ class MemberStarter:
 
     async def start(self, config: MemberConfig) -> None:
         """Start the local etcd process under a supervisor. Raises StartupError."""
+        self._own.needs_etcd_restart = False
         self.supervisor = MemberSupervisor(
             self._binary,
             config,
@@ -205,8 +206,17 @@ class MemberStarter:
             except CloudlessError as error:
                 self.waiting.log(f"waiting for etcd: {error.message}")
             self._check_not_removed()
+            await self._load_new_authorities()
             await asyncio.sleep(pause_s)
             pause_s = min(pause_s * 1.1, VOTER_PAUSE_MAX_S)
+
+    async def _load_new_authorities(self) -> None:
+        """Restart etcd if its CAs have changed. The member is not part of a quorum yet, so it need not take turns."""
+        assert self.supervisor is not None
+        if self._own.needs_etcd_restart:
+            self._own.needs_etcd_restart = False
+            logger.info("restarting etcd so that it trusts the new certificate authority")
+            await self.supervisor.restart()
 
     def _check_not_removed(self) -> None:
         assert self.supervisor is not None
@@ -234,6 +244,7 @@ class MemberStarter:
                 # A workload may intercept the old peer port, so that this member cannot receive a Raft snapshot. A
                 # single moved voter is not enough, because it could not update the member list without this member.
                 await self.move_if_left_behind(moved_min=2)
+                await self._load_new_authorities()
                 if self._relay is None and (routes := await self.restart_checks.find_routes()):
                     await self.open_relay(routes)
                     await self.supervisor.restart(environment=self._relay_environment())

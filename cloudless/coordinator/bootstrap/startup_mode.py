@@ -101,6 +101,7 @@ class Formation:
         self.binary = binary
         self._token = ""
         self._others = PeerDiscovery(settings, datadir, partial(query_bootstrap_status, own.dialler))
+        self.list_peers = self._others.addresses
         self.member = MemberStarter(settings, datadir, binary, own, self._others, ports)
         self._join = ClusterJoiner(settings, datadir, str(binary.version), own, self._others, self.member)
         self._initial_members = (

@@ -9,7 +9,7 @@ CA.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
 from loguru import logger
 
@@ -93,15 +93,19 @@ class CertificateRenewer:
         if not applied.kinds.isdisjoint((Kind.AUTHORITY, Kind.IDENTITY)):
             self._changed.set()
 
-    async def renew_until_joined(self, holdings: KeyMaterial) -> None:
+    async def renew_until_joined(
+        self, holdings: KeyMaterial, refresh: Callable[[KeyMaterial], Awaitable[KeyMaterial]] | None = None
+    ) -> None:
         """Renew this coordinator's certificates while it waits to join the cluster. The keys in `holdings` sign the
         certificates. Runs until canceled. This is used before the cluster state is loaded.
 
-        A coordinator may wait to join, or remain a standby learner, for longer than a certificate is valid.
+        A coordinator may wait to join, or remain a standby learner, for longer than a certificate is valid. `refresh`
+        returns the current keys, which change during a rotation.
         """
         while True:
             await self._clock.sleep(CHECK_PERIOD_S)
             try:
+                holdings = await refresh(holdings) if refresh else holdings
                 self.sign(holdings)
             except (CloudlessError, OSError) as error:
                 logger.warning("cannot renew this coordinator's certificates: {}", error)

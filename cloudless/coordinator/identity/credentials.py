@@ -13,6 +13,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from uuid import uuid4
 
@@ -33,6 +34,7 @@ from cloudless.adapters.pki.enrollment import enroll_with_retries
 from cloudless.adapters.pki.etcd_files import EtcdClientCredentials, EtcdFiles
 from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.adapters.pki.server_tls_context import ServerContext
+from cloudless.coordinator.identity.authority_follower import ListPeers, refresh_key_material
 from cloudless.coordinator.identity.certificates import CertificateRenewer
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.core.discovery.addresses import ANY_HOSTS
@@ -65,6 +67,8 @@ class CoordinatorCredentials:
     etcd: EtcdTls | None = None
     http: ssl.SSLContext | None = None
     cluster_id = ""
+    needs_etcd_restart = False
+    """Whether etcd's CAs have changed before this coordinator became a voter. etcd reads them only at startup."""
 
     @property
     def validity(self) -> Validity | None:
@@ -83,7 +87,7 @@ class CoordinatorCredentials:
         """Return the URL of the etcd listener at `host:port`."""
         return f"{self.etcd_scheme}://{address}"
 
-    async def renew_until_joined(self) -> None:
+    async def renew_until_joined(self, list_peers: ListPeers) -> None:
         """Renew this coordinator's TLS certificates until the coordinator becomes a voter. Runs until canceled."""
 
     async def run(
@@ -107,6 +111,7 @@ class SignedCredentials(CoordinatorCredentials):
         hosts = _hosts(settings)
         self.cluster_id = holdings.cluster_id
         self._holdings = holdings
+        self._vault = Vault(settings.identity_dir)
         self._directory = IdentityDir(settings.identity_dir)
         self._etcd_files = EtcdFiles(settings.identity_dir / "etcd")
         self._restart: Callable[[], None] = lambda: None
@@ -132,13 +137,20 @@ class SignedCredentials(CoordinatorCredentials):
     def validity(self) -> Validity | None:
         return self._own.credentials.validity
 
-    async def renew_until_joined(self) -> None:
-        await self._own.renew_until_joined(self._holdings)
+    async def renew_until_joined(self, list_peers: ListPeers) -> None:
+        self._restart = self._request_etcd_restart
+        refresh = partial(refresh_key_material, self._vault, self.dialler, list_peers)
+        await self._own.renew_until_joined(self._holdings, refresh)
+
+    def _request_etcd_restart(self) -> None:
+        self.needs_etcd_restart = True
 
     async def run(
         self, find_holdings: Callable[[], KeyMaterial], view: View, committer: Committer, restart: Callable[[], None]
     ) -> None:
         self._restart = restart
+        if self.needs_etcd_restart:
+            restart()
         await self._own.run(find_holdings, view, committer)
 
     def on_applied(self, applied: Applied) -> None:
