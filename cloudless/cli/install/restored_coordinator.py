@@ -47,7 +47,8 @@ def _restore_data_directory(installer: Installer, options: InstallOptions, reque
         )
         work_dir.with_name(_MARKER).touch()
         with installer.progress.step("restore the cluster state"):
-            restore_state(replace(state, free_ports=options.free_ports), request.node_ids, target, find_etcd())
+            state = replace(state, free_ports=options.free_ports)
+            restore_state(state, request.node_ids, target, find_etcd(), drill=request.drill)
     finally:
         shutil.rmtree(work_dir, ignore_errors=True)
 

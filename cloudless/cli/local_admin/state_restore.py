@@ -26,18 +26,20 @@ class StateRestoreRequest:
 
     source: RecoverySource
     node_ids: tuple[str, ...]
+    drill: bool = False
 
     def encode(self) -> str:
         document = asdict(self.source)
         target = {name: value for name, value in document["target"].items() if isinstance(value, str)}
-        return json.dumps({**document, "target": target, "node_ids": self.node_ids})
+        return json.dumps({**document, "target": target, "node_ids": self.node_ids, "drill": self.drill})
 
     @classmethod
     def decode(cls, text: str) -> StateRestoreRequest:
         try:
             document = json.loads(text)
             target, credentials = BackupTargetRecord(**document["target"]), TargetCredentials(**document["credentials"])
-            return cls(RecoverySource(target, credentials, document["recovery_key"]), tuple(document["node_ids"]))
+            source = RecoverySource(target, credentials, document["recovery_key"])
+            return cls(source, tuple(document["node_ids"]), bool(document.get("drill")))
         except (ValueError, KeyError, TypeError) as error:
             raise UserError("the restore request is malformed", hint="use `cloudless node add --restore`") from error
 
@@ -49,11 +51,14 @@ def fetch_state(source: RecoverySource, directory: Path) -> DownloadedState:
     return state
 
 
-def restore_state(state: DownloadedState, node_ids: tuple[str, ...], target: RestoreTarget, binary: EtcdBinary) -> None:
+def restore_state(
+    state: DownloadedState, node_ids: tuple[str, ...], target: RestoreTarget, binary: EtcdBinary, *, drill: bool = False
+) -> None:
     rewrite = StateRewrite(
         target=state.target_name,
         saved_at_ms=state.manifest.created_at_ms,
         node_ids=node_ids,
         free_ports=state.free_ports,
+        drill=drill,
     )
     asyncio.run(restore_backup(state.path, None, target, binary, detach=partial(detach_state, rewrite)))

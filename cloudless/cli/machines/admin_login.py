@@ -30,23 +30,30 @@ def sign_in_to_new_cluster(machine: Machine, person: str, options: Options) -> N
     file = ContextFile()
     contexts = file.load().contexts.values()
     existing = next((context for context in contexts if context.cluster_id == remote_context["clusterId"]), None)
-    _select(machine, existing or _enroll(machine, person, remote_context, file), file, options)
+    context = existing or _enroll(machine, person, remote_context, file)
+    file.save(file.load().use(context.name))
+    _apply(machine, context, options)
 
 
-def sign_in_to_restored_cluster(machine: Machine, person: str, options: Options, context_name: str) -> None:
+def sign_in_to_restored_cluster(
+    machine: Machine, person: str, options: Options, context_name: str, *, select: bool = True
+) -> None:
     """Sign in to a restored cluster with a context and a user name of its own.
 
     An existing context with the same cluster ID is left unchanged, because it may lead to the original cluster.
+    Without `select`, only this command uses the new context.
     """
     file = ContextFile()
     existing = file.load().contexts.get(context_name)
     person = f"{person[:40]}-{context_name}"
     options.ci_credential = None  # It would take precedence, and contains the addresses of the original cluster.
-    _select(machine, existing or _enroll(machine, person, _find_context(machine), file, context_name), file, options)
+    context = existing or _enroll(machine, person, _find_context(machine), file, context_name)
+    if select:
+        file.save(file.load().use(context.name))
+    _apply(machine, context, options)
 
 
-def _select(machine: Machine, selected: Context, file: ContextFile, options: Options) -> None:
-    file.save(file.load().use(selected.name))
+def _apply(machine: Machine, selected: Context, options: Options) -> None:
     options.context, options.context_applied = selected.name, False
     options.apply_context()
     machine.report(f"you are signed in as {selected.person} (context {selected.name})")
@@ -78,7 +85,7 @@ def _enroll(
         coordinators=tuple(remote_context["coordinators"]),
         join_addresses=tuple(remote_context["joinAddresses"]),
     )
-    return sign_in(file, context, match[0], person)
+    return sign_in(file, context, match[0], person, select=False)
 
 
 def _sign_in_error(result: CommandResult, reason: str) -> StartupError:

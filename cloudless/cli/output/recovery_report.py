@@ -22,7 +22,14 @@ def show_report(options: Options, report: RecoveryReport) -> None:
         _print_objects(report, to_stderr=options.output == "name")
     for warning in report.warnings:
         click.echo(f"warning: {escape_controls(warning)}", err=True)
-    if report.automation_paused:
+    if report.drill:
+        click.echo(
+            "This is a drill: tasks have no outbound access, and your current context is unchanged. Inspect it with "
+            f"`cloudless --context {options.context} status`. Erase the hosts afterward, because they contain the "
+            "cluster's keys.",
+            err=True,
+        )
+    elif report.automation_paused:
         click.echo(
             "Schedules, backups, pruning and notifications are paused. Unless this is a drill, point your DNS records "
             "to the new hosts and run `cloudless cluster resume`.",

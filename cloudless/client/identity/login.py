@@ -46,8 +46,9 @@ def sign_in(
     ask: IdentityServiceCall = call_identity_service,
     *,
     named: bool = True,
+    select: bool = True,
 ) -> Context:
-    """Enroll a user with a join token, and save the connection as the current context.
+    """Enroll a user with a join token, and save the connection as a context. `select` makes it the current context.
 
     Enrollment errors are propagated.
 
@@ -74,7 +75,7 @@ def sign_in(
         cluster_id=credentials.identity.cluster_id,
         person=credentials.identity.name,
     )
-    file.save(file.load().with_context(signed_in, current=True))
+    file.save(file.load().with_context(signed_in, current=select))
     KnownCoordinators(file, signed_in).record_response("", "", encode_addresses(advertised))
     return signed_in
 

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from cloudless.coordinator.agents.agent_session import AgentSession
 from cloudless.core import keys
+from cloudless.core.disaster_recovery.drill import is_drill, isolate_task
 from cloudless.core.keys import Kind
 from cloudless.core.model import Desired, TaskDesired
 from cloudless.core.state import Task, View
@@ -71,6 +72,8 @@ def _to_assignment(view: View, task: Task) -> TaskDesired:
     desired = replace(task.desired, desired=Desired.STOPPED) if task.ended else task.desired
     if desired.spec.registry_digest and not _supports_digests(view, desired.node_id):
         desired = replace(desired, spec=inline_digest(desired.spec))
+    if is_drill(view):
+        desired = replace(desired, spec=isolate_task(desired.spec))
     workload = view.workloads.get((desired.namespace, desired.workload))
     if workload is None or not keeps_image_volumes(workload.record):
         return desired

@@ -45,6 +45,7 @@ class StateRewrite:
     saved_at_ms: int
     node_ids: tuple[str, ...]
     free_ports: bool
+    drill: bool = False
 
 
 def rewrite_record(rewrite: StateRewrite, key: Key, record: Record) -> Record | None:
@@ -55,6 +56,7 @@ def rewrite_record(rewrite: StateRewrite, key: Key, record: Record) -> Record | 
                 record,
                 automation_paused=True,
                 recovering=True,
+                drill=rewrite.drill,
                 restored_from=rewrite.target,
                 restored_state_at_ms=rewrite.saved_at_ms,
                 common_ports_freed=rewrite.free_ports,

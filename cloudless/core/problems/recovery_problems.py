@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.disaster_recovery import state_backups
+from cloudless.core.disaster_recovery.drill import is_drill
 from cloudless.core.model import BackupTargetRecord, StateBackupStatus
 from cloudless.core.problems.catalog import build_problem
 from cloudless.core.state.cluster_view import View
@@ -30,6 +31,14 @@ def find_recovery_problems(view: View, now_ms: int, *, restricted: bool) -> Iter
             "",
             "no task starts until the images and volumes have been restored from the backup target",
             "If `cloudless node add --restore` was interrupted, run the same command again.",
+        )
+    elif is_drill(view):
+        yield build_problem(
+            "automation-paused",
+            "",
+            "this cluster is a recovery drill: tasks have no outbound access, and schedules, backups, certificate "
+            "orders and notifications are disabled",
+            "Erase the hosts after the drill, because they contain the keys of the original cluster.",
         )
     elif view.cluster is not None and view.cluster.automation_paused:
         yield build_problem(

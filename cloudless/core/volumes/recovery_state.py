@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from cloudless.core.disaster_recovery.drill import find_isolation_obstacle
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.state.cluster_view import View
 
@@ -19,6 +20,9 @@ def describe_recovery_wait(view: View, record: WorkloadRecord) -> str:
         return ""
     if view.cluster.recovering:
         return "waiting for `cloudless node add --restore` to restore the cluster's images and volumes"
+    if view.cluster.drill and (obstacle := find_isolation_obstacle(record.spec)):
+        return f"not started in a drill, because {obstacle}, so its outbound access cannot be blocked"
     if any(volume.on_drive and not volume.read_only for volume in record.spec.volumes):
-        return "waiting for `cloudless cluster resume`, because the original cluster may use the same network drive"
+        state = "not started in a drill" if view.cluster.drill else "waiting for `cloudless cluster resume`"
+        return f"{state}, because the original cluster may use the same network drive"
     return ""

@@ -64,6 +64,7 @@ class ClusterRecovery:
             objects=[pb.RecoveredObject(**asdict(outcome)) for outcome in results],
             warnings=self._warnings,
             automation_paused=self._cluster.automation_paused,
+            drill=self._cluster.drill,
         )
 
     @property

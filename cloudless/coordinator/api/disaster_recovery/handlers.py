@@ -53,6 +53,11 @@ class RecoveryHandlers:
     def _plan_resume(self, view: View) -> WriteDecision:
         if view.cluster is None or not view.cluster.automation_paused:
             return WriteDecision(None, {"was_paused": False})
+        if view.cluster.drill:
+            raise Conflict(
+                "cannot resume the cluster, because it was restored for a drill",
+                hint="for a real recovery, restore the cluster onto empty hosts without --drill",
+            )
         if view.cluster.recovering:
             raise Conflict(
                 "cannot resume the cluster, because its recovery has not finished",

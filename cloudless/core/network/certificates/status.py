@@ -10,6 +10,7 @@ from enum import Enum
 from typing import NamedTuple
 
 from cloudless.core import keys
+from cloudless.core.disaster_recovery.drill import is_drill
 from cloudless.core.model import IssuedCertificate
 from cloudless.core.network.certificates.certificate_catalog import INTERNAL, account_id, find_issued
 from cloudless.core.network.certificates.clock_skew import is_not_yet_valid
@@ -110,6 +111,8 @@ def find_order_blocker(view: View, tls_host: TlsHost, now_ms: int) -> OrderBlock
             return OrderBlocker(f"the stored record {key} cannot be read", "see `cloudless cluster status`")
     if tls_host.issuer == INTERNAL:
         return None
+    if is_drill(view):
+        return OrderBlocker("a recovery drill does not order certificates", "a real recovery orders it automatically")
     if tls_host.host.startswith("*."):
         return OrderBlocker(
             "cannot obtain a wildcard certificate through ACME, because the HTTP challenge does not support "
