@@ -93,9 +93,12 @@ class RecoveryReport(_message.Message):
     OBJECTS_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     AUTOMATION_PAUSED_FIELD_NUMBER: _builtins.int
+    DRILL_FIELD_NUMBER: _builtins.int
     state_saved_at_ms: _builtins.int
     """The time at which the restored cluster state was backed up."""
     automation_paused: _builtins.bool
+    drill: _builtins.bool
+    """Whether the cluster was restored for an isolated drill."""
     @_builtins.property
     def objects(self) -> _containers.RepeatedCompositeFieldContainer[Global___RecoveredObject]: ...
     @_builtins.property
@@ -107,10 +110,11 @@ class RecoveryReport(_message.Message):
         objects: _abc.Iterable[Global___RecoveredObject] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         automation_paused: _builtins.bool = ...,
+        drill: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["automation_paused", b"automation_paused", "objects", b"objects", "state_saved_at_ms", b"state_saved_at_ms", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["automation_paused", b"automation_paused", "drill", b"drill", "objects", b"objects", "state_saved_at_ms", b"state_saved_at_ms", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
