@@ -73,7 +73,10 @@ def _parse_selection(namespace: str, flags: dict[str, Any], request_id: str) -> 
         raise click.UsageError("--request-id requires an absolute time in --at, so that a retry is the same request")
     new_name = (new_name or "").removeprefix(f"{namespace}/")
     if "/" in new_name:
-        raise click.UsageError(f"--as cannot restore the backup outside namespace {namespace}; specify only the name")
+        raise click.UsageError(
+            f"--as cannot restore the backup outside namespace {namespace}. To copy it there, run `cloudless backup "
+            f"download VOLUME --file copy.tar`, and then `cloudless volume import {new_name} -f copy.tar`"
+        )
     return flags | parse_selection(at, flags["id"]) | {"new_name": new_name}
 
 
