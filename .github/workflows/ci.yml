@@ -39,3 +39,17 @@ jobs:
         with:
           node-version: 22
       - run: .ci/run
+
+  macos-client:
+    runs-on: macos-15
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.13"
+      - run: python -m pip install --editable '.[dev]'
+      # --confcutdir skips the fixtures for servers, which require Linux.
+      - run: python -m pytest --confcutdir=tests/unit tests/unit/cli/macos

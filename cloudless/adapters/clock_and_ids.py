@@ -6,6 +6,8 @@ import asyncio
 import secrets
 import time
 
+_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)  # The client also runs on macOS.
+
 
 class SystemClock:
     """Implement the `Clock` port with the system clocks.
@@ -14,7 +16,7 @@ class SystemClock:
     """
 
     def monotonic_s(self) -> float:
-        return time.clock_gettime(time.CLOCK_BOOTTIME)
+        return time.clock_gettime(_CLOCK)
 
     def wall_ms(self) -> int:
         return time.time_ns() // 1_000_000

@@ -24,6 +24,7 @@ COMMANDS = {
         "Manage the coordinators: status, members, join, remove, backups.",
     ),
     "node": ("cloudless.cli.commands.node:node", "Manage the machines that run tasks: list, cordon, drain, label."),
+    "upgrade": ("cloudless.cli.commands.hosts.upgrade:upgrade", "Upgrade the cluster to the version of this CLI."),
     "workload": (
         "cloudless.cli.commands.workload.command_group:workload",
         "Manage workloads: apply, list, scale, explain, logs, delete.",
@@ -109,6 +110,7 @@ COMMANDS = {
         "Print the completion script for bash, zsh or fish.",
     ),
 }
+LINUX_ONLY = ("agent", "coordinator", "dev", "etcd")
 ALIASES = {
     "nodes": "node", "workloads": "workload", "wl": "workload", "tasks": "task", "event": "events",
     "coordinators": "cluster", "contexts": "context", "tokens": "token", "identities": "identity",

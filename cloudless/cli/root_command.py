@@ -16,11 +16,12 @@ from typing import Any, NoReturn
 
 import click
 
-from cloudless.cli.command_table import ALIASES, COMMANDS, GROUP_BY_VERB
+from cloudless.cli.command_table import ALIASES, COMMANDS, GROUP_BY_VERB, LINUX_ONLY
 from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.compose_project import build_project_options, list_given_flags
 from cloudless.cli.options.global_options import INVOKED, build_options, given_options
 from cloudless.cli.options.help import shows_all
+from cloudless.cli.options.operating_system import require_linux
 from cloudless.cli.output.broken_pipe import OutputClosedError, flush_or_discard
 from cloudless.cli.output.errors import show_error
 from cloudless.cli.output.terminal import guard_terminal
@@ -192,6 +193,8 @@ def cli(ctx: click.Context) -> None:
     Global options can also follow the command. Any coordinator can handle a request. If a coordinator does not respond,
     the CLI tries the next one.
     """
+    if ctx.invoked_subcommand in LINUX_ONLY:
+        require_linux(f"the `{ctx.invoked_subcommand}` command")
     ctx.color = _get_color_setting(ctx)
     given_options()  # the options read the CI credential before it is removed from the environment
     if (credential := os.environ.pop(CREDENTIAL_VARIABLE, None)) is not None:  # child processes must not inherit it

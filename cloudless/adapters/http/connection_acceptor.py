@@ -121,7 +121,8 @@ class Acceptor:
     async def _set_up_connection(self, connection: socket.socket) -> None:
         seconds = HANDSHAKE_MAX_S if self._tls else None
         with contextlib.suppress(OSError):  # includes ssl.SSLError; failed handshakes are routine
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(SEND_TIMEOUT_S * 1000))
+            if hasattr(socket, "TCP_USER_TIMEOUT"):  # `cloudless console` also runs on macOS
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(SEND_TIMEOUT_S * 1000))
             await asyncio.get_running_loop().connect_accepted_socket(
                 self._server, connection, ssl=self._tls, ssl_handshake_timeout=seconds
             )

@@ -23,9 +23,8 @@ def user() -> None:
 @click.option(
     "--role",
     type=click.Choice(("viewer", "operator", "admin")),
-    default="viewer",
-    show_default=True,
-    help="A viewer can read, an operator can also deploy, and an admin can also manage servers and users.",
+    help="A viewer can read, an operator can also deploy, and an admin can also manage servers and users. "
+    "Default: viewer.",
 )
 @click.option(
     "--bind",
@@ -36,11 +35,15 @@ def user() -> None:
     help="Restrict a viewer or operator to this project's namespace. Can be repeated. Default: all namespaces.",
 )
 @click.option("--ttl", type=Duration(), default="24h", show_default=True, metavar="DURATION", help="Time to accept.")
-@click.option("--replace", is_flag=True, help="Invite an existing user. Accepting signs out the previous machine.")
+@click.option(
+    "--replace",
+    is_flag=True,
+    help="Move an existing user to a new machine. The role and the namespaces default to the current ones.",
+)
 @confirmation.accepts_yes
 @no_names
 @rejects_namespace("use --bind NAMESPACE to restrict a user to a namespace.")
-def invite(name: str, role: str, namespaces: tuple[str, ...], ttl: int, replace: bool) -> None:
+def invite(name: str, role: str | None, namespaces: tuple[str, ...], ttl: int, replace: bool) -> None:
     """Print a one-time token with which NAME signs in.
 
     The token replaces any earlier invitation for NAME. For a user who needs only a browser, use `cloudless console
@@ -54,7 +57,7 @@ def invite(name: str, role: str, namespaces: tuple[str, ...], ttl: int, replace:
         raise click.BadParameter("must be at least 1s", param_hint="--ttl")
     options = current()
     with options.client() as client:
-        token = invite_user(client, name, role, namespaces, ttl, replace_key=replace).token
+        token, role, namespaces = invite_user(client, name, role, namespaces, ttl, replace_key=replace)
         command = build_join_command(client, options, role, (name,), "-")
     document = {"name": name, "role": role, "namespaces": list(namespaces), "token": token, "command": command}
     show_result(options, token, document)

@@ -8,10 +8,6 @@ not have.
 
 from __future__ import annotations
 
-import errno
-import hashlib
-import os
-import socket
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -20,6 +16,7 @@ import click
 
 from cloudless.cli.compose.anonymous_volume_takeover import AnonymousData
 from cloudless.cli.compose.signal_handling import ignore_signals, interrupt_on_signals
+from cloudless.cli.compose.takeover_lock import lock_project
 from cloudless.cli.compose.volume_placement import plan_volume_placement
 from cloudless.cli.output.progress import Progress
 from cloudless.client.compose.deployed_project import list_volumes, read_deployed_project
@@ -76,7 +73,7 @@ class Takeover:
         Both steps are rolled back if they fail or the `with` block raises an exception.
         """
         if self.is_accepted:
-            with _lock_project(self.deployment.project.name), self._migrate():
+            with lock_project(self.deployment.project.name), self._migrate():
                 yield
         else:
             self._save_decision()
@@ -222,25 +219,6 @@ class Takeover:
             click.echo(f"warning: the old containers may start again when Docker restarts: {error.message}", err=True)
         with suppress(CloudlessError):  # If this fails, the user is only asked again after the next `down`.
             self._save_decision()
-
-
-@contextmanager
-def _lock_project(project: str) -> Iterator[None]:
-    """Acquire a lock that prevents concurrent migrations of the same Docker Compose project. Without the lock, one
-    takeover could roll back the other.
-
-    The lock is an abstract socket, so it is released no matter how this process exits.
-    """
-    key = f"{os.environ.get('DOCKER_HOST', '')} {project}".encode(errors="surrogateescape")
-    with socket.socket(socket.AF_UNIX) as lock:
-        try:
-            lock.bind(f"\0cloudless-move-{hashlib.sha256(key).hexdigest()}")
-        except OSError as error:
-            if error.errno == errno.EADDRINUSE:
-                raise Conflict(
-                    f"another `cloudless compose up` on this machine is already taking over project {project}"
-                ) from error
-        yield
 
 
 def _is_serving(workload: Workload) -> bool:

@@ -21,6 +21,7 @@ from cloudless.adapters.host.system_stats import inspect_machine
 from cloudless.adapters.pki.etcd_files import EtcdFiles
 from cloudless.cli.doctor.firewall import find_firewall_commands
 from cloudless.cli.doctor.preflight import find_identity_problem, find_memory_limit_problem
+from cloudless.cli.options.operating_system import is_linux, require_linux
 from cloudless.client.transport.seed_resolution import find_addresses
 from cloudless.core.diagnosis import DataDirFacts, DiskFacts, HostFacts, PortFacts, StoreFacts
 from cloudless.errors import BadSettings, CloudlessError, PortInUse, StartupError
@@ -42,6 +43,11 @@ ETCD_TIMEOUT_S = 2.0
 
 def gather_host(role: str, environ: Mapping[str, str]) -> HostFacts:
     """Collect facts about this host. If `role` is set, also run the preflight checks for that role."""
+    settings_problems = tuple(map(str, find_unknown_settings(environ)))
+    if role:
+        require_linux("--preflight")
+    if not is_linux():  # No coordinator or agent can run here.
+        return HostFacts(settings_problems=settings_problems)
     machine = inspect_machine()
     facts = HostFacts(
         role=role,
@@ -53,7 +59,7 @@ def gather_host(role: str, environ: Mapping[str, str]) -> HostFacts:
         # Running coordinators report their own limit. This shell's limit matters only for a process that it starts.
         open_files_max=machine.open_files_max if role else -1,
         clock_synchronised=machine.clock_synchronised,
-        settings_problems=tuple(map(str, find_unknown_settings(environ))),
+        settings_problems=settings_problems,
     )
     if role:
         return _with_preflight_facts(facts, role, environ)
@@ -67,6 +73,7 @@ def gather_datadir(path: Path, environ: Mapping[str, str]) -> DataDirFacts:
 
     The temporary data that is written to measure the disk is removed afterward.
     """
+    require_linux("--data-dir", hint="run the command on the coordinator's host")
     version = _etcd_version(environ)
     data = inspect_datadir(path, environ.get("CLOUDLESS_NODE_ID", ""), version)
     return replace(data, disk=measure_disk(path)) if data.exists else data

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import http.client
-import os
 import ssl
 
+from cloudless.adapters.pki.client_certificate import load_client_certificate
 from cloudless.core.discovery.addresses import split_address
 from cloudless.core.identity.identity_uri import ANY_COORDINATOR
 from cloudless.ports import Credentials
@@ -39,14 +39,7 @@ def fetch_text(
 
 
 def _client_context(credentials: Credentials) -> ssl.SSLContext:
-    """Create a client TLS context from `credentials`.
-
-    The key is passed through an in-memory file, because Python can load keys only from files.
-    """
     context = ssl.create_default_context(cadata=credentials.roots_pem.decode())
     context.minimum_version = ssl.TLSVersion.TLSv1_2
-    with os.fdopen(os.memfd_create("identity"), "wb") as file:
-        file.write(credentials.key_pem + credentials.chain_pem)
-        file.flush()
-        context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")
+    load_client_certificate(context, credentials)
     return context

@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from cloudless.client.operations.identities import list_identities, revoke_identity
 from cloudless.client.operations.join_tokens import create_token, list_tokens, revoke_token
 from cloudless.errors import AlreadyExists, NotFound, UserError
-from cloudless.rpc.v1.objects_pb2 import ROLE_AGENT, ROLE_COORDINATOR
+from cloudless.rpc.v1.objects_pb2 import ROLE_AGENT, ROLE_COORDINATOR, Role
 
 if TYPE_CHECKING:
     from cloudless.client.transport.sync_client import Client
     from cloudless.rpc.v1.common_pb2 import ReadOptions
-    from cloudless.rpc.v1.identity_pb2 import CreateTokenResponse, Token
+    from cloudless.rpc.v1.identity_pb2 import Token
 
 ACTIVE, INVITED, REMOVED = "active", "invited", "removed"
 _KIND = "person"
@@ -27,9 +27,15 @@ class User:
 
     name: str
     state: str
-    role: int
+    role: Role.ValueType
     namespaces: Sequence[str]
     invitations: Sequence[Token] = ()
+
+
+class Invitation(NamedTuple):
+    token: str
+    role: str
+    namespaces: tuple[str, ...]
 
 
 def list_users(client: Client, read: ReadOptions | None = None) -> list[User]:
@@ -55,11 +61,12 @@ def get_users(client: Client, names: Sequence[str]) -> list[User]:
 
 
 def invite_user(
-    client: Client, name: str, role: str, namespaces: Sequence[str], ttl_s: int, *, replace_key: bool = False
-) -> CreateTokenResponse:
+    client: Client, name: str, role: str | None, namespaces: Sequence[str], ttl_s: int, *, replace_key: bool = False
+) -> Invitation:
     """Create an invitation, and revoke the earlier invitations that are for this user alone.
 
-    Accepting an invitation replaces the key of an active user, so that requires `replace_key`. Raises AlreadyExists.
+    Accepting an invitation replaces the key of an active user, so that requires `replace_key`. The permissions
+    default to those of the active user, or else to a viewer of all namespaces. Raises AlreadyExists.
     """
     if not name or "*" in name:
         raise UserError(f"{name!r} is not a user name", hint="for a name prefix, use `cloudless token create`")
@@ -69,11 +76,15 @@ def invite_user(
             f"user {name} already exists",
             hint="to change the role, use `cloudless user grant`; to sign in on a new machine instead, add --replace",
         )
+    if existing and existing.state == ACTIVE:
+        role = role or Role.Name(existing.role).removeprefix("ROLE_").lower()
+        namespaces = namespaces or (() if role == "admin" else existing.namespaces)
+    role = role or "viewer"
     created = create_token(client, role, ttl_s=ttl_s, names=[name], namespaces=namespaces, description="invitation")
     for token in existing.invitations if existing else ():
         if len(token.names) == 1:
             revoke_token(client, token.id)
-    return created
+    return Invitation(created.token, role, tuple(namespaces))
 
 
 def remove_user(client: Client, user: User, reason: str = "") -> None:

@@ -9,7 +9,7 @@ from cloudless.cli.options.unsupported_options import cluster_wide, no_names
 
 
 @click.command("free-ports", cls=Command)
-@click.option("--check", is_flag=True, help="Only test whether all hosts can reach the new ports.")
+@click.option("--check", "--dry-run", is_flag=True, help="Only test whether all hosts can reach the new ports.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @click.option(
     "--wait-timeout", default=300.0, show_default=True, metavar="SECONDS", help="Maximum time to wait for the move."

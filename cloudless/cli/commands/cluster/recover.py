@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.operating_system import require_linux
 from cloudless.cli.options.unsupported_options import cluster_wide, text_only
 
 if TYPE_CHECKING:
@@ -44,7 +45,9 @@ if TYPE_CHECKING:
     help="Recover even if another coordinator has newer data, a majority of coordinators still have their "
     "data, or the local coordinator does not respond.",
 )
-@click.option("--plan", "only_plan", is_flag=True, help="Show the recovery plan without changing anything.")
+@click.option(
+    "--plan", "--dry-run", "only_plan", is_flag=True, help="Show the recovery plan without changing anything."
+)
 @cluster_wide
 @text_only
 def recover(
@@ -64,6 +67,7 @@ def recover(
     Then start the coordinator. When you start the other coordinators, they move their old data aside and join the new
     cluster. Tasks keep running throughout.
     """
+    require_linux("recovering a data directory", hint="run the command on the host of a surviving coordinator")
     import asyncio
 
     from cloudless.cli.local_admin.etcd_binary import find_etcd

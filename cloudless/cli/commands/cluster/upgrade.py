@@ -19,6 +19,7 @@ EXIT_NOT_ALLOWED = 1
 @click.command("upgrade", cls=Command)
 @click.option(
     "--check",
+    "--dry-run",
     is_flag=True,
     help="Check whether an upgrade is safe. To upgrade, install the new version and restart the services.",
 )

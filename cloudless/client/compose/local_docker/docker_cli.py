@@ -179,7 +179,8 @@ def _start_build(
         except OSError as error:
             raise UserError(
                 f"cannot build {service} because `docker` cannot be run on this machine: {error.strerror}",
-                hint="install Docker, or run `cloudless compose build` on a machine that has Docker",
+                hint="install Docker, or run `cloudless compose build` on a machine that has Docker and then "
+                "`cloudless up --no-build` here",
             ) from error
 
 

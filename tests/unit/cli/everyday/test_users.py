@@ -1,0 +1,95 @@
+"""The `user` commands and `login`, against the real identity handlers over TLS."""
+
+import asyncio
+import json
+import time
+
+import pytest
+from click.testing import CliRunner
+
+from cloudless.cli.main import cli
+from cloudless.cli.options import confirmation
+from cloudless.client.operations import join_tokens
+from tests.harness.memory_store import MemoryStore
+from tests.unit.coordinator.identity.test_over_tls import Coordinator
+
+DENIED = 6
+
+
+class Team:
+    """Runs commands on the laptops of several users."""
+
+    def __init__(self, coordinator, directory):
+        self._addresses = f"-c {coordinator.address} --join-address {coordinator.join_address}"
+        self._directory = directory
+
+    async def run(self, command, laptop="root", code=0, stdin=None):
+        variables = {"CLOUDLESS_CONFIG": str(self._directory / laptop)}
+        result = await asyncio.to_thread(CliRunner().invoke, cli, command.split(), env=variables, input=stdin)
+        assert result.exit_code == code, (result.output, result.exception)
+        return result.stdout.strip()
+
+    async def accept(self, token, laptop, code=0):
+        await self.run(f"login {self._addresses} --token {token}", laptop, code)
+
+    async def list_users(self, options=""):
+        users = json.loads(await self.run(f"user ls -o json {options}"))
+        return {user["name"]: (user["state"], user["role"], *user["namespaces"]) for user in users}
+
+
+@pytest.fixture
+async def team(tmp_path, monkeypatch):
+    coordinator = Coordinator(tmp_path, MemoryStore(time.monotonic), 3600)
+    monkeypatch.setattr(join_tokens, "list_advertised_addresses", lambda _: ())  # There is no cluster service.
+    async with coordinator.serving():
+        team = Team(coordinator, tmp_path)
+        await team.accept(await coordinator.token(role="ROLE_ADMIN", names=["root"]), "root")
+        yield team
+
+
+async def test_an_invited_user_has_access_until_the_removal(team):
+    invitation = json.loads(await team.run("user invite dev --role operator --bind shop -o json"))
+    assert (await team.list_users())["dev"] == ("invited", "operator", "shop")
+    await team.run(f"{invitation['command'].removeprefix('cloudless')} --token -", "dev", stdin=invitation["token"])
+    assert (await team.list_users())["dev"] == ("active", "operator", "shop")
+    await team.run("whoami", "dev")
+    assert await team.run("user rm user/dev -y") == "user/dev removed"
+    await team.run("whoami", "dev", code=DENIED)
+    assert list(await team.list_users()) == ["root"]
+    assert (await team.list_users("--all"))["dev"][0] == "removed"
+    await team.run("user remove dev -y")
+
+
+async def test_a_new_invitation_replaces_the_previous_one(team):
+    mistaken = await team.run("user invite dev --role admin")
+    corrected = await team.run("user invite dev")
+    await team.accept(mistaken, "dev", code=DENIED)
+    await team.accept(corrected, "dev")
+    assert (await team.list_users())["dev"] == ("active", "viewer")
+
+
+async def test_a_removed_user_cannot_return_with_an_open_invitation(team):
+    await team.accept(await team.run("user invite dev"), "dev")
+    await team.run("user invite dev", code=5)
+    tokens = [await team.run("user invite dev --replace --role viewer"), await team.run("user invite guest")]
+    await team.run("user remove dev guest -y")
+    for token in tokens:
+        await team.accept(token, "other", code=DENIED)
+
+
+async def test_an_invitation_for_a_new_machine_keeps_the_permissions(team):
+    await team.accept(await team.run("user invite dev --role operator --bind shop"), "old")
+    await team.accept(await team.run("user invite dev --replace"), "new")
+    assert (await team.list_users())["dev"] == ("active", "operator", "shop")
+    await team.run("whoami", "old", code=DENIED)
+
+
+async def test_nothing_is_removed_without_consent_or_with_a_wrong_name(team, monkeypatch):
+    await team.run("user invite dev")
+    await team.run("user remove dev", code=2)
+    await team.run("user remove dev typo -y", code=4)
+    await team.run("user remove root -y", code=DENIED)
+    assert await team.run("user remove dev --dry-run -y") == "user/dev would be removed"
+    monkeypatch.setattr(confirmation, "is_interactive", lambda: True)
+    await team.run("user remove dev", stdin="n\n", code=130)
+    assert list(await team.list_users()) == ["dev", "root"]
