@@ -26,6 +26,7 @@ COORDINATOR_SERVICES = (
     "NodeStorageService",
     "NotificationService",
     "PeerService",
+    "ProjectProtectionService",
     "ProjectService",
     "RecoveryService",
     "RegistryService",

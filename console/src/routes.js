@@ -22,6 +22,7 @@ export const PROJECT_TABS = [
   { id: "graphs", title: "Graphs", view: "graphs/tab.js#graphsTab" },
   { id: "routes", title: "Routes", view: "projects/routes.js#routesTab" },
   { id: "volumes", title: "Volumes", view: "volumes/tab.js#volumesTab" },
+  { id: "protection", title: "Protection", view: "projects/protection.js#protectionTab" },
   { id: "jobs", title: "Jobs", view: "jobs/tab.js#jobsTab" },
   { id: "secrets", title: "Secrets", view: "secrets/tab.js#secretsTab" },
   { id: "events", title: "Events", view: "projects/events.js#eventsTab" },

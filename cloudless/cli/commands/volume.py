@@ -10,6 +10,7 @@ from typing import Any
 import click
 
 from cloudless.cli.commands import volume_protection, volume_undo
+from cloudless.cli.commands.protect.cleanup import cleanup
 from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options import confirmation
 from cloudless.cli.options.confirmation import accepts_yes
@@ -85,6 +86,7 @@ volume.add_command(volume_protection.protect)
 volume.add_command(volume_protection.unprotect)
 volume.add_command(volume_protection.failover)
 volume.add_command(volume_protection.acknowledge)
+volume.add_command(cleanup)
 volume.add_command(volume_undo.snapshots)
 volume.add_command(volume_undo.revert)
 

@@ -59,6 +59,7 @@ def protect(
     from cloudless.cli.output.formats import show_fields
     from cloudless.cli.output.standby_views import describe_guarantees, show_outcome
     from cloudless.client.operations.volumes.volume_protection import protect_volume, wait_protected
+    from cloudless.client.progress import warn
     from cloudless.core.text.qualified_names import qualified
 
     if dry_run and wait:
@@ -75,6 +76,11 @@ def protect(
     is_ready = all(volume.standby.state == "READY" for volume in volumes)
     outcome = "is protected" if is_ready else "will be protected when its standby is ready; see `cloudless volume list`"
     show_outcome(options, response, volumes, "would be protected (dry run)" if dry_run else outcome)
+    if others := ", ".join(response.unprotected_volumes):
+        warn(
+            f"project {namespace} also uses these volumes, which have no standby: {others}; to protect all of them, "
+            f"run `cloudless protect {namespace}`"
+        )
 
 
 @click.command(cls=Command)

@@ -17,7 +17,7 @@ from cloudless.client.operations.volume_backups.backups import KEY_PENDING_WARNI
 from cloudless.client.operations.volume_backups.targets import confirm_recovery_key, fetch_recovery_key
 from cloudless.client.progress import warn
 from cloudless.client.transport.sync_client import Client
-from cloudless.errors import BackupError, Denied
+from cloudless.errors import BackupError, Denied, UserError
 
 _ADVICE = (
     "Store the recovery key outside the cluster now, for example in a password manager. It is not shown again. "
@@ -46,12 +46,49 @@ def show_result_with_key(
         document = {**document, "recoveryKey": key}
     show_result(options, lines, document)
     if key and (key_file is not None or not _is_output_discarded()):
-        click.echo(f"The recovery key was written to {key_file}. {_ADVICE}" if key_file else _ADVICE, err=True)
-        confirm_recovery_key(client, key)
+        _confirm_delivery(client, key, key_file)
     elif is_pending:
         warn(KEY_PENDING_WARNING)
     elif key_file is not None:
         warn(f"{key_file} was not written, because an admin has already received the recovery key")
+
+
+def require_key_destination(client: Client, options: Options, key_file: Path | None) -> None:
+    """Fail before any change if `deliver_key` could not deliver the key."""
+    key, hint = fetch_recovery_key(client), "pass `--key-file FILE` with the name of a new file"
+    if key_file is None:
+        if options.output in ("json", "yaml") or _is_output_discarded():
+            raise UserError("the recovery key cannot be printed, because the output is not shown as text", hint=hint)
+    elif os.path.lexists(key_file):
+        if not _contains_key(key_file, key):
+            raise UserError(f"{key_file} already exists, and may contain the key of another cluster", hint=hint)
+    elif not os.access(key_file.parent, os.W_OK):
+        raise UserError(f"cannot create {key_file}, because its directory is missing or not writable", hint=hint)
+
+
+def deliver_key(client: Client, key_file: Path | None) -> None:
+    """Deliver a pending key before a command continues. An interrupted attempt may have written the file already."""
+    if not (key := fetch_recovery_key(client)):
+        return warn("another admin has received the recovery key in the meantime")
+    if key_file is None:
+        for line in ("", f"Recovery key: {key}", ""):
+            click.echo(line)
+        if _is_output_discarded():
+            raise BackupError("the recovery key cannot be printed, because the output is closed", hint="add --key-file")
+    elif not _contains_key(key_file, key):
+        _write_key(key_file, key)
+    _confirm_delivery(client, key, key_file)
+
+
+def _confirm_delivery(client: Client, key: str, key_file: Path | None) -> None:
+    click.echo(f"The recovery key was written to {key_file}. {_ADVICE}" if key_file else _ADVICE, err=True)
+    confirm_recovery_key(client, key)
+
+
+def _contains_key(path: Path, key: str) -> bool:
+    with suppress(OSError):
+        return bool(key) and path.is_file() and path.read_bytes() == f"{key}\n".encode()
+    return False
 
 
 def _is_output_discarded() -> bool:

@@ -17,6 +17,31 @@ _SCHEMES = {
     **dict.fromkeys(("endpoint", "region", "ca_file"), "s3://"),
     **dict.fromkeys(("ssh_key_file", "prune_ssh_key_file", "known_hosts_file"), "sftp://"),
 }
+_OPTIONS = (
+    click.option(
+        "--endpoint",
+        envvar=["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"],
+        show_envvar=True,
+        metavar="URL",
+        help="URL of an S3-compatible server. Default: Amazon S3.",
+    ),
+    click.option(
+        "--region", envvar=["AWS_REGION", "AWS_DEFAULT_REGION"], show_envvar=True, help="Region of the bucket."
+    ),
+    click.option("--ca-file", metavar="FILE", help="Certificates to trust for the S3 server, in PEM format."),
+    click.option("--ssh-key-file", metavar="FILE", help="Private key for SFTP, without a passphrase."),
+    click.option("--prune-ssh-key-file", metavar="FILE", help="Separate private key that may delete data."),
+    click.option(
+        "--known-hosts-file", metavar="FILE", help="Host keys of the SFTP server. Default: trust on first use."
+    ),
+)
+
+
+def target_options(command: Any) -> Any:
+    """Add the flags that `read_target_settings` reads."""
+    for option in reversed(_OPTIONS):
+        command = option(command)
+    return command
 
 
 def read_target_settings(url: str, flags: Mapping[str, Any]) -> dict[str, Any]:

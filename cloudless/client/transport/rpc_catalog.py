@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from cloudless.rpc.v1 import node_pb2
     from cloudless.rpc.v1 import notification_pb2
     from cloudless.rpc.v1 import project_pb2
+    from cloudless.rpc.v1 import project_protection_pb2
     from cloudless.rpc.v1 import recovery_pb2
     from cloudless.rpc.v1 import release_pb2
     from cloudless.rpc.v1 import run_pb2
@@ -128,6 +129,8 @@ DELETE_DESTINATION: Method[notification_pb2.DeleteDestinationRequest, notificati
 SILENCE_PROBLEM: Method[notification_pb2.SilenceProblemRequest, notification_pb2.SilenceProblemResponse] = Method("NotificationService/SilenceProblem", "notification")
 UNSILENCE_PROBLEM: Method[notification_pb2.UnsilenceProblemRequest, notification_pb2.UnsilenceProblemResponse] = Method("NotificationService/UnsilenceProblem", "notification")
 LIST_PROJECTS: Method[project_pb2.ListProjectsRequest, project_pb2.ListProjectsResponse] = Method("ProjectService/ListProjects", "project", attempt_s=10.0)
+PROTECT_PROJECT: Method[project_protection_pb2.ProtectProjectRequest, project_protection_pb2.ProtectProjectResponse] = Method("ProjectProtectionService/ProtectProject", "project_protection")
+CHECK_PROTECTION: Method[project_protection_pb2.CheckProtectionRequest, project_protection_pb2.CheckProtectionResponse] = Method("ProjectProtectionService/CheckProtection", "project_protection", attempt_s=20.0)
 COMPLETE_RECOVERY: Method[recovery_pb2.CompleteRecoveryRequest, recovery_pb2.CompleteRecoveryResponse] = Method("RecoveryService/CompleteRecovery", "recovery")
 RESUME_AUTOMATION: Method[recovery_pb2.ResumeAutomationRequest, recovery_pb2.ResumeAutomationResponse] = Method("RecoveryService/ResumeAutomation", "recovery")
 LIST_RELEASES: Method[release_pb2.ListReleasesRequest, release_pb2.ListReleasesResponse] = Method("ReleaseService/ListReleases", "release")

@@ -27,6 +27,7 @@ from cloudless.rpc.v1 import node_storage_pb2
 from cloudless.rpc.v1 import notification_pb2
 from cloudless.rpc.v1 import peer_pb2
 from cloudless.rpc.v1 import project_pb2
+from cloudless.rpc.v1 import project_protection_pb2
 from cloudless.rpc.v1 import recovery_pb2
 from cloudless.rpc.v1 import release_pb2
 from cloudless.rpc.v1 import repository_step_pb2
@@ -62,6 +63,7 @@ SERVICES: dict[str, ServiceDescriptor] = {
     "notifications": notification_pb2.DESCRIPTOR.services_by_name["NotificationService"],
     "peers": peer_pb2.DESCRIPTOR.services_by_name["PeerService"],
     "projects": project_pb2.DESCRIPTOR.services_by_name["ProjectService"],
+    "project-protection": project_protection_pb2.DESCRIPTOR.services_by_name["ProjectProtectionService"],
     "recovery": recovery_pb2.DESCRIPTOR.services_by_name["RecoveryService"],
     "releases": release_pb2.DESCRIPTOR.services_by_name["ReleaseService"],
     "repository_steps": repository_step_pb2.DESCRIPTOR.services_by_name["RepositoryStepService"],
@@ -104,6 +106,8 @@ LAZY_HANDLERS: dict[tuple[str, str], str] = {
     ("notifications", "SilenceProblem"): "automation.silences.SilenceHandlers",
     ("notifications", "UnsilenceProblem"): "automation.silences.SilenceHandlers",
     ("projects", "ListProjects"): "projects.handler.ProjectHandler",
+    ("project-protection", "ProtectProject"): "projects.protection.ProjectProtectionHandlers",
+    ("project-protection", "CheckProtection"): "projects.protection.ProjectProtectionHandlers",
     ("recovery", "CompleteRecovery"): "disaster_recovery.handlers.RecoveryHandlers",
     ("recovery", "ResumeAutomation"): "disaster_recovery.handlers.RecoveryHandlers",
     ("releases", "ListReleases"): "releases.handlers.ReleaseHandlers",

@@ -1,4 +1,4 @@
-"""Apply the protection that manifests declare, and record an event whenever the state of a standby changes.
+"""Apply the protection that manifests and projects declare, and record an event whenever a standby changes its state.
 
 The standby code is imported only once the cluster uses protected volumes.
 """
@@ -12,8 +12,9 @@ from cloudless.coordinator.controllers.event_messages import EventMessage
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
-from cloudless.core.model import VolumeRecord, WorkloadRecord
+from cloudless.core.model import NamespaceRecord, VolumeRecord, WorkloadRecord
 from cloudless.core.state import Applied
+from cloudless.core.volumes.inherited_protection import map_protected_namespaces
 from cloudless.core.volumes.protection_declarations import declares_protection
 from cloudless.core.volumes.volume_lookup import uses_standbys
 from cloudless.ports import Clock
@@ -23,7 +24,7 @@ CHECK_PERIOD_S = 2.0
 
 
 class ProtectionController:
-    """Leader controller that is idle while no volume or manifest asks for protection."""
+    """Leader controller that is idle while no volume, manifest or project asks for protection."""
 
     def __init__(self, replica: Replica, clock: Clock, record_event: Callable[[EventMessage], None]) -> None:
         self._replica = replica
@@ -44,11 +45,13 @@ class ProtectionController:
 
     async def _run_while_in_use(self, committer: Committer) -> None:
         from cloudless.coordinator.controllers.standby_events import StandbyEvents
+        from cloudless.core.project_protection.inheritance import plan_late_protections
         from cloudless.core.standbys.declared_protection import plan_declared_protections
 
         events = StandbyEvents(self._replica.machine, self._clock.wall_ms())
         while self._is_in_use():
-            if changes := plan_declared_protections(self._replica.machine):
+            view = self._replica.machine
+            if changes := plan_declared_protections(view) or list(plan_late_protections(view)):
                 await commit_changes(committer, self._replica, changes)
             for message in events.update(self._replica.machine, self._clock.wall_ms()):
                 self._record_event(message)
@@ -56,6 +59,8 @@ class ProtectionController:
 
     def _is_in_use(self) -> bool:
         view = self._replica.machine
+        if any(map(_asks_for_protection, map_protected_namespaces(view).values())):
+            return True
         return uses_standbys(view) or any(_asks_for_protection(workload.record) for workload in view.workloads.values())
 
     def _on_applied(self, applied: Applied) -> None:
@@ -64,6 +69,8 @@ class ProtectionController:
 
 
 def _asks_for_protection(record: object) -> bool:
+    if isinstance(record, NamespaceRecord):
+        return record.volume_protection is not None
     if isinstance(record, WorkloadRecord):
         return declares_protection(record.spec)
     return isinstance(record, VolumeRecord) and record.protection is not None

@@ -87,6 +87,7 @@ TABLE: tuple[Path, ...] = (
     Path("POST", "/problems/silence", "NotificationService/SilenceProblem"),
     Path("POST", "/problems/unsilence", "NotificationService/UnsilenceProblem"),
     Path("GET", "/projects", "ProjectService/ListProjects"),
+    Path("GET", "/projects/{namespace}/protection", "ProjectProtectionService/CheckProtection"),
     Path("GET", "/releases/{namespace}", "ReleaseService/ListReleases"),
     Path("POST", "/releases/{namespace}/restore", "ReleaseService/RestoreRelease"),
     Path("DELETE", "/releases/{namespace}", "ReleaseService/DeleteReleases"),

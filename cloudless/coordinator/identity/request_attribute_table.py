@@ -41,6 +41,8 @@ ATTRIBUTE_SOURCES: dict[str, str] = {
     "cloudless.rpc.v1.NotificationService/UnsilenceProblem": "CHECKED_BY_HANDLER",
     "cloudless.rpc.v1.PeerService/Link": "COORDINATOR_ID",
     "cloudless.rpc.v1.ProjectService/ListProjects": "FIELD_OR_ALL",
+    "cloudless.rpc.v1.ProjectProtectionService/ProtectProject": "FIELD_OR_DEFAULT",
+    "cloudless.rpc.v1.ProjectProtectionService/CheckProtection": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.ReleaseService/ListReleases": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.ReleaseService/RestoreRelease": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.ReleaseService/DeleteReleases": "FIELD_OR_DEFAULT",

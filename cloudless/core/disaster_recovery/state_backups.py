@@ -10,6 +10,7 @@ from cloudless.core.artifacts.artifact_catalog import StoredArtifact, list_artif
 from cloudless.core.artifacts.references import find_uses, map_uses
 from cloudless.core.backup.file_names import BackupName
 from cloudless.core.backup.retention import RetentionPolicy, plan_prune
+from cloudless.core.disaster_recovery.project_changes import has_due_project
 from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactVersion, BackupTargetRecord, StateBackupStatus
 from cloudless.core.state.cluster_view import View
@@ -90,6 +91,8 @@ def describe_missing_artifacts(status: StateBackupStatus) -> str:
 def is_backup_due(view: View, status: StateBackupStatus, now_ms: int) -> bool:
     """A backup is also due if the clock has been set back, or if a volume has other data or a newer backup."""
     if abs(now_ms - status.attempted_at_ms) >= _compute_delay_ms(status.failures):
+        return True
+    if has_due_project(view, status, now_ms):
         return True
     if status.failures:
         return False

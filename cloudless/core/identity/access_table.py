@@ -143,6 +143,8 @@ RPC_RULES: dict[str, Rule] = {
     "cloudless.rpc.v1.NotificationService/UnsilenceProblem": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.PeerService/Link": Rule(machines=(Role.COORDINATOR,), own=True, newcomers=True),
     "cloudless.rpc.v1.ProjectService/ListProjects": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),
+    "cloudless.rpc.v1.ProjectProtectionService/ProtectProject": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
+    "cloudless.rpc.v1.ProjectProtectionService/CheckProtection": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.RecoveryService/CompleteRecovery": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.RecoveryService/ResumeAutomation": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.ReleaseService/ListReleases": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),

@@ -133,7 +133,8 @@ def _report_failovers(view: View, records: Sequence[VolumeRecord]) -> ClusterPro
         volumes[0],
         f"{_format_volumes(volumes)} failed over{count} from node {latest.from_node_id} to node {latest.to_node_id}, "
         f"and lost any writes after {captured_at:%Y-%m-%d %H:%M:%S} UTC",
-        f"Check the application for missing writes. {location}. Then run {acknowledge}.",
+        f"Check the application for missing writes. {location}. Then run "
+        f"`cloudless volume cleanup {namespace}` to delete any old copies, or {acknowledge} to keep them.",
         actions=[details, acknowledge],
         since_ms=latest.completed_at_ms,
         volumes=volumes,

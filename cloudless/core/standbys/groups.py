@@ -75,6 +75,13 @@ def list_protected_groups(view: View) -> list[VolumeGroup]:
     return [group for disk in disks for group in _list_disk_groups(view, *disk) if group.protection is not None]
 
 
+def list_namespace_groups(view: View, namespace: str) -> list[VolumeGroup]:
+    records = (volume.record for volume in list_stored_volumes(view, namespace))
+    disks = sorted({(record.node_id, record.agent_id) for record in records if record.node_id})
+    groups = (group for disk in disks for group in _list_disk_groups(view, namespace, *disk))
+    return sorted(groups, key=lambda group: group.names)
+
+
 def list_volume_records(view: View) -> list[VolumeRecord]:
     records = (entry.record for _, entry in sorted(view.entries_of(Kind.VOLUME).items()))
     return [record for record in records if isinstance(record, VolumeRecord)]

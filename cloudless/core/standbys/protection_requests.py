@@ -7,17 +7,20 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
+from cloudless.core import keys
 from cloudless.core.model import FailoverMode, SwitchKind, SwitchPhase, VolumeFence, VolumeProtection, VolumeRecord
 from cloudless.core.model.storage.protection_limits import RANGES_S, check_max_lag, fit_max_lag_s
-from cloudless.core.plan import Change
+from cloudless.core.plan import Change, PutRecord
 from cloudless.core.standbys.declared_protection import require_consistent_with_manifests, require_pool
 from cloudless.core.standbys.groups import VolumeGroup, find_volume_group, is_pooled, list_group_tasks
 from cloudless.core.standbys.standby_choice import check_disk, choose_standby
 from cloudless.core.standbys.switch_records import write_group
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volume_backups.catalog import record_unchanged
 from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.drive_fencing import DRIFT
+from cloudless.core.volumes.inherited_protection import map_protected_namespaces
 from cloudless.core.volumes.network_drive_volumes import list_drive_volumes
 from cloudless.core.volumes.protection_declarations import apply_declarations
 from cloudless.core.volumes.restore_state import find_restore
@@ -57,8 +60,11 @@ def plan_protection(view: View, namespace: str, name: str, overrides: Mapping[st
     records = tuple(replace(_clear_failed_conversion(record), protection=settings) for record in group.records)
     reason = f"protect {group.describe()} with {settings.failover.value} failover"
     unpooled = VolumeGroup(tuple(volume for volume in group.volumes if not is_pooled(view, volume.record)))
+    change = write_group(group, records, reason)
+    if "failover" in overrides:
+        change = _with_exclusion(view, group, change, is_excluded=settings.failover is FailoverMode.MANUAL)
     return ProtectionPlan(
-        change=write_group(group, records, reason) if records != group.records else None,
+        change=change if records != group.records else None,
         names=group.names,
         settings=settings,
         standby_node_id=standby_node_id,
@@ -78,7 +84,8 @@ def plan_protection_removal(view: View, namespace: str, name: str) -> Change | N
         if find_move(record) is not None:
             raise Conflict(f"volume {record.name} cannot be unprotected while it is being moved")
     records = (replace(_clear_failed_conversion(record), protection=None) for record in group.records)
-    return write_group(group, records, f"remove the protection of {group.describe()}")
+    change = write_group(group, records, f"remove the protection of {group.describe()}")
+    return _with_exclusion(view, group, change, is_excluded=True)
 
 
 def plan_acknowledgment(view: View, namespace: str, name: str) -> Change | None:
@@ -106,6 +113,17 @@ def compute_max_loss_s(settings: VolumeProtection) -> int:
     The standby may be at its lag limit at the last contact, and an isolated task then writes until the fence kills it.
     """
     return math.ceil(settings.max_lag_s * (1 + DRIFT) + _compute_fence_s(settings))
+
+
+def _with_exclusion(view: View, group: VolumeGroup, change: Change, *, is_excluded: bool) -> Change:
+    """Record a user's choice in a protected project, so that the project's settings do not override it."""
+    if (existing := map_protected_namespaces(view).get(group.namespace)) is None:
+        return change
+    others = set(existing.excluded_volumes).difference(group.names)
+    record = replace(existing, excluded_volumes=tuple(sorted(others.union(group.names) if is_excluded else others)))
+    key = keys.namespace(group.namespace)
+    guards = (*change.preconditions, record_unchanged(view, key))
+    return replace(change, puts=(*change.puts, PutRecord(key, record)), preconditions=guards)
 
 
 def _compute_fence_s(settings: VolumeProtection) -> float:

@@ -43,7 +43,7 @@ from dataclasses import dataclass, replace
 from cloudless.core import keys
 from cloudless.core.model import TaskDesired, Volume, VolumeProtection, VolumeRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import Task, View
+from cloudless.core.state.cluster_view import Node, Task, View
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.text.quantities import format_mb
 from cloudless.core.volumes.claims import (
@@ -55,6 +55,7 @@ from cloudless.core.volumes.claims import (
     list_claims,
     list_placed_volumes,
 )
+from cloudless.core.volumes.inherited_protection import find_initial_protection
 from cloudless.core.volumes.names import IMAGE_VOLUME, build_volume_name, is_claim
 from cloudless.core.volumes.protection_declarations import apply_declarations
 from cloudless.core.volumes.restore_state import (
@@ -237,7 +238,7 @@ def bind(view: View, start: Change, binding: Binding, folder_times_ms: Mapping[s
             move=None,
             restore=None,
             switch=None,
-            protection=_find_protection(view, binding),
+            protection=_find_protection(view, binding, node),
             database="",
             replaced_id=previous.id if previous.node_id else "",
         )
@@ -258,13 +259,16 @@ def bind(view: View, start: Change, binding: Binding, folder_times_ms: Mapping[s
     return replace(start, puts=(*tasks, *puts), preconditions=(*start.preconditions, *dict.fromkeys(preconditions)))
 
 
-def _find_protection(view: View, binding: Binding) -> VolumeProtection | None:
-    """Return the protection that a new volume gets from manifests and from the other volumes of its group."""
+def _find_protection(view: View, binding: Binding, node: Node) -> VolumeProtection | None:
+    """Return the protection that a new volume gets from manifests, the other volumes of its group, or its project."""
     anchor = find_volume(view, binding.namespace, binding.place.volume) if binding.place is not None else None
     related = (anchor, *(stored for _, _, stored in binding.volumes))
     inherited = combine_protections(stored.record.protection for stored in related if stored is not None)
     names = [*(name for _, name, _ in binding.volumes), *(binding.group.claims if binding.group else ())]
-    return apply_declarations(view, binding.namespace, names, inherited)
+    settings = apply_declarations(view, binding.namespace, names, inherited)
+    if settings is None and binding.place is None:  # The existing volumes of a group need a backup first.
+        return find_initial_protection(view, binding.namespace, names, node)
+    return settings
 
 
 def find_stop_reason(view: View, task: Task) -> str:

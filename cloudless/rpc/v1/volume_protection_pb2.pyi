@@ -95,6 +95,7 @@ class ProtectVolumeResponse(_message.Message):
     DOWNTIME_S_FIELD_NUMBER: _builtins.int
     MAX_LOSS_S_FIELD_NUMBER: _builtins.int
     UNCHANGED_FIELD_NUMBER: _builtins.int
+    UNPROTECTED_VOLUMES_FIELD_NUMBER: _builtins.int
     standby_node_id: _builtins.str
     """The node that stores the standby, or that is expected to store it."""
     downtime_s: _builtins.float
@@ -113,6 +114,10 @@ class ProtectVolumeResponse(_message.Message):
     def restarted_task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The tasks that restart while the data moves into the pool."""
 
+    @_builtins.property
+    def unprotected_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The other volumes without a standby that the workloads of the namespace use. Since 0.12."""
+
     def __init__(
         self,
         *,
@@ -124,10 +129,11 @@ class ProtectVolumeResponse(_message.Message):
         downtime_s: _builtins.float | None = ...,
         max_loss_s: _builtins.float | None = ...,
         unchanged: _builtins.bool = ...,
+        unprotected_volumes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_downtime_s", b"_downtime_s", "_max_loss_s", b"_max_loss_s", "downtime_s", b"downtime_s", "header", b"header", "max_loss_s", b"max_loss_s", "settings", b"settings"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_downtime_s", b"_downtime_s", "_max_loss_s", b"_max_loss_s", "downtime_s", b"downtime_s", "header", b"header", "max_loss_s", b"max_loss_s", "restarted_task_ids", b"restarted_task_ids", "settings", b"settings", "standby_node_id", b"standby_node_id", "unchanged", b"unchanged", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_downtime_s", b"_downtime_s", "_max_loss_s", b"_max_loss_s", "downtime_s", b"downtime_s", "header", b"header", "max_loss_s", b"max_loss_s", "restarted_task_ids", b"restarted_task_ids", "settings", b"settings", "standby_node_id", b"standby_node_id", "unchanged", b"unchanged", "unprotected_volumes", b"unprotected_volumes", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__downtime_s: _TypeAlias = _typing.Literal["downtime_s"]  # noqa: Y015
     _WhichOneofArgType__downtime_s: _TypeAlias = _typing.Literal["_downtime_s", b"_downtime_s"]  # noqa: Y015

@@ -10,6 +10,7 @@ import click
 from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.confirmation import accepts_yes, describe_cluster
 from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.target_credentials import read_target_settings, target_options
 from cloudless.cli.options.unsupported_options import ignores_namespace, rejects_namespace
 from cloudless.cli.options.volume_backups import save_key_option
 
@@ -24,18 +25,7 @@ def target() -> None:
 @target.command("add", cls=Command)
 @click.argument("name")
 @click.argument("url")
-@click.option(
-    "--endpoint",
-    envvar=["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"],
-    show_envvar=True,
-    metavar="URL",
-    help="URL of an S3-compatible server. Default: Amazon S3.",
-)
-@click.option("--region", envvar=["AWS_REGION", "AWS_DEFAULT_REGION"], show_envvar=True, help="Region of the bucket.")
-@click.option("--ca-file", metavar="FILE", help="Certificates to trust for the S3 server, in PEM format.")
-@click.option("--ssh-key-file", metavar="FILE", help="Private key for SFTP, without a passphrase.")
-@click.option("--prune-ssh-key-file", metavar="FILE", help="Separate private key that may delete data.")
-@click.option("--known-hosts-file", metavar="FILE", help="Host keys of the SFTP server. Default: trust on first use.")
+@target_options
 @click.option("--append-only", is_flag=True, help="Declare that the credentials cannot delete data.")
 @click.option(
     "--check-parts",
@@ -56,7 +46,6 @@ def add(name: str, url: str, append_only: bool, check_parts: int | None, save_ke
     set PRUNE_AWS_ACCESS_KEY_ID and PRUNE_AWS_SECRET_ACCESS_KEY, which only coordinators use to remove expired backups.
     """
     from cloudless.cli.interaction.recovery_key import show_result_with_key
-    from cloudless.cli.options.target_credentials import read_target_settings
     from cloudless.client.operations.volume_backups.targets import set_target
     from cloudless.client.progress import report_step
 

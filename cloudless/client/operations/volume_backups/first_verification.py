@@ -1,4 +1,4 @@
-"""Wait until the first backup with a new method has been verified."""
+"""Wait until the first backup of a volume, or its first dump, has been verified."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from cloudless.client.operations.volume_backups.transfer_progress import report_
 from cloudless.client.progress import report_step
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volume_backups.presets import PRESETS
 from cloudless.errors import BackupError, BackupVerificationFailed
 from cloudless.rpc.v1.objects_pb2 import BackupRepository, VolumeSnapshot
 from cloudless.rpc.v1.volume_backup_pb2 import CoveredVolume
@@ -15,31 +16,33 @@ from cloudless.rpc.v1.volume_backup_pb2 import CoveredVolume
 TIMEOUT_S = 86_400.0
 
 
-def wait_for_first_verification(client: Client, volume: CoveredVolume) -> VolumeSnapshot:
+def wait_for_first_verification(client: Client, volume: CoveredVolume, timeout_s: float = TIMEOUT_S) -> VolumeSnapshot:
     """Return the verified backup. Raises BackupError or WaitTimeout."""
     name = qualified(volume.namespace, volume.name)
+    method = volume.method if volume.method in PRESETS else ""
+    subject = f"the first {'dump' if method else 'backup'} of volume {name}"
 
     def poll() -> tuple[bool, VolumeSnapshot, str]:
         listed = (info.repository for info in list_backups(client, volume.namespace, volume.name).repositories)
         repository = next((other for other in listed if other.id == volume.repository_id), BackupRepository())
-        if (verified := _find_verified(repository, volume.method, name)) is not None:
+        if (verified := _find_verified(repository, method, subject)) is not None:
             return True, verified, ""
         operation = repository.backup if repository.backup.phase else repository.verification
         action = operation.phase or "waiting for the leader to start the next step"
         return False, VolumeSnapshot(), report_transfer(action, operation.done_bytes, operation.total_bytes)
 
     with report_step(f"first backup and verification of volume {name}"):
-        return wait_for(poll, TIMEOUT_S, f"verified: the first dump of volume {name}")
+        return wait_for(poll, timeout_s, f"verified: {subject}")
 
 
-def _find_verified(repository: BackupRepository, method: str, name: str) -> VolumeSnapshot | None:
+def _find_verified(repository: BackupRepository, method: str, subject: str) -> VolumeSnapshot | None:
     backup, verification = repository.backup, repository.verification
     if backup.completed < backup.requested:  # the stored results are from before the change
         return None
     if backup.error:
-        raise BackupError(f"the first dump of volume {name} failed: {backup.error}")
-    if not repository.snapshots or (newest := repository.snapshots[-1]).method != method:
+        raise BackupError(f"{subject} failed: {backup.error}")
+    if not repository.snapshots or method not in ("", (newest := repository.snapshots[-1]).method):
         return None
     if verification.error and verification.finished_at_ms >= newest.captured_at_ms:
-        raise BackupVerificationFailed(f"the first dump of volume {name} could not be restored: {verification.error}")
+        raise BackupVerificationFailed(f"{subject} could not be restored: {verification.error}")
     return newest if newest.verified_at_ms else None

@@ -14,6 +14,7 @@ from cloudless.core.model import FailoverMode, VolumeRecord
 from cloudless.core.model.storage.protection_limits import RANGES_S
 from cloudless.core.model.storage.standby import STANDBY_FEATURE_LEVEL
 from cloudless.core.plan import Change
+from cloudless.core.project_protection.standby_plan import list_needed_groups
 from cloudless.core.standbys import protection_requests
 from cloudless.core.standbys.failover import FailoverPlan, plan_failover
 from cloudless.core.standbys.standby_choice import check_workloads
@@ -40,7 +41,9 @@ class ProtectionHandlers:
 
         def decide(view: View, namespace: str, name: str) -> WriteDecision:
             plan = protection_requests.plan_protection(view, namespace, name, overrides)
-            return WriteDecision(plan.change, _describe_protection(plan))
+            groups = (group for group in list_needed_groups(view, namespace) if group.protection is None)
+            others = [other for group in groups for other in group.names if other not in plan.names]
+            return WriteDecision(plan.change, _describe_protection(plan) | {"unprotected_volumes": others})
 
         return pb.ProtectVolumeResponse(**await self._write(request, context, decide, "VolumeProtected"))
 

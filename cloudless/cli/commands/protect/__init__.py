@@ -1,0 +1,1 @@
+"""The `protect` and `volume cleanup` commands."""

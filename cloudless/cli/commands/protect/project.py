@@ -1,0 +1,97 @@
+"""The `protect` command."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import click
+
+from cloudless.cli.commands.protect.selection import confirm_plan, select_namespace
+from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.target_credentials import read_target_settings, target_options
+from cloudless.cli.options.unsupported_options import is_given, no_names
+
+_SETUP_OPTIONS = ("backup_to", "notify", "key_file", "exclude", "no_standbys", "dry_run")
+
+
+@click.command(cls=Command)
+@click.argument("project", required=False)
+@click.option(
+    "--backup-to",
+    default="",
+    metavar="URL",
+    help="s3://BUCKET/PREFIX or sftp://USER@HOST/PATH. Default: the existing backup target.",
+)
+@click.option("--notify", default="", metavar="URL", help="Apprise URL for problems, such as ntfys://HOST/TOPIC.")
+@click.option(
+    "--key-file",
+    type=click.Path(path_type=Path, dir_okay=False),
+    metavar="FILE",
+    help="Write the recovery key to this new file instead of printing it.",
+)
+@click.option("--exclude", multiple=True, metavar="VOLUME", help="Back up VOLUME, but add no standby. Can be repeated.")
+@click.option("--no-standbys", is_flag=True, help="Set up only backups and notifications, which restarts nothing.")
+@click.option("--check", is_flag=True, help="Only show what the project survives now.")
+@click.option("--dry-run", is_flag=True, help="Show the plan without changing anything.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@target_options
+@click.option(
+    "--wait-timeout", default=86400.0, metavar="SECONDS", help="Maximum time for each step. Default: one day."
+)
+@no_names
+def protect(project: str | None, check: bool, **flags: Any) -> None:
+    """Set up backups, notifications and standbys for a project.
+
+    The command shows its plan and the costs, and asks once. It ends with the failures that the project survives. You
+    can repeat it at any time. PROJECT defaults to the Compose project in the current directory.
+
+    For S3, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For SFTP, pass --ssh-key-file.
+    """
+    from cloudless.cli.commands.protect.views import show_summary
+    from cloudless.client.operations.protection.planning import check_protection
+
+    if not check:
+        return _set_up(select_namespace(project), flags)
+    for name in filter(is_given, _SETUP_OPTIONS):
+        raise click.UsageError(f"--check changes nothing, so it cannot be combined with --{name.replace('_', '-')}")
+    options, namespace = current(), select_namespace(project)
+    with options.client() as client:
+        show_summary(options, namespace, check_protection(client, namespace, read=options.read()))
+
+
+def _set_up(namespace: str, flags: dict[str, Any]) -> None:
+    from cloudless.cli.commands.protect.views import describe_next_step, show_plan, show_summary
+    from cloudless.cli.interaction.recovery_key import deliver_key, require_key_destination
+    from cloudless.client.operations.protection import steps
+    from cloudless.client.operations.protection.planning import check_protection, plan_project
+
+    options, key_file = current(), flags["key_file"]
+    with options.client() as client:
+        plan = plan_project(
+            client,
+            namespace,
+            backup_url=flags["backup_to"],
+            s3_endpoint=flags["endpoint"] or "",
+            notify_url=flags["notify"],
+            exclude=flags["exclude"],
+            no_standbys=flags["no_standbys"],
+        )
+        if flags["dry_run"]:
+            return show_plan(options, plan, key_file, is_result=True)
+        target_settings = read_target_settings(plan.new_target_url, flags) if plan.new_target_url else None
+        if not plan.preview.recovery_key_saved:
+            require_key_destination(client, options, key_file)
+        show_plan(options, plan, key_file, is_result=False)
+        confirm_plan(f"Protect project {namespace}?", yes=flags["yes"])
+        if plan.destination:
+            steps.add_destination(client, plan, flags["notify"])
+        if target_settings is not None:
+            steps.add_target(client, plan, target_settings)
+        if not plan.preview.recovery_key_saved:
+            deliver_key(client, key_file)
+        steps.protect_project(client, plan, flags["wait_timeout"])
+        click.echo(err=True)
+        show_summary(options, namespace, check_protection(client, namespace))
+    click.echo(err=True)
+    click.echo(describe_next_step(plan, key_file), err=True)

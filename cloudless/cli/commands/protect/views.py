@@ -1,0 +1,104 @@
+"""Print the plan of `protect`, and the summary of what a project survives."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import click
+
+from cloudless.cli.options.client_options import Options
+from cloudless.cli.options.confirmation import describe_cluster
+from cloudless.cli.output.formats import show_plain, show_result
+from cloudless.cli.output.serialization import to_plain
+from cloudless.client.operations.protection.planning import ProjectPlan
+from cloudless.rpc.v1.project_protection_pb2 import CheckProtectionResponse, ProtectProjectResponse
+
+
+def show_plan(options: Options, plan: ProjectPlan, key_file: Path | None, *, is_result: bool) -> None:
+    if is_result and options.output in ("json", "yaml"):
+        names = {"project": plan.namespace, "target": plan.target, "destination": plan.destination}
+        return show_plain(options, to_plain(plan.preview) | names | {"newTargetUrl": plan.new_target_url})
+    sections = {
+        "Backups": _describe_backups(plan),
+        "Recovery key": [_describe_key(plan, key_file)],
+        "Notifications": _describe_notifications(plan),
+        "Standbys": _describe_standbys(plan.preview),
+        "Costs": _describe_costs(plan.preview),
+    }
+    click.echo(f"Plan for project {plan.namespace} in cluster {describe_cluster()}:", err=not is_result)
+    for title, lines in sections.items():
+        for index, line in enumerate(lines):
+            click.echo(f"  {'' if index else title:<15}{line}", err=not is_result)
+    if is_result:
+        click.echo("Nothing was changed. To apply the plan, run the command without --dry-run.", err=True)
+
+
+def show_summary(options: Options, namespace: str, summary: CheckProtectionResponse) -> None:
+    lines = [f"What project {namespace} survives:"]
+    for failure in summary.failures:
+        lines += [f"  {failure.survives:<9}{failure.title}", *(f"{'':<13}{detail}" for detail in failure.details)]
+    lines += ["", "Not protected:", *(f"  - {risk}" for risk in summary.unprotected)]
+    show_result(options, lines, {"project": namespace} | to_plain(summary))
+
+
+def describe_next_step(plan: ProjectPlan, key_file: Path | None) -> str:
+    check = f"run `cloudless protect {plan.namespace} --check`"
+    if plan.preview.recovery_key_saved:
+        return f"Next: {check} after you change the project or the cluster."
+    key = key_file or "the recovery key above"
+    return f"Next: store {key} and the target's URL and credentials in a password manager. To check again, {check}."
+
+
+def _describe_backups(plan: ProjectPlan) -> Iterator[str]:
+    if plan.new_target_url:
+        yield f"Add {plan.new_target_url} as target {plan.target}."
+    else:
+        yield f"Use the existing target {plan.target} with its stored credentials."
+    if plan.preview.backup_volumes:
+        yield f"Back up and verify these volumes now and on a schedule: {', '.join(plan.preview.backup_volumes)}."
+    yield "Store the cluster's settings, secrets, and pushed images and folders."
+
+
+def _describe_key(plan: ProjectPlan, key_file: Path | None) -> str:
+    if plan.preview.recovery_key_saved:
+        return "The key that an admin has already received stays valid." + f" {key_file} is not written." * bool(
+            key_file
+        )
+    return f"Write it to {key_file}." if key_file else "Print it once. To write it to a file, add --key-file FILE."
+
+
+def _describe_notifications(plan: ProjectPlan) -> Iterator[str]:
+    if not plan.destination:
+        yield "Unchanged. To add a destination, add --notify URL."
+        return
+    action = "replace the URL of" if plan.destination in plan.existing_destinations else "add"
+    yield f"Send a test message, and {action} destination {plan.destination} for all problems of the cluster."
+    if others := [name for name in plan.existing_destinations if name != plan.destination]:
+        yield f"These destinations already receive the same problems: {', '.join(others)}."
+
+
+def _describe_standbys(preview: ProtectProjectResponse) -> Iterator[str]:
+    if preview.obstacle:
+        yield f"None are added: {preview.obstacle}."
+        return
+    for standby in preview.standbys:
+        action = {
+            "protect": f"keep a copy on another host, and fail over automatically after about {preview.downtime_s:g} s",
+            "keep": "automatic failover is already enabled",
+        }.get(standby.action, f"skipped, because {standby.reason}")
+        yield f"{', '.join(standby.volumes)}: {action}."
+    yield "Later volumes inherit the protection. If one already has data by then, its services restart once."
+
+
+def _describe_costs(preview: ProtectProjectResponse) -> Iterator[str]:
+    yield "A backup can briefly pause the services that write to the volume."
+    if preview.obstacle:
+        return
+    if names := sorted({name for standby in preview.standbys for name in standby.restarted_workloads}):
+        yield f"These services restart once, while their data moves to Btrfs: {', '.join(names)}."
+    yield "With a standby, peak write throughput can drop to half or less."
+    yield f"The fence stops a service with a standby if its host is cut off for {preview.stop_after_s:g} s."
+    yield f"A failover loses about {preview.interval_s:g} s of writes, and {preview.max_loss_s:g} s in the worst case."
+    if any(standby.action == "protect" for standby in preview.standbys):
+        yield "To leave a volume without a standby, add --exclude VOLUME."

@@ -1,0 +1,1 @@
+"""Protect whole projects, and clean up after their failovers."""

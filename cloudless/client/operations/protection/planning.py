@@ -1,0 +1,102 @@
+"""Plan the protection of a project, and read its summary. Nothing in this module changes the cluster."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+from cloudless.client.operations.notifications import list_destinations
+from cloudless.client.operations.volume_backups.targets import list_targets
+from cloudless.client.transport import rpc_catalog as rpc
+from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.names import to_object_name
+from cloudless.core.notifications.destinations import check_destination
+from cloudless.core.volume_backups.targets import parse_url
+from cloudless.errors import Conflict, MethodNotAllowed, UserError
+from cloudless.rpc.v1 import project_protection_pb2 as pb
+from cloudless.rpc.v1.common_pb2 import ReadOptions
+
+NAME_LENGTH_MAX = 48
+"""Leaves room for a prefix and a suffix in the names of the target and the destination."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProjectPlan:
+    """`new_target_url` is empty if `target` already exists. `destination` is empty if notifications stay unchanged."""
+
+    namespace: str
+    exclude: tuple[str, ...]
+    preview: pb.ProtectProjectResponse
+    target: str
+    new_target_url: str
+    destination: str
+    existing_destinations: tuple[str, ...]
+
+
+def plan_project(
+    client: Client,
+    namespace: str,
+    *,
+    backup_url: str = "",
+    s3_endpoint: str = "",
+    notify_url: str = "",
+    exclude: Sequence[str] = (),
+    no_standbys: bool = False,
+) -> ProjectPlan:
+    """`exclude` accepts the names from `volume list` and from the Compose file."""
+    names = tuple(name.removeprefix(f"{namespace}/").lower().replace("_", "-") for name in exclude)
+    request = pb.ProtectProjectRequest(namespace=namespace, exclude=names, no_standbys=no_standbys, dry_run=True)
+    with _explain_old_coordinator():
+        preview = client.call(rpc.PROTECT_PROJECT, request)
+    name = to_object_name(namespace, NAME_LENGTH_MAX)
+    target, url = _select_target(client, name, backup_url, s3_endpoint) if backup_url else (preview.target, "")
+    if not target:
+        raise UserError(
+            f"cannot protect project {namespace}, because the cluster has no backup target",
+            hint="add `--backup-to s3://BUCKET/PREFIX`, or `--backup-to sftp://USER@HOST/PATH --ssh-key-file FILE`",
+        )
+    destination, existing = "", []
+    if notify_url:
+        destination, existing = f"protect-{name}", list_destinations(client)
+        check_destination(destination, notify_url, heartbeat=False)
+    return ProjectPlan(
+        namespace=namespace,
+        exclude=names,
+        preview=preview,
+        target=target,
+        new_target_url=url,
+        destination=destination,
+        existing_destinations=tuple(other.name for other in existing if not other.heartbeat),
+    )
+
+
+def check_protection(
+    client: Client, namespace: str, *, skip_hosts: bool = False, read: ReadOptions | None = None
+) -> pb.CheckProtectionResponse:
+    with _explain_old_coordinator():
+        request = pb.CheckProtectionRequest(read=read, namespace=namespace, skip_hosts=skip_hosts)
+        return client.call(rpc.CHECK_PROTECTION, request)
+
+
+def _select_target(client: Client, name: str, url: str, s3_endpoint: str) -> tuple[str, str]:
+    """Return the target's name, and its URL if it is new. An existing target keeps its location and credentials."""
+    url, targets = parse_url(url), list_targets(client)
+    endpoint = s3_endpoint.rstrip("/") if url.startswith("s3://") else ""
+    for target in targets:
+        if target.url == url and endpoint in ("", target.s3_endpoint):
+            return target.name, ""
+    candidates = itertools.chain([name], (f"{name}-{number}" for number in itertools.count(2)))
+    return next(other for other in candidates if all(target.name != other for target in targets)), url
+
+
+@contextmanager
+def _explain_old_coordinator() -> Iterator[None]:
+    try:
+        yield
+    except MethodNotAllowed as error:
+        raise Conflict(
+            "`cloudless protect` requires version 0.12, but the coordinator runs an older version",
+            hint="run `cloudless upgrade`",
+        ) from error

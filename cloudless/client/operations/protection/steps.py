@@ -1,0 +1,148 @@
+"""Carry out the plan for a project. Each step is idempotent, and no volume is converted without a verified backup."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from typing import Any
+
+from cloudless.client.operations.notifications import delete_destination, send_test_notification, set_destination
+from cloudless.client.operations.polling import wait_for
+from cloudless.client.operations.protection.planning import ProjectPlan, check_protection
+from cloudless.client.operations.volume_backups.backups import list_backups, request_run, wait_for_run
+from cloudless.client.operations.volume_backups.first_verification import wait_for_first_verification
+from cloudless.client.operations.volume_backups.policies import enable_backups
+from cloudless.client.operations.volume_backups.targets import set_target
+from cloudless.client.operations.volumes.volume_protection import protect_volume, wait_protected
+from cloudless.client.progress import report, report_step
+from cloudless.client.transport import rpc_catalog as rpc
+from cloudless.client.transport.sync_client import Client
+from cloudless.core.project_protection.outcomes import FAILING, STORED
+from cloudless.errors import BackupError, CloudlessError, Conflict, Unavailable, WaitTimeout
+from cloudless.rpc.v1.project_protection_pb2 import ProtectProjectRequest
+
+RESTART_TIMEOUT_S = 600.0
+UPLOAD_ERROR_TOLERANCE_S = 120.0
+"""How long the upload of the cluster state may report an error. The leader retries during this time."""
+
+
+def add_destination(client: Client, plan: ProjectPlan, url: str) -> None:
+    """Keep the URL only if it accepts a test message, so that a typo cannot replace a working URL."""
+    is_replacement = plan.destination in plan.existing_destinations
+    tested = f"test-{plan.destination}" if is_replacement else plan.destination
+    with report_step("test notification"):
+        set_destination(client, tested, url)
+        try:
+            send_test_notification(client, tested)
+        except BaseException as error:
+            with suppress(CloudlessError):
+                delete_destination(client, tested)
+            if isinstance(error, Unavailable):
+                error.hint = "check the --notify URL and that the servers can reach it, and run the command again"
+            raise
+        if is_replacement:
+            delete_destination(client, tested)
+            set_destination(client, plan.destination, url)
+
+
+def add_target(client: Client, plan: ProjectPlan, settings: Mapping[str, Any]) -> None:
+    with report_step(f"test of target {plan.target}"):
+        set_target(client, plan.target, plan.new_target_url, settings)
+
+
+def protect_project(client: Client, plan: ProjectPlan, timeout_s: float) -> None:
+    """Return when the standbys are ready, the services have restarted, and the target has the current state."""
+    namespace, standbys = plan.namespace, [other for other in plan.preview.standbys if other.action != "skip"]
+    if plan.exclude or plan.preview.obstacle:  # Otherwise, an earlier setting would convert volumes after their backup.
+        _store_settings(client, plan, no_standbys=True)
+    verified = _back_up_volumes(client, plan, timeout_s)
+    unready = check_protection(client, namespace, skip_hosts=True).unready_workloads
+    for standby in (other for other in standbys if other.action == "protect"):
+        _protect_group(client, namespace, standby.volumes[0], verified)
+    _store_settings(client, plan, no_standbys=bool(plan.preview.obstacle))
+    for standby in standbys:
+        with report_step(f"standby of volume {', '.join(standby.volumes)}"):
+            wait_protected(client, namespace, standby.volumes[0], timeout_s)
+    _wait_for_upload(client, plan, timeout_s)
+    _wait_for_services(client, namespace, unready, min(timeout_s, RESTART_TIMEOUT_S))
+
+
+def _store_settings(client: Client, plan: ProjectPlan, *, no_standbys: bool) -> None:
+    request = ProtectProjectRequest(namespace=plan.namespace, exclude=plan.exclude, no_standbys=no_standbys)
+    client.call(rpc.PROTECT_PROJECT, request)
+
+
+def _back_up_volumes(client: Client, plan: ProjectPlan, timeout_s: float) -> set[str]:
+    """Enable backups, and return the names of the volumes once each has a current, verified backup."""
+    repositories = (info.repository for info in list_backups(client, plan.namespace).repositories)
+    earlier_ids = {repository.id for repository in repositories if repository.backup.finished_at_ms}
+    volumes = enable_backups(client, plan.namespace, "", {"target": plan.target}).volumes
+    for volume in volumes:
+        for note in volume.notes if volume.needs_test_restore else ():
+            report(f"volume {volume.name}: {note}")
+        try:
+            if volume.repository_id in earlier_ids:
+                _repeat_backup(client, plan.namespace, volume.name, timeout_s)
+            else:
+                wait_for_first_verification(client, volume, timeout_s)
+        except BackupError as error:
+            error.hint = (
+                "no volume was converted; fix the cause or run "
+                f"`cloudless backup disable {plan.namespace}/{volume.name}`, and then run the command again"
+            )
+            raise
+        except WaitTimeout as error:
+            error.hint = "the backup continues in the background; run the command again to complete the protection"
+            raise
+    return {volume.name for volume in volumes}
+
+
+def _repeat_backup(client: Client, namespace: str, name: str, timeout_s: float) -> None:
+    for verify in (False, True):
+        run = request_run(client, namespace, name, verify=verify)
+        if wait_for_run(client, namespace, name, run, timeout_s, verify=verify).state == "VERIFIED":
+            return
+
+
+def _protect_group(client: Client, namespace: str, name: str, verified: Collection[str]) -> None:
+    settings = {"failover": "auto"}
+    for volume in protect_volume(client, namespace, name, settings, dry_run=True).volumes:
+        if volume.name not in verified and not volume.HasField("protection"):
+            raise Conflict(
+                f"volume {volume.name} has no verified backup, because the project changed while the command ran",
+                hint="run the command again",
+            )
+    protect_volume(client, namespace, name, settings)
+
+
+def _wait_for_upload(client: Client, plan: ProjectPlan, timeout_s: float) -> None:
+    healthy_at_s = time.monotonic()
+
+    def poll() -> tuple[bool, None, str]:
+        nonlocal healthy_at_s
+        upload = check_protection(client, plan.namespace, skip_hosts=True).upload
+        if upload and upload != FAILING:
+            healthy_at_s = time.monotonic()
+        elif time.monotonic() - healthy_at_s >= UPLOAD_ERROR_TOLERANCE_S:
+            raise BackupError(
+                f"the cluster state, an image or a folder cannot be stored in target {plan.target}",
+                hint="fix the cause that `cloudless status` shows, and run the command again",
+            )
+        return (
+            upload == STORED,
+            None,
+            "retrying a failed upload" if upload == FAILING else f"uploading to {plan.target}",
+        )
+
+    with report_step("backup of the settings, secrets, images and folders"):
+        wait_for(poll, timeout_s, f"stored: the state of project {plan.namespace}")
+
+
+def _wait_for_services(client: Client, namespace: str, ignored: Collection[str], timeout_s: float) -> None:
+    def poll() -> tuple[bool, None, str]:
+        unready = check_protection(client, namespace, skip_hosts=True).unready_workloads
+        names = [name for name in unready if name not in ignored]
+        return not names, None, f"these services are not ready yet: {', '.join(names)}"
+
+    wait_for(poll, timeout_s, f"ready: project {namespace}")

@@ -1,0 +1,1 @@
+"""Plan the protection of a whole project, and report which failures it survives."""

@@ -1,0 +1,31 @@
+"""The result for one failure in a project's protection summary."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+YES, PARTLY, UNKNOWN, NO = "yes", "partly", "unknown", "no"
+CRASH, HOST, ALL_HOSTS = "crash", "host", "all-hosts"
+STORED, PENDING, FAILING = "stored", "pending", "failing"
+_WORST_FIRST = (NO, PARTLY, UNKNOWN, YES)
+
+Finding = tuple[str, str]
+"""The best result that a fact allows, and the description of that fact."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FailureOutcome:
+    """`project_protection.proto` describes the fields."""
+
+    kind: str
+    title: str
+    survives: str
+    details: tuple[str, ...]
+    hosts: tuple[str, ...] = ()
+
+
+def build_outcome(kind: str, title: str, findings: Iterable[Finding]) -> FailureOutcome:
+    """The worst finding determines the result and is listed first. There must be at least one finding."""
+    ordered = sorted(dict.fromkeys(findings), key=lambda finding: _WORST_FIRST.index(finding[0]))
+    return FailureOutcome(kind=kind, title=title, survives=ordered[0][0], details=tuple(text for _, text in ordered))

@@ -1,0 +1,115 @@
+"""Summarize what a project survives and what remains unprotected. The CLI and the console show the same text."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+
+from cloudless.core.identity.privileges import get_namespace_settings
+from cloudless.core.model import ExecutorKind, RestartCondition, WorkloadRecord
+from cloudless.core.notifications.destinations import is_paused, list_destinations, status_of
+from cloudless.core.project_protection.outcomes import (
+    CRASH,
+    NO,
+    PARTLY,
+    UNKNOWN,
+    YES,
+    FailureOutcome,
+    Finding,
+    build_outcome,
+)
+from cloudless.core.project_protection.services import list_services, list_unready
+from cloudless.core.project_protection.standby_plan import KEEP, check_cluster_size, plan_standbys
+from cloudless.core.project_protection.total_loss import assess_total_loss, assess_upload
+from cloudless.core.state.cluster_view import View
+from cloudless.core.volume_backups.placement import list_assignments
+from cloudless.core.volumes.inherited_protection import list_project_workloads
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProtectionSummary:
+    """`project_protection.proto` describes the fields."""
+
+    failures: tuple[FailureOutcome, ...]
+    unprotected: tuple[str, ...]
+    upload: str
+    unready_workloads: tuple[str, ...]
+
+
+def summarize_protection(
+    view: View, namespace: str, hosts: Iterable[FailureOutcome], voter_count: int, now_ms: int
+) -> ProtectionSummary:
+    findings = list(_assess_crashes(view, namespace)) or [(YES, "every service restarts automatically")]
+    crash = build_outcome(CRASH, "Crash of a service", findings)
+    return ProtectionSummary(
+        failures=(crash, *hosts, assess_total_loss(view, namespace, now_ms)),
+        unprotected=(
+            *_list_standby_gaps(view, namespace, voter_count),
+            *_list_backup_gaps(view, namespace, now_ms),
+            *_list_notification_gaps(view, namespace),
+            *_list_external_dependencies(list_project_workloads(view, namespace)),
+            "files that a container writes outside its volumes are lost with the container",
+        ),
+        upload=assess_upload(view, namespace),
+        unready_workloads=tuple(list_unready(view, namespace)),
+    )
+
+
+def _assess_crashes(view: View, namespace: str) -> Iterator[Finding]:
+    for record in list_services(view, namespace):
+        policy = record.spec.restart_policy
+        if policy.condition is RestartCondition.NEVER:
+            yield NO, f"service {record.name} is not restarted; set a restart policy, such as `restart: always`"
+        elif policy.condition is RestartCondition.ON_FAILURE and policy.max_retries:
+            yield PARTLY, f"service {record.name} has a restart limit of {policy.max_retries}"
+    if unready := list_unready(view, namespace):
+        yield UNKNOWN, f"these services are not ready now: {', '.join(unready)}"
+
+
+def _list_standby_gaps(view: View, namespace: str, voter_count: int) -> Iterator[str]:
+    if obstacle := check_cluster_size(voter_count):
+        yield obstacle
+        return
+    if (settings := get_namespace_settings(view, namespace)).volume_protection is None:
+        yield f"later volumes get no standby; run `cloudless protect {namespace}`"
+    for standby in plan_standbys(view, namespace, settings.excluded_volumes):
+        if standby.action != KEEP:
+            reason = standby.reason or f"run `cloudless protect {namespace}`"
+            yield f"volume {', '.join(standby.volumes)} has no automatic failover: {reason}"
+
+
+def _list_backup_gaps(view: View, namespace: str, now_ms: int) -> Iterator[str]:
+    assignments = list_assignments(view, now_ms, namespace)
+    if names := [entry.volume.name for entry in assignments if not (entry.policy.enabled and entry.repository)]:
+        yield f"these volumes have no scheduled backups: {', '.join(names)}"
+    for entry in assignments:
+        if entry.repository is not None and (entry.repository.backup.error or entry.repository.verification.error):
+            yield f"the last backup or verification of volume {entry.volume.name} failed; see `cloudless backup status`"
+
+
+def _list_notification_gaps(view: View, namespace: str) -> Iterator[str]:
+    destinations = list_destinations(view)
+    working = [other for other in destinations if not status_of(view, other.name).last_error]
+    if is_paused(view):
+        yield "notifications are paused until you run `cloudless cluster resume`"
+    elif all(other.heartbeat for other in destinations):
+        yield f"problems send no notification; run `cloudless protect {namespace} --notify URL`"
+    elif all(other.heartbeat for other in working):
+        yield "notifications cannot be delivered; see `cloudless notify list`"
+    if not any(other.heartbeat for other in working):
+        yield "an outage of all hosts sends no notification; run `cloudless notify add NAME URL --heartbeat`"
+
+
+def _list_external_dependencies(workloads: Sequence[WorkloadRecord]) -> Iterator[str]:
+    specs = [record.spec for record in workloads]
+    if any(spec.service.routes or any(port.published for port in spec.service.ports) for spec in specs):
+        yield "DNS records that point to a lost host are not changed; use a load balancer, or update them yourself"
+    containers = [spec for spec in specs if spec.executor is ExecutorKind.DOCKER]
+    if images := sorted({spec.image for spec in containers if not spec.image_digest}):
+        yield f"these images are not backed up, so a new host needs their registry: {', '.join(images)}"
+    if names := [record.name for record in workloads if record.spec.executor is ExecutorKind.PROCESS]:
+        yield f"these services run programs that must be installed on each host: {', '.join(names)}"
+    for record in workloads:
+        for mount in (mount for mount in record.spec.volumes if mount.on_drive or mount.host_path):
+            subject = f"the external volume at {mount.mount_path}" if mount.on_drive else f"host path {mount.host_path}"
+            yield f"{subject} of service {record.name} is neither replicated nor backed up"

@@ -1,0 +1,74 @@
+"""Later volumes inherit a project's protection, without blocking a deployment or overriding a user's choice."""
+
+from dataclasses import replace
+
+import pytest
+
+from cloudless.core import keys, model
+from cloudless.core.identity.privileges import get_namespace_settings
+from cloudless.core.project_protection.inheritance import plan_late_protections
+from cloudless.core.project_protection.standby_plan import INHERITED_SETTINGS, merge_exclusions, plan_standbys
+from cloudless.core.standbys.protection_requests import plan_protection, plan_protection_removal
+from cloudless.errors import Conflict, NotFound
+from tests.unit.core.project_protection.project import Project
+from tests.unit.core.what_if.scenario import DATA, FEATURES, HOSTS
+
+
+def reconcile(project):
+    project.commit(list(plan_late_protections(project.machine)))
+    return project.volume.protection
+
+
+def test_a_new_volume_is_protected_and_fenced_before_its_first_task_starts():
+    project = Project().inherit().add_database(on=HOSTS)
+    (task,) = project.machine.tasks.values()
+    assert (project.volume.protection, task.desired.protected_volume_ids) == (INHERITED_SETTINGS, (project.volume.id,))
+    assert task.desired.fence is not None
+
+
+@pytest.mark.parametrize("obstacle", ["excluded", "no-btrfs", "pinned", "two-coordinators"])
+def test_a_volume_that_cannot_have_a_standby_starts_without_a_fence(obstacle):
+    project = Project().inherit(excluded_volumes=("data",) * (obstacle == "excluded"))
+    for host in HOSTS if obstacle == "no-btrfs" else ():
+        capabilities = tuple(name for name in FEATURES if name != "protect-volumes")
+        project.put(keys.node_info(host), replace(project.machine.nodes[host].info, capabilities=capabilities))
+    if obstacle == "two-coordinators":
+        project.delete(keys.coordinator("h3"))
+    project.add_database(on=HOSTS, placement=model.Placement(zones=("b",) * (obstacle == "pinned")))
+    assert [task.desired.fence for task in project.machine.tasks.values()] == [None]
+    assert reconcile(project.back_up()) is None
+
+
+def test_a_volume_with_data_is_converted_only_after_a_verified_backup():
+    project = Project().inherit().add_database()
+    assert reconcile(project) is None
+    assert reconcile(project.back_up(verified_at_ms=0)) is None
+    assert reconcile(project.back_up()) == INHERITED_SETTINGS
+    assert not list(plan_late_protections(project.machine))
+
+
+def test_a_conversion_does_not_interrupt_a_deployment():
+    project = Project().inherit().add_database().back_up()
+    project.deploy("web", on=())
+    assert reconcile(project) is None
+    project.settle()
+    assert reconcile(project) == INHERITED_SETTINGS
+
+
+def test_unprotect_excludes_a_volume_until_it_is_protected_again():
+    project = Project().inherit().add_database(on=HOSTS).back_up()
+    project.commit([plan_protection_removal(project.machine, "default", "data")])
+    assert reconcile(project) is None
+    project.commit([plan_protection(project.machine, "default", "data", {"failover": model.FailoverMode.AUTO}).change])
+    assert get_namespace_settings(project.machine, "default").excluded_volumes == ()
+
+
+def test_volumes_that_share_a_node_are_planned_and_excluded_together():
+    view = Project().add_database(volumes=(DATA, replace(DATA, name="log", claim="log", mount_path="/log"))).machine
+    (standby,) = plan_standbys(view, "default", ())
+    assert (standby.volumes, standby.action, standby.restarted_workloads) == (("data", "log"), "protect", ("db",))
+    with pytest.raises(Conflict, match="same node as data"):
+        merge_exclusions(view, "default", (), ["log"])
+    with pytest.raises(NotFound, match="no volume"):
+        merge_exclusions(view, "default", (), ["typo"])
+    assert merge_exclusions(view, "default", ["data"], ["log"]) == ("data", "log")
