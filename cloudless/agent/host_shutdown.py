@@ -8,7 +8,7 @@ The sessions, the service network and the task runner keep running during these 
 3. If load balancers are configured, they get time to notice the failing health check. The node's proxy then closes its
    ports and finishes its requests.
 4. The frontend tasks, and then all other tasks, are drained and stopped as in a rollout. They resume after the boot,
-   unless their restart policy is NEVER.
+   unless their restart policy is NEVER and the shutdown was not requested by `node reboot`.
 5. The standbys of protected volumes receive the last writes, and take over if their failover is automatic.
 
 Every step has a time limit, so the shutdown also completes without a coordinator or without Docker.
@@ -23,6 +23,7 @@ from dataclasses import dataclass, replace
 
 from loguru import logger
 
+from cloudless.adapters.host.shutdown_detection import is_reboot_planned
 from cloudless.agent.network.service_network import ServiceNetwork
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.runner import TaskRunner
@@ -32,6 +33,7 @@ from cloudless.core.model.service import resolve_drain_timeout_s
 from cloudless.core.network.map.local_task_endpoints import DRAIN_MAX_S, find_request_wait_s
 from cloudless.core.network.service_map import ServiceMap
 from cloudless.core.network.shutdown_order import awaits_replacement, find_service, is_frontend
+from cloudless.core.tasks.state_machine import PLANNED_REBOOT
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.errors import CloudlessError
 from cloudless.ports import Clock
@@ -121,8 +123,9 @@ class HostShutdown:
         if not tasks:
             return
         logger.info("stopping {} tasks", len(tasks))
+        reason = PLANNED_REBOOT if is_reboot_planned() else ""
         for task in tasks:
-            self.runner.interrupt(task.id)
+            self.runner.interrupt(task.id, reason)
         await self.clock.sleep(POLL_S)
         limit_s = max(map(self._find_stop_limit_s, tasks))
         await self._wait_until(lambda: not any(self._is_awaited(task.id) for task in tasks), limit_s)

@@ -12,6 +12,8 @@ from pathlib import Path
 
 SYSTEMD_RUN_DIR = Path("/run/systemd/system")
 """This directory exists if the host was booted with systemd."""
+PLANNED_REBOOT_FILE = Path("/run/cloudless-planned-reboot")
+"""`node reboot` creates this file, which the reboot removes."""
 SYSTEMCTL_TIMEOUT_S = 5.0
 _RUNNING_STATES = frozenset({"running", "degraded", "starting", "initializing", "maintenance"})
 _REBOOT_TARGETS = frozenset({"reboot.target", "kexec.target", "soft-reboot.target"})
@@ -33,6 +35,10 @@ def detect_host_state(booted: Path = SYSTEMD_RUN_DIR, program: str = "systemctl"
         return HostState.RUNNING if state in _RUNNING_STATES else HostState.UNKNOWN
     jobs = _query(program, "list-jobs", "--no-legend", "--full")
     return HostState.POWERING_OFF if _REBOOT_TARGETS.isdisjoint(jobs) else HostState.REBOOTING
+
+
+def is_reboot_planned() -> bool:
+    return PLANNED_REBOOT_FILE.exists()
 
 
 def _query(*command: str) -> list[str]:

@@ -358,9 +358,9 @@ class TaskRunner:
         """Stop a task without a request from a coordinator. The task is not restarted."""
         self._post_event(task_id, StopRequested(reason))
 
-    def interrupt(self, task_id: str) -> None:
-        """Stop a running task because the host is shutting down. Call `suspend_starts` first."""
-        self._post_event(task_id, Interrupted())
+    def interrupt(self, task_id: str, reason: str = "") -> None:
+        """Restart a running task. For a shutdown of the host, call `suspend_starts` first."""
+        self._post_event(task_id, Interrupted(reason))
 
     def suspend_starts(self) -> None:
         """Start no more attempts. The next agent process starts the tasks that are still assigned."""

@@ -31,7 +31,12 @@ LISTED_NODES_MAX = 5
         "add": (
             "cloudless.cli.commands.node_add:add",
             "Install cloudless on hosts over SSH and add them to the cluster.",
-        )
+        ),
+        "reboot": ("cloudless.cli.commands.hosts.reboot:reboot", "Reboot hosts over SSH, one at a time."),
+        "retire": (
+            "cloudless.cli.commands.hosts.retire:retire",
+            "Move everything off a host, remove it and uninstall cloudless.",
+        ),
     },
 )
 def node() -> None:

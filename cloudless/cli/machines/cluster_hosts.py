@@ -132,6 +132,12 @@ class ClusterHosts:
             target = f"{self._access.user}@{target.rpartition('@')[2]}"
         return SshTarget(target, read_options(self._access.options) or remembered.options)
 
+    def list_services(self, machine: Machine) -> dict[str, str]:
+        """Return the name of each installed or uninstalled service of a machine that belongs to this cluster."""
+        assert machine.host is not None
+        found = {**machine.host.former, **machine.host.installed}
+        return {role: name for role, name in found.items() if not self._check_certificate(machine, role, name)}
+
     def close(self) -> None:
         for connection in self._connections:
             connection.close()
@@ -200,13 +206,18 @@ def open_cluster_hosts(options: Options, access: SshAccess) -> Iterator[ClusterH
 
 def read_directories(machine: Machine, role: str) -> tuple[str, str]:
     """Return the data directory and the identity directory of a service on a remote host."""
-    text = _read_lines(machine, f"/etc/cloudless/{role}.env", "/CLOUDLESS_(DATA|IDENTITY)_DIR *=/p")
-    try:
-        settings = parse_env_file("\n".join(line for line in text.splitlines() if "CLOUDLESS_" in line))
+    data_dir = read_setting(machine, role, "DATA_DIR") or str(_DEFAULT_DATA_DIRS[role])
+    return data_dir, read_setting(machine, role, "IDENTITY_DIR") or f"{data_dir}/identity"
+
+
+def read_setting(machine: Machine, role: str, name: str) -> str:
+    """Return one setting of a service on a remote host, or "" if it is not set. `name` has no prefix."""
+    path, variable = f"/etc/cloudless/{role}.env", f"CLOUDLESS_{name}"
+    lines = _read_lines(machine, path, f"/{variable} *=/p").splitlines()
+    try:  # The output may also contain a login banner.
+        return parse_env_file("\n".join(line for line in lines if variable in line)).get(variable, "")
     except ValueError as error:
-        raise Conflict(f"cannot read /etc/cloudless/{role}.env on {machine.ssh.target}: {error}") from error
-    data_dir = settings.get("CLOUDLESS_DATA_DIR") or str(_DEFAULT_DATA_DIRS[role])
-    return data_dir, settings.get("CLOUDLESS_IDENTITY_DIR") or f"{data_dir}/identity"
+        raise Conflict(f"cannot read {path} on {machine.ssh.target}: {error}") from error
 
 
 def _read_lines(machine: Machine, path: str, selector: str) -> str:

@@ -94,6 +94,24 @@ class Ssh:
                 on_line(line.decode(errors="replace").rstrip())
         return process.returncode
 
+    def pipe(self, command: str, receiver: Ssh, receiver_command: str) -> CommandResult:
+        """Stream the output of a command through this machine into a command on another host."""
+        with (
+            tempfile.TemporaryFile() as errors,
+            subprocess.Popen(
+                self._build_command(command), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors
+            ) as sender,
+        ):
+            assert sender.stdout is not None
+            arguments = receiver._build_command(receiver_command)
+            code = subprocess.call(arguments, stdin=sender.stdout, stdout=errors, stderr=errors)
+            sender.stdout.close()
+            if code:
+                sender.terminate()
+            code = code or sender.wait()
+            errors.seek(0)
+            return CommandResult(code, "", errors.read().decode(errors="replace"))
+
     def close(self) -> None:
         """Close the SSH connection if it is open."""
         arguments = ["ssh", *self._connection_options(), "-O", "exit", "--", self.target]

@@ -51,10 +51,6 @@ def remember_targets(settings: ConnectionSettings, machines: Iterable[Machine]) 
         _save(settings, load_targets(settings) | added)
 
 
-def forget_target(settings: ConnectionSettings, name: str) -> None:
-    _save(settings, {other: target for other, target in load_targets(settings).items() if other != name})
-
-
 def _save(settings: ConnectionSettings, targets: Mapping[str, SshTarget]) -> None:
     if (context := settings.find_context()) is None or targets == load_targets(settings):
         return

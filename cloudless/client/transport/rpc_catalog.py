@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from cloudless.rpc.v1 import names_pb2
     from cloudless.rpc.v1 import network_pb2
     from cloudless.rpc.v1 import node_pb2
+    from cloudless.rpc.v1 import node_storage_pb2
     from cloudless.rpc.v1 import notification_pb2
     from cloudless.rpc.v1 import project_pb2
     from cloudless.rpc.v1 import project_protection_pb2
@@ -122,6 +123,7 @@ LIST_NODES: Method[node_pb2.ListNodesRequest, node_pb2.ListNodesResponse] = Meth
 GET_NODE: Method[node_pb2.GetNodeRequest, node_pb2.GetNodeResponse] = Method("NodeService/GetNode", "node")
 UPDATE_NODE: Method[node_pb2.UpdateNodeRequest, node_pb2.UpdateNodeResponse] = Method("NodeService/UpdateNode", "node")
 REMOVE_NODE: Method[node_pb2.RemoveNodeRequest, node_pb2.RemoveNodeResponse] = Method("NodeService/RemoveNode", "node")
+RELOCATE_REPOSITORY: Method[node_storage_pb2.RelocateRepositoryRequest, node_storage_pb2.RelocateRepositoryResponse] = Method("NodeStorageService/RelocateRepository", "node_storage")
 SET_DESTINATION: Method[notification_pb2.SetDestinationRequest, notification_pb2.SetDestinationResponse] = Method("NotificationService/SetDestination", "notification", attempt_s=20.0)
 LIST_DESTINATIONS: Method[notification_pb2.ListDestinationsRequest, notification_pb2.ListDestinationsResponse] = Method("NotificationService/ListDestinations", "notification")
 TEST_DESTINATION: Method[notification_pb2.TestDestinationRequest, notification_pb2.TestDestinationResponse] = Method("NotificationService/TestDestination", "notification", repeatable=False, attempt_s=40.0)

@@ -99,6 +99,7 @@ LAZY_HANDLERS: dict[tuple[str, str], str] = {
     ("images", "UpdateImage"): "registry_images.handlers.ImageUpdateHandlers",
     ("images", "SetImageNotices"): "registry_images.handlers.ImageUpdateHandlers",
     ("node_storage", "RelayRepositoryOperation"): "storage.node_storage.NodeStorage",
+    ("node_storage", "RelocateRepository"): "volume_backups.relocation.RelocationHandler",
     ("notifications", "SetDestination"): "automation.notifications.NotificationHandlers",
     ("notifications", "ListDestinations"): "automation.notifications.NotificationHandlers",
     ("notifications", "TestDestination"): "automation.notifications.NotificationHandlers",

@@ -25,6 +25,7 @@ from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.external_access.node_network_status import redact_faults
 from cloudless.core.manifest.names import LABEL_DESCRIPTION, LABEL_LENGTH_MAX, is_label_name
 from cloudless.core.model import NodeInfo, NodeSpec, TaskDesired
+from cloudless.core.model.node import REBOOT_LABEL
 from cloudless.core.model.storage.standby_download import redact_download_failure
 from cloudless.core.orchestration import summarize_node
 from cloudless.core.orchestration.volumes.image_volumes import has_database
@@ -251,6 +252,8 @@ def _build_spec(spec: NodeSpec, request: pb.UpdateNodeRequest, now_ms: int, leve
         labels = {key: value for key, value in spec.labels.items() if key not in request.remove_labels}
         spec = replace(spec, labels=labels | dict(request.set_labels))
         actions.append("label")
+    if not spec.cordoned or request.draining:  # An uncordon or a drain ends an interrupted `node reboot`.
+        spec = replace(spec, labels={key: value for key, value in spec.labels.items() if key != REBOOT_LABEL})
     if request.set_taints or request.remove_taints:
         spec = replace(spec, taints=change_taints(spec.taints, request.set_taints, request.remove_taints))
         actions.append("taint " + (", ".join(map(describe_taint, spec.taints)) or "none"))

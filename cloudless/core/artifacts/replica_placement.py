@@ -45,6 +45,17 @@ def list_stable_holders(view: View, version: ArtifactVersion) -> list[str]:
     return [node_id for node_id in list_reachable(view, version) if not view.nodes[node_id].spec.draining]
 
 
+def list_required_holders(view: View, stored: StoredArtifact) -> list[str]:
+    """Return the nodes whose removal would leave some version without a stable holder."""
+    required = {
+        holder.node_id
+        for version in stored.record.versions
+        for holder in version.holders
+        if find_node(view, holder) is not None and set(list_stable_holders(view, version)) <= {holder.node_id}
+    }
+    return sorted(required)
+
+
 def is_replicated(view: View, version: ArtifactVersion) -> bool:
     """Return whether `version` has the required number of copies."""
     staying = sum(not node.spec.draining for node in view.nodes.values())

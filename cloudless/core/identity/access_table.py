@@ -134,6 +134,7 @@ RPC_RULES: dict[str, Rule] = {
     "cloudless.rpc.v1.NodeService/UpdateNode": Rule(people=Role.OPERATOR, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.NodeService/RemoveNode": Rule(people=Role.OPERATOR, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.NodeStorageService/RelayRepositoryOperation": Rule(machines=(Role.AGENT,), own=True),
+    "cloudless.rpc.v1.NodeStorageService/RelocateRepository": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.AgentStorageService/RunRepositoryOperation": Rule(machines=(Role.COORDINATOR,)),
     "cloudless.rpc.v1.NotificationService/SetDestination": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.NotificationService/ListDestinations": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),

@@ -19,6 +19,9 @@ Two rules apply to every condition. A task stays on the node that stores its dat
 and will probably recover. Nothing is evicted while most nodes have the same condition, because the cause is then
 probably shared and the remaining nodes would be overloaded.
 
+During `node reboot`, the node's conditions are ignored. All tasks are replaced except for those that `stays_for_reboot`
+selects, and those of per-node workloads.
+
 This module only selects the tasks. `slot_reconciler` moves them as it does for a drain, so the old task is stopped when
 its replacement is available. Unlike a drain, a condition never stops a task for which no other node is found.
 """
@@ -41,6 +44,7 @@ from cloudless.core.state.cluster_view import Node, Task, View
 
 RUNTIME_GRACE_S = 30.0
 """How long a node must report a runtime failure before its tasks are replaced. A Docker restart takes less time."""
+_NETWORK_FILE_SYSTEMS = frozenset({"nfs", "nfs4", "cifs", "smb3"})
 _VIRTUAL_DIRS = ("/dev/", "/proc/", "/run/", "/sys/", "/var/run/")
 """Host paths in these directories contain no lasting data. An example is the Docker socket."""
 
@@ -63,6 +67,11 @@ UNAFFECTED = Eviction()
 def plan_eviction(view: View, record: WorkloadRecord, task: Task, unreachable_s: Mapping[str, float]) -> Eviction:
     """Return the effect of a node's conditions on an active task. An unreachable node has no current conditions."""
     node = view.nodes.get(task.desired.node_id)
+    if node is not None and node.in_planned_reboot:
+        # A task with `stopAfter` may still run on an unreachable node, and must never run twice.
+        may_overlap = not node.reachable and task.desired.spec.stop_after_s
+        stays = record.spec.mode is WorkloadMode.PER_NODE or stays_for_reboot(task) or may_overlap
+        return UNAFFECTED if stays else Eviction(reason=f"node {node.id} is being rebooted")
     if node is None or not node.conditions:
         return UNAFFECTED
     evictions = [
@@ -111,6 +120,18 @@ def has_unmanaged_data(task: Task) -> bool:
         return True
     writable = (volume for volume in task.desired.spec.volumes if not volume.read_only and not volume.on_drive)
     return any(volume.host_path and not f"{volume.host_path}/".startswith(_VIRTUAL_DIRS) for volume in writable)
+
+
+def has_docker_data(task: Task) -> bool:
+    """Return whether a task mounts a Docker volume that may be empty or missing on other nodes."""
+    volumes = (volume for volume in task.desired.spec.volumes if volume.volume_name or volume.driver)
+    return any(volume.driver_options.get("type") not in _NETWORK_FILE_SYSTEMS for volume in volumes)
+
+
+def stays_for_reboot(task: Task) -> bool:
+    """Return whether a replacement on another node would lack the task's data, or run a job twice concurrently."""
+    has_data = task.desired.volume_ids or has_unmanaged_data(task) or has_docker_data(task)
+    return bool(has_data or task.desired.run or is_run_once_job(task))
 
 
 def describe_condition(node_id: str, condition: NodeCondition) -> str:

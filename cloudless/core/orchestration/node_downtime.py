@@ -39,6 +39,8 @@ def return_grace_s(node: Node | None) -> float:
     """Return how long to wait for an unreachable node that is expected back, before its image volumes are abandoned."""
     if node is None or node.info is None:
         return 0.0
+    if node.in_planned_reboot:
+        return float("inf")
     if shutdown := find_shutdown(node.info.conditions):
         return REBOOT_GRACE_S if shutdown.transient else POWER_OFF_GRACE_S
     # A returning agent clears its conditions a moment before the leader marks the node as reachable.

@@ -280,6 +280,8 @@ def _build_occupant(
     lost_after_s, runtime_failed = record.spec.lost_after_s, find_runtime_failure(view, task) is not None
     if absent_s is not None and task.wanted and IMAGE_VOLUME in task.desired.volume_ids:
         lost_after_s = max(lost_after_s, return_grace_s(node))
+    if absent_s is not None and node is not None and node.retains(task):
+        lost_after_s = math.inf
     if runtime_failed and not task.wanted:
         absent_s = runtime_downtime_s(task.desired.node_id, unreachable_s)
         # `stopAfter` promises that the task never runs twice, and the agent cannot enforce it without the runtime.

@@ -165,7 +165,7 @@ class FreeCapacity:
         node = self.nodes.get(task.desired.node_id)
         if node is None:
             return True
-        if node.records.reachable:
+        if node.records.reachable or node.records.retains(task):
             return False
         workload = self._view.workloads.get((task.desired.namespace, task.desired.workload))
         lost_after_s = workload.record.spec.lost_after_s if workload else 0.0

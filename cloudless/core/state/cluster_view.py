@@ -35,6 +35,7 @@ from cloudless.core.model import (
     TokenRecord,
     WorkloadRecord,
 )
+from cloudless.core.model.node import REBOOT_LABEL
 from cloudless.core.model.node_condition import RUNTIME_FAILURES
 from cloudless.core.state.store_events import StoredEntry
 from cloudless.core.tasks.state_transitions import is_final
@@ -72,6 +73,14 @@ class Node:
     def schedulable(self) -> bool:
         """Whether new tasks may be placed on this node."""
         return self.reachable and self.info is not None and not (self.spec.cordoned or self.spec.draining)
+
+    @property
+    def in_planned_reboot(self) -> bool:
+        return self.spec.cordoned and REBOOT_LABEL in self.spec.labels
+
+    def retains(self, task: Task) -> bool:
+        """Return whether a task waits for the node's planned reboot, however long it takes, instead of being lost."""
+        return self.in_planned_reboot and task.wanted and not (task.desired.run or task.desired.protected_volume_ids)
 
     @property
     def labels(self) -> Mapping[str, str]:

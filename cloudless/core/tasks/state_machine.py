@@ -69,6 +69,8 @@ BACKOFF_MAX_S = 60.0
 
 RESTARTED = "restarted by a user"
 INTERRUPTED = "interrupted by a shutdown of the host"
+PLANNED_REBOOT = "interrupted by a planned reboot of the host"
+"""This reason is stored in the journal and compared after the boot, so it must not be reworded."""
 FENCE_EXPIRED = "stopped by the fence of a protected volume, because the node lost contact with the coordinators"
 RESULT_UNKNOWN = "the task's journal entry was lost, so it is unknown whether it finished or the watchdog stopped it"
 
@@ -461,9 +463,11 @@ def _backoff_over(task: LocalTask, event: BackoffOver, now: Moment) -> Outcome:
 def _may_resume(task: LocalTask) -> bool:
     """Return whether an interrupted task starts again.
 
-    A volume fence overrides the restart policy of a replica, but not of a run, which may be unsafe to repeat.
+    A volume fence and `node reboot` override the restart policy of a replica, but not of a run, which may be unsafe to
+    repeat.
     """
-    if (task.fence_expired or task.desired.fence is not None) and not task.desired.run:
+    is_fenced = task.fence_expired or task.desired.fence is not None
+    if (is_fenced or task.unhealthy == PLANNED_REBOOT) and not task.desired.run:
         return True
     return task.desired.spec.restart_policy.condition is not RestartCondition.NEVER
 

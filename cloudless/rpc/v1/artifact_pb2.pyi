@@ -403,6 +403,7 @@ class Artifact(_message.Message):
     IMAGE_ID_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
     LOST_FIELD_NUMBER: _builtins.int
+    REQUIRED_NODE_IDS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     kind: _objects_pb2.ArtifactKind.ValueType
     name: _builtins.str
@@ -427,6 +428,10 @@ class Artifact(_message.Message):
     def used_by(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The workloads that use any version of the artifact."""
 
+    @_builtins.property
+    def required_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The nodes that store a retained version of which no other reachable, undrained node has a copy. Since 0.12."""
+
     def __init__(
         self,
         *,
@@ -445,10 +450,11 @@ class Artifact(_message.Message):
         image_id: _builtins.str = ...,
         revision: _builtins.int = ...,
         lost: _builtins.bool = ...,
+        required_node_ids: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "files", b"files", "image_id", b"image_id", "kind", b"kind", "lost", b"lost", "name", b"name", "namespace", b"namespace", "node_ids", b"node_ids", "pushed_at_ms", b"pushed_at_ms", "pushed_by", b"pushed_by", "replicated", b"replicated", "revision", b"revision", "size_bytes", b"size_bytes", "used_by", b"used_by", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "files", b"files", "image_id", b"image_id", "kind", b"kind", "lost", b"lost", "name", b"name", "namespace", b"namespace", "node_ids", b"node_ids", "pushed_at_ms", b"pushed_at_ms", "pushed_by", b"pushed_by", "replicated", b"replicated", "required_node_ids", b"required_node_ids", "revision", b"revision", "size_bytes", b"size_bytes", "used_by", b"used_by", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

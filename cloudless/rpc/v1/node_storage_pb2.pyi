@@ -3,6 +3,8 @@
 isort:skip_file
 File operations on the restic repositories that nodes store for each other. All file contents are encrypted by restic."""
 
+from cloudless.rpc.v1 import common_pb2 as _common_pb2
+from cloudless.rpc.v1 import objects_pb2 as _objects_pb2
 from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -18,6 +20,59 @@ else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
 DESCRIPTOR: _descriptor.FileDescriptor
+
+@_typing.final
+class RelocateRepositoryRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    REPOSITORY_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    AGENT_ID_FIELD_NUMBER: _builtins.int
+    node_id: _builtins.str
+    """The node and the disk that have the copy."""
+    agent_id: _builtins.str
+    @_builtins.property
+    def options(self) -> _common_pb2.WriteOptions: ...
+    @_builtins.property
+    def repository(self) -> _objects_pb2.BackupRepository:
+        """The record as it was listed before the copy started. The request is rejected if it has changed since."""
+
+    def __init__(
+        self,
+        *,
+        options: _common_pb2.WriteOptions | None = ...,
+        repository: _objects_pb2.BackupRepository | None = ...,
+        node_id: _builtins.str = ...,
+        agent_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options", "repository", b"repository"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "node_id", b"node_id", "options", b"options", "repository", b"repository"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RelocateRepositoryRequest: _TypeAlias = RelocateRepositoryRequest  # noqa: Y015
+
+@_typing.final
+class RelocateRepositoryResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RelocateRepositoryResponse: _TypeAlias = RelocateRepositoryResponse  # noqa: Y015
 
 @_typing.final
 class RelayRepositoryOperationRequest(_message.Message):

@@ -39,6 +39,11 @@ class NodeStorageServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_node__storage__pb2.RelayRepositoryOperationRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_node__storage__pb2.RepositoryData.FromString,
                 _registered_method=True)
+        self.RelocateRepository = channel.unary_unary(
+                '/cloudless.rpc.v1.NodeStorageService/RelocateRepository',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_node__storage__pb2.RelocateRepositoryRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_node__storage__pb2.RelocateRepositoryResponse.FromString,
+                _registered_method=True)
 
 
 class NodeStorageServiceServicer:
@@ -51,6 +56,13 @@ class NodeStorageServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def RelocateRepository(self, request, context):
+        """Record that a repository's files have been copied to another node, which stores it from now on. Since 0.12.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_NodeStorageServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -58,6 +70,11 @@ def add_NodeStorageServiceServicer_to_server(servicer, server):
                     servicer.RelayRepositoryOperation,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_node__storage__pb2.RelayRepositoryOperationRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_node__storage__pb2.RepositoryData.SerializeToString,
+            ),
+            'RelocateRepository': grpc.unary_unary_rpc_method_handler(
+                    servicer.RelocateRepository,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_node__storage__pb2.RelocateRepositoryRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_node__storage__pb2.RelocateRepositoryResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -87,6 +104,33 @@ class NodeStorageService:
             '/cloudless.rpc.v1.NodeStorageService/RelayRepositoryOperation',
             cloudless_dot_rpc_dot_v1_dot_node__storage__pb2.RelayRepositoryOperationRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_node__storage__pb2.RepositoryData.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RelocateRepository(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.NodeStorageService/RelocateRepository',
+            cloudless_dot_rpc_dot_v1_dot_node__storage__pb2.RelocateRepositoryRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_node__storage__pb2.RelocateRepositoryResponse.FromString,
             options,
             channel_credentials,
             insecure,

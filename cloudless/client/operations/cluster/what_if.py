@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cloudless.client.transport.rpc_catalog import PREDICT_LOSS
+from cloudless.client.transport.rpc_catalog import PREDICT_DRAIN, PREDICT_LOSS
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.loss_report import LossReport
 from cloudless.errors import MethodNotAllowed
 from cloudless.rpc.loss_reports import decode_report
 from cloudless.rpc.v1.common_pb2 import ReadOptions
-from cloudless.rpc.v1.what_if_pb2 import PredictLossRequest
+from cloudless.rpc.v1.what_if_pb2 import PredictDrainRequest, PredictDrainResponse, PredictLossRequest
 
 
 def predict_losses(client: Client, lose: Sequence[str] = (), read: ReadOptions | None = None) -> tuple[LossReport, ...]:
@@ -23,3 +23,8 @@ def predict_losses(client: Client, lose: Sequence[str] = (), read: ReadOptions |
             hint="upgrade the coordinators",
         ) from error
     return tuple(map(decode_report, response.reports))
+
+
+def predict_drain(client: Client, node_id: str) -> PredictDrainResponse:
+    """Return the effects of draining a node now. Coordinators older than 0.11 raise MethodNotAllowed."""
+    return client.call(PREDICT_DRAIN, PredictDrainRequest(node_id=node_id))

@@ -28,6 +28,7 @@ from cloudless.core.artifacts.replica_placement import (
     is_lost,
     is_replicated,
     list_reachable,
+    list_required_holders,
     list_sources,
     plan_holder_updates,
 )
@@ -206,6 +207,7 @@ def to_artifact(view: View, stored: StoredArtifact, uses: Uses) -> pb.Artifact:
         node_ids=sorted(list_reachable(view, newest)),
         lost=is_lost(view, newest),
         replicated=is_replicated(view, newest),
+        required_node_ids=list_required_holders(view, stored),
         versions=len(record.versions),
         used_by=list_users(uses, stored),
         image_id=newest.image_id,

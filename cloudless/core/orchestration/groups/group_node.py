@@ -24,7 +24,7 @@ from dataclasses import dataclass
 
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.core.model import WorkloadRecord
-from cloudless.core.orchestration.condition_evictions import has_unmanaged_data, plan_eviction
+from cloudless.core.orchestration.condition_evictions import has_docker_data, has_unmanaged_data, plan_eviction
 from cloudless.core.orchestration.groups.members import list_group_members
 from cloudless.core.orchestration.placement_requests import build_placement_request
 from cloudless.core.orchestration.task_inventory import tasks_of
@@ -38,7 +38,6 @@ from cloudless.core.tasks.task_template import build_task_spec
 
 _EXCLUSIONS = frozenset({"region", "zone", "node-selector", "node-affinity", "device"})
 """The obstacles that permanently exclude a workload from a node. For any other obstacle, a member waits."""
-_NETWORK_FILE_SYSTEMS = frozenset({"nfs", "nfs4", "cifs", "smb3"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +99,7 @@ def _inspect_member(
     slots = range(max(1, record.spec.replicas))  # The volumes of a stopped workload count too.
     places = (find_slot_binding(view, record, template, slot, unreachable_s).place for slot in slots)
     data_nodes = frozenset(place.node_id for place in places if place is not None)
-    data_nodes |= {task.desired.node_id for task in tasks if has_unmanaged_data(task) or _has_docker_data(task)}
+    data_nodes |= {task.desired.node_id for task in tasks if has_unmanaged_data(task) or has_docker_data(task)}
     request = build_placement_request(record, template, record.name)
     excluded_nodes = _list_excluded_nodes(request, capacity)
     tainted_nodes = frozenset(node.id for node in capacity.nodes.values() if taints(request, node.group.node_class))
@@ -110,12 +109,6 @@ def _inspect_member(
         task_ages[task.desired.node_id] = task.desired_create_revision
     bound_nodes = data_nodes or (allowed_nodes if excluded_nodes and len(allowed_nodes) == 1 else frozenset())
     return _Member(data_nodes, excluded_nodes, tainted_nodes, bound_nodes, task_ages)
-
-
-def _has_docker_data(task: Task) -> bool:
-    """Return whether a task mounts a Docker volume that may be empty or missing on other nodes."""
-    volumes = (volume for volume in task.desired.spec.volumes if volume.volume_name or volume.driver)
-    return any(volume.driver_options.get("type") not in _NETWORK_FILE_SYSTEMS for volume in volumes)
 
 
 def _list_staying_tasks(

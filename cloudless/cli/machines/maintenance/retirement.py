@@ -1,0 +1,210 @@
+"""Take a host out of the cluster permanently (`node retire`).
+
+The steps are:
+
+1. Move the unprotected volumes and the backups, drain the node, and wait until the cluster no longer needs it.
+2. Check again that nothing is left. Up to this point, `node uncordon` returns the host to service.
+3. Uninstall the agent, remove the coordinator from the cluster, and revoke both identities.
+4. Uninstall the coordinator, close the other hosts' firewalls, and remove the node.
+5. Remove the program, and the data if requested.
+
+Every step is idempotent and is derived from the current state. A dead host skips the steps that need SSH.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from cloudless.cli.install.service_paths import AGENT, COORDINATOR
+from cloudless.cli.machines.cluster_hosts import ClusterHost, ClusterHosts, list_hosts, read_setting
+from cloudless.cli.machines.maintenance import host_cleanup
+from cloudless.cli.machines.maintenance import retirement_plan as checks
+from cloudless.cli.machines.maintenance.backup_transfer import move_backups
+from cloudless.cli.machines.maintenance.plan import HostPlan, explain_failure, format_names
+from cloudless.cli.machines.preparation.firewall import remove_peer_rules
+from cloudless.cli.machines.remote_host import Machine
+from cloudless.cli.options.client_options import Options
+from cloudless.client.operations.identities import list_identities, revoke_identity
+from cloudless.client.operations.maintenance import health, retirement
+from cloudless.client.operations.maintenance.node_contents import NodeContents, read_contents
+from cloudless.client.operations.node_drain import wait_drained
+from cloudless.client.operations.nodes import cordon_node, drain_node
+from cloudless.client.progress import report, warn
+from cloudless.client.transport.sync_client import Client
+from cloudless.core.discovery.addresses import split_address
+from cloudless.errors import CloudlessError, Conflict, NotFound, Unavailable
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RetirementRequest:
+    name: str
+    delete_data: bool
+    abandon_data: bool
+    timeout_s: float
+
+
+class HostRetirement:
+    """A single run of `node retire`. Call `plan` before `run`."""
+
+    def __init__(self, options: Options, client: Client, hosts: ClusterHosts, request: RetirementRequest) -> None:
+        self._options = options
+        self._client = client
+        self._hosts = hosts
+        self._request = request
+        self._host = self._get_host()
+        self._others = [host for host in hosts.hosts.values() if host.name != self._host.name]
+        self._machine: Machine | None = None
+        self._services = self._host.ids
+        self._directories: list[str] = []
+
+    def plan(self) -> HostPlan:
+        """Check the host and the cluster without changing anything. Raises Conflict if the host cannot be retired."""
+        health.require_maintenance_support(self._client, "node retire")
+        ssh_warnings = self._connect()
+        contents, has_ssh = read_contents(self._client, self._host.name), self._machine is not None
+        plan = checks.plan_departure(
+            self._client, self._host, contents, has_ssh=has_ssh, abandon_data=self._request.abandon_data
+        )
+        plan.warnings.extend(ssh_warnings)
+        if self._host.ids:
+            plan.steps.append("Remove the host from the cluster and from the firewall rules of the other hosts")
+        plan.steps.append("Revoke the host's certificates")
+        if self._machine:
+            self._plan_cleanup(plan, self._machine, contents)
+        return plan
+
+    def run(self) -> None:
+        name, timeout_s = self._host.name, self._request.timeout_s
+        with explain_failure(f"repeat the command to continue, or keep the host with `cloudless node uncordon {name}`"):
+            self._empty_node()
+            self._require_empty()
+        with explain_failure("repeat the command to continue"):
+            self._remove_from_cluster()
+            if self._machine:
+                host_cleanup.remove_program(self._machine, self._directories)
+                if self._request.delete_data:
+                    host_cleanup.delete_data(self._machine, self._services, self._directories)
+            retirement.wait_standbys_replaced(self._client, name, timeout_s)
+
+    def describe_next_step(self) -> str:
+        if self._machine is None:
+            return "run `cloudless status`. If the host still exists, power it off and erase its disk."
+        if self._request.delete_data:
+            return "remove the host's address from DNS, and power the host off."
+        return (
+            "remove the host's address from DNS. Its disk still contains data and keys; delete them with "
+            f"`cloudless node retire {self._host.name} --delete-data`."
+        )
+
+    def _get_host(self) -> ClusterHost:
+        """Look up the host. A host that has already been removed is still known by its identities."""
+        name = self._request.name
+        try:
+            return self._hosts.select([name])[0]
+        except NotFound:
+            identities = (entry for role in (AGENT, COORDINATOR) for entry in list_identities(self._client, role))
+            if all(identity.record.name != name for identity in identities):
+                raise
+            return ClusterHost(name=name)
+
+    def _connect(self) -> list[str]:
+        """Connect to the host, or return a warning if it is dead."""
+        try:
+            self._machine = machine = self._hosts.connect(self._host)
+        except (Unavailable, Conflict) as error:
+            if checks.is_running(self._host):
+                raise
+            if self._request.delete_data and (self._host.ids or isinstance(error, Unavailable)):
+                error.hint = "the data of this host cannot be deleted without SSH access; omit --delete-data"
+                raise
+            return [f"nothing is stopped, uninstalled or deleted on the host: {error.message}"]
+        self._services = self._exclude_other_hosts(self._hosts.list_services(machine))
+        self._directories = host_cleanup.list_data_directories(machine, self._services)
+        if not self._host.address and (address := read_setting(machine, COORDINATOR, "ADVERTISE_ADDR")):
+            self._host = replace(self._host, address=split_address(address)[0])
+        return []
+
+    def _plan_cleanup(self, plan: HostPlan, machine: Machine, contents: NodeContents) -> None:
+        plan.steps.append(f"Uninstall cloudless on {machine.ssh.target}")
+        if self._request.delete_data:
+            host_cleanup.require_deletable(self._directories)
+        action = "Permanently delete" if self._request.delete_data else "Keep"
+        plan.steps.extend(format_names(action + " the data in {}", self._directories))
+        leftovers = checks.name_volumes(contents.leftovers)
+        plan.warnings.extend(format_names("the old or deleted copies of these volumes are not moved: {}", leftovers))
+
+    def _empty_node(self) -> None:
+        client, name, timeout_s = self._client, self._host.name, self._request.timeout_s
+        if not checks.is_agent_online(self._host):
+            return self._move_backups()
+        baseline = health.build_baseline(health.list_defects(client))
+        # These moves precede the cordon, so that a task can start again here if its move fails. The backups precede
+        # the drain, which would start new repositories instead of continuing the existing ones.
+        retirement.move_unprotected_volumes(client, name, timeout_s)
+        self._move_backups()
+        cordon_node(client, name)
+        retirement.move_unprotected_volumes(client, name, timeout_s)  # A deployment may have created more.
+        report(f"draining node {name}")
+        drain_node(client, name)
+        wait_drained(client, name, timeout_s)
+        retirement.wait_redundant(client, name, baseline, timeout_s)
+        self._move_backups()
+
+    def _move_backups(self) -> None:
+        if self._machine:
+            move_backups(self._client, self._hosts, self._machine, self._request.timeout_s)
+
+    def _require_empty(self) -> None:
+        """Repeat the checks before the irreversible steps, because the cluster may have changed since the plan."""
+        host = list_hosts(self._client).get(self._host.name, self._host)
+        if checks.is_agent_online(host) and not (self._machine and host.node and host.node.spec.draining):
+            raise Conflict(f"cannot retire host {host.name}, because it has returned to service in the meantime")
+        contents = read_contents(self._client, host.name)
+        checks.require_no_volumes(host, contents)
+        if not self._request.abandon_data:
+            losses = checks.list_losses(contents, can_copy_artifacts=False, can_copy_backups=False)
+            checks.require_no_losses(host, losses)
+
+    def _remove_from_cluster(self) -> None:
+        host = self._host
+        if self._machine is None:  # Only the records that are removed below contain the address of a dead host.
+            self._close_firewalls()
+        for line in self._uninstall(AGENT):
+            report(line)
+        if host.member:
+            report(f"removing coordinator {host.member.name}")
+            retirement.remove_coordinator(self._options, host.member.name)
+        self._revoke_identities()
+        for line in self._uninstall(COORDINATOR):
+            if not line.startswith("warning:"):  # The uninstaller cannot leave the cluster a second time.
+                report(line)
+        if self._machine:
+            self._close_firewalls()
+        if host.node:
+            retirement.remove_stopped_node(self._client, host.name, self._request.timeout_s)
+
+    def _revoke_identities(self) -> None:
+        names = dict.fromkeys((AGENT, COORDINATOR), self._host.name) | self._services
+        for role, name in self._exclude_other_hosts(names).items():
+            with suppress(NotFound):  # The host never had this role.
+                revoke_identity(self._client, role, name, "the host was retired")
+
+    def _exclude_other_hosts(self, names: dict[str, str]) -> dict[str, str]:
+        return {role: name for role, name in names.items() if all(o.ids.get(role) != name for o in self._others)}
+
+    def _uninstall(self, role: str) -> list[str]:
+        if self._machine is None or role not in self._services:
+            return []
+        self._machine.ssh.open()
+        return host_cleanup.uninstall_service(self._machine, role)
+
+    def _close_firewalls(self) -> None:
+        address = self._host.address
+        if not address or any(host.address == address for host in self._others):
+            return
+        for host in self._others:
+            try:
+                remove_peer_rules(self._hosts.connect(host), address)
+            except CloudlessError as error:
+                warn(f"remove any firewall rules for {address} on host {host.name} yourself: {error.message}")
