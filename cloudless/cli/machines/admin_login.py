@@ -14,19 +14,20 @@ from cloudless.cli.machines.ssh import CommandResult
 from cloudless.cli.options.client_options import Options
 from cloudless.client.identity.contexts import Context, ContextFile
 from cloudless.client.identity.login import sign_in
+from cloudless.core.discovery.addresses import join_address, split_address
 from cloudless.errors import StartupError
 
 DEFAULT_CONTEXT = "default"
 _TOKEN = re.compile(r"cl1\.\S+")
 
 
-def sign_in_to_new_cluster(machine: Machine, person: str, options: Options) -> None:
+def sign_in_to_new_cluster(machine: Machine, person: str, options: Options, address: str = "") -> None:
     """Sign in to the new cluster as an administrator. Also update `options` to select that cluster.
 
     Root on the remote host is already an administrator. The local user may also be one from an earlier attempt. Raises
     StartupError if no token can be obtained, and propagates any error from signing in.
     """
-    remote_context = _find_context(machine)
+    remote_context = _find_context(machine, address)
     file = ContextFile()
     contexts = file.load().contexts.values()
     existing = next((context for context in contexts if context.cluster_id == remote_context["clusterId"]), None)
@@ -36,7 +37,7 @@ def sign_in_to_new_cluster(machine: Machine, person: str, options: Options) -> N
 
 
 def sign_in_to_restored_cluster(
-    machine: Machine, person: str, options: Options, context_name: str, *, select: bool = True
+    machine: Machine, person: str, options: Options, context_name: str, *, select: bool = True, address: str = ""
 ) -> None:
     """Sign in to a restored cluster with a context and a user name of its own.
 
@@ -47,7 +48,7 @@ def sign_in_to_restored_cluster(
     existing = file.load().contexts.get(context_name)
     person = f"{person[:40]}-{context_name}"
     options.ci_credential = None  # It would take precedence, and contains the addresses of the original cluster.
-    context = existing or _enroll(machine, person, _find_context(machine), file, context_name)
+    context = existing or _enroll(machine, person, _find_context(machine, address), file, context_name)
     if select:
         file.save(file.load().use(context.name))
     _apply(machine, context, options)
@@ -59,16 +60,19 @@ def _apply(machine: Machine, selected: Context, options: Options) -> None:
     machine.report(f"you are signed in as {selected.person} (context {selected.name})")
 
 
-def _find_context(machine: Machine) -> Mapping[str, Any]:
+def _find_context(machine: Machine, address: str) -> Mapping[str, Any]:
     """Return the CLI context that the root user has selected on the remote host. Raises StartupError if there is no
-    such context.
+    such context. `address` replaces the API address of a host that is behind NAT or in a private network.
     """
     listed = machine.run(["context", "list", "-o", "json"])
     contexts = [] if listed.code else json.loads(listed.out or "[]")
     current = next((context for context in contexts if context["current"]), None)
     if current is None:
         raise _sign_in_error(listed, "root is not signed in")
-    return dict(current)
+    if not address:
+        return dict(current)
+    enrollment = [join_address(split_address(address)[0], split_address(text)[1]) for text in current["joinAddresses"]]
+    return {**current, "coordinators": [address], "joinAddresses": enrollment}
 
 
 def _enroll(
