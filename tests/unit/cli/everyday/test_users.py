@@ -16,6 +16,15 @@ from tests.unit.coordinator.identity.test_over_tls import Coordinator
 DENIED = 6
 
 
+class StaticCoordinator(Coordinator):
+    """Loads each listener's certificate once, because gRPC can crash if it is replaced during another handshake."""
+
+    async def _listen(self, *args, **kwargs):
+        configurations = iter([super()._configuration()])
+        self._configuration = lambda: next(configurations, None)
+        return await super()._listen(*args, **kwargs)
+
+
 class Team:
     """Runs commands on the laptops of several users."""
 
@@ -39,7 +48,7 @@ class Team:
 
 @pytest.fixture
 async def team(tmp_path, monkeypatch):
-    coordinator = Coordinator(tmp_path, MemoryStore(time.monotonic), 3600)
+    coordinator = StaticCoordinator(tmp_path, MemoryStore(time.monotonic), 3600)
     monkeypatch.setattr(join_tokens, "list_advertised_addresses", lambda _: ())  # There is no cluster service.
     async with coordinator.serving():
         team = Team(coordinator, tmp_path)

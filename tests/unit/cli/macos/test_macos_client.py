@@ -56,7 +56,7 @@ def test_every_module_of_the_client_can_be_imported():
 
 
 def test_the_commands_of_a_laptop_run(run_commands):
-    paths = [path for path in RUNNABLE if path != "logout"]  # `context delete` removes the same context
+    paths = [path for path in RUNNABLE if path != "context delete"]  # `logout` removes the same context
     commands = [*map(build_arguments, paths), ["doctor"], ["cluster", "debug"]]
     results = zip(commands, run_commands(commands), strict=True)
     assert [(words, output) for words, (code, output) in results if code not in (0, 1)] == []
