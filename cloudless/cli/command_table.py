@@ -11,6 +11,10 @@ COMMANDS = {
     "exec": (f"{_COMPOSE}.exec_and_run:exec_", "Run a command in a running service."),
     "rollback": (f"{_COMPOSE}.releases:rollback", "Restore an earlier release of the project."),
     "down": (f"{_COMPOSE}.deploy:down", "Remove the project's services but keep their volumes."),
+    "protect": (
+        "cloudless.cli.commands.protect.project:protect",
+        "Set up backups, standbys and notifications for a project.",
+    ),
     "status": (
         "cloudless.cli.commands.cluster.command_group:status",
         "Show the cluster's health and problems. Same as `cluster status`.",
