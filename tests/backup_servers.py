@@ -17,7 +17,7 @@ from tests.waiting import wait_until
 
 
 @contextmanager
-def s3_server(directory):
+def s3_server(directory, host="127.0.0.1"):
     """Run SeaweedFS. restic creates the bucket. The access key `reader` has the same secret, but cannot write."""
     directory.mkdir(exist_ok=True)
     identities = [
@@ -27,12 +27,12 @@ def s3_server(directory):
     (directory / "s3.json").write_text(json.dumps({"identities": identities}))
     names = [f"{server}.port{suffix}" for server in ("master", "volume", "filer", "s3") for suffix in ("", ".grpc")]
     ports = dict(zip(names, free_ports(len(names)), strict=True))
-    command = [_require("weed"), "server", f"-dir={directory}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3"]
+    command = [_require("weed"), "server", f"-dir={directory}", f"-ip={host}", f"-ip.bind={host}", "-s3"]
     command += ["-s3.config=s3.json", "-s3.port.iceberg=0", "-master.telemetry=false", "-master.peers=none"]
     command += ["-master.volumeSizeLimitMB=64", "-volume.max=50", *(f"-{name}={port}" for name, port in ports.items())]
-    with _serve(command, directory, ports["s3.port"]):
+    with _serve(command, directory, ports["s3.port"], host):
         yield RepositoryAccess(
-            location=f"s3:http://127.0.0.1:{ports['s3.port']}/backups/repository",
+            location=f"s3:http://{host}:{ports['s3.port']}/backups/repository",
             password="the-test-password",
             s3_access_key_id="admin",
             s3_secret_access_key="the-s3-secret",

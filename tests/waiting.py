@@ -28,12 +28,12 @@ async def until(condition: Callable[[], object], deadline_s: float = DEADLINE_S)
         await asyncio.sleep(_POLL_S)
 
 
-def wait_until(condition: Callable[[], object], period_s: float = _POLL_S) -> None:
-    """Block until the condition is true. Raises TimeoutError after `DEADLINE_S`."""
-    expires_s = time.monotonic() + DEADLINE_S
+def wait_until(condition: Callable[[], object], period_s: float = _POLL_S, deadline_s: float = DEADLINE_S) -> None:
+    """Block until the condition is true. Raises TimeoutError after `deadline_s`."""
+    expires_s = time.monotonic() + deadline_s
     while not condition():
         if time.monotonic() > expires_s:
-            raise TimeoutError(f"the condition was still false after {DEADLINE_S:g} s")
+            raise TimeoutError(f"the condition was still false after {deadline_s:g} s")
         time.sleep(period_s)
 
 

@@ -18,9 +18,10 @@ from typing import Any
 
 from tests.architecture.tree import ROOT
 from tests.faults.hosts.directory_lock import lock_directory
-from tests.faults.hosts.host import Host, create_network
+from tests.faults.hosts.host import Host, create_network, delete_network
 from tests.faults.hosts.root_image import BUSYBOX_ARCHIVE, CACHE, ROOT_IMAGE, SSH_KEY
 from tests.faults.rig.trial import Trial
+from tests.integration.earlier_release import unpack
 from tests.waiting import wait_until
 
 IMAGE = "busybox:test"
@@ -29,28 +30,35 @@ SSH_OPTIONS = tuple(
     f"--ssh-option={option}"
     for option in ("-F /dev/null", f"-i {SSH_KEY}", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null")
 )
-_CLI = (sys.executable, "-m", "cloudless.cli.main")
+_CLI = (sys.executable, "-P", "-m", "cloudless.cli.main")
 
 
 class HostCluster:
-    """The hosts h1, h2 and h3, each of which is a coordinator and a node, and an admin's CLI."""
+    """The hosts h1, h2 and h3, each of which is a coordinator and a node, and an admin's CLI.
 
-    def __init__(self, trial: Trial) -> None:
+    With `release`, the hosts and the CLI run that earlier release instead of this checkout.
+    """
+
+    def __init__(self, trial: Trial, release: str = "") -> None:
         self._trial = trial
+        self._source = unpack(trial.root / "release", release) if release else ROOT
+        self._cache_prefix = "release" if release else "cluster"
         self._directory = trial.root / "cluster"
         self.hosts = {host.name: host for host in (Host(number, self._directory) for number in (1, 2, 3))}
         self._environment = {
             "PATH": os.environ["PATH"],
             "HOME": str(self._directory / "admin"),
+            "PYTHONPATH": str(self._source),
             "LANG": "C.UTF-8",
             "CLOUDLESS_ETCD_BIN": str(trial.etcd_binary),
             "DOCKER_HOST": f"unix://{self._directory}/absent.sock",  # The CLI must not use this machine's engine.
         }
 
     def start(self) -> None:
-        self._trial.closing(self._close)
         create_network()
-        snapshot = CACHE / f"cluster-{_hash_source()}"
+        self._trial.closing(delete_network)
+        self._trial.closing(self._close)
+        snapshot = CACHE / f"{self._cache_prefix}-{_hash_source(self._source)}"
         with lock_directory(CACHE):
             if snapshot.exists():
                 _copy(snapshot, self._directory)
@@ -60,6 +68,9 @@ class HostCluster:
         self._boot()
         wait_until(lambda: (status := self.find_status()) and status["health"] == "ok" and status["nodesReady"] == 3)
         self._trial.note("the cluster is ready")
+
+    def use_current_cli(self) -> None:
+        self._environment["PYTHONPATH"] = str(ROOT)
 
     def run(self, *arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         """Run the CLI."""
@@ -76,7 +87,12 @@ class HostCluster:
         """Start the CLI in the background, and write its output to `log`."""
         with log.open("wb") as output:
             return subprocess.Popen(
-                [*_CLI, *arguments], env=self._environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output
+                [*_CLI, *arguments],
+                cwd=log.parent,
+                env=self._environment,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
             )
 
     def cli(self, *arguments: str, stdin: str = "") -> str:
@@ -92,6 +108,11 @@ class HostCluster:
 
     def find_status(self) -> dict[str, Any] | None:
         return self.find_json("cluster", "status")
+
+    def list_container_starts(self) -> list[str]:
+        """Return the start times of the running containers. Docker also reveals a stop by the fence watchdog."""
+        command = "docker ps -q | sort | xargs -r docker inspect -f '{{.State.StartedAt}}'"
+        return [host.run(command) for host in self.hosts.values()]
 
     def _boot(self) -> None:
         for host in self.hosts.values():
@@ -112,7 +133,7 @@ class HostCluster:
             list(pool.map(Host.power_off, self.hosts.values()))
 
     def _save_snapshot(self, snapshot: Path) -> None:
-        for outdated in CACHE.glob("cluster-*"):
+        for outdated in CACHE.glob(f"{self._cache_prefix}-*"):
             shutil.rmtree(outdated)
         _copy(self._directory, snapshot.with_suffix(".partial"))
         snapshot.with_suffix(".partial").rename(snapshot)
@@ -129,10 +150,10 @@ def _copy(source: Path, target: Path) -> None:
     subprocess.run(["cp", "--archive", "--reflink=auto", source, target], check=True)
 
 
-def _hash_source() -> str:
+def _hash_source(source: Path) -> str:
     """Return a hash of the code that is installed. It includes the date, because the hosts' certificates expire."""
     digest = hashlib.sha256(f"{ROOT_IMAGE} {datetime.datetime.now(datetime.UTC).date()}".encode())
     patterns = ("cloudless/**/*.py", "etcd/**/*.py", "console/src/**/*.*")
-    for path in sorted(path for pattern in patterns for path in ROOT.glob(pattern)):
+    for path in sorted(path for pattern in patterns for path in source.glob(pattern)):
         digest.update(path.read_bytes())
     return digest.hexdigest()[:12]

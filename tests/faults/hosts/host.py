@@ -33,6 +33,10 @@ def create_network() -> None:
     _ip(f"link set {_BRIDGE} up")
 
 
+def delete_network() -> None:
+    _ip(f"link delete {_BRIDGE}")
+
+
 class Host:
     """One host. `directory` contains its files, and can be copied while the host is off."""
 
@@ -74,6 +78,10 @@ class Host:
         self.run(f"systemctl {command}", check=False)
         self._process.wait(COMMAND_TIMEOUT_S)
         self.cut_power()
+
+    def has_shut_down(self) -> bool:
+        """Return whether systemd has exited while the power is still on."""
+        return self._process is not None and self._process.poll() is not None
 
     def cut_power(self) -> None:
         """Stop the host immediately. Its link goes down first, so that no peer receives a TCP reset."""

@@ -33,11 +33,11 @@ class CpuSaturation:
     def run(self, shop: Shop) -> Iterator[str]:
         cluster = shop.testbed.cluster
         try:
-            starts, elections = _list_container_starts(cluster), _count_elections(cluster)
+            starts, elections = cluster.list_container_starts(), _count_elections(cluster)
             yield from _saturate_cpus(shop)
             leader, etcd = (after - before for before, after in zip(elections, _count_elections(cluster), strict=True))
             shop.notes.append(f"The coordinators held {leader} elections, and etcd held {etcd}.")
-            if _list_container_starts(cluster) != starts:
+            if cluster.list_container_starts() != starts:
                 yield "A container was stopped."
             if "VolumeFailedOver" in cluster.cli("-n", shop.name, "events", "-o", "json"):
                 yield "A volume failed over."
@@ -77,12 +77,6 @@ def _build_service(node: str) -> dict[str, object]:
 
 def _run_compose(shop: Shop, *arguments: str) -> None:
     shop.testbed.cluster.cli("compose", "-f", str(shop.directory / "load.yaml"), *arguments)
-
-
-def _list_container_starts(cluster: HostCluster) -> list[str]:
-    """Return the start times of the running containers. Docker also reveals a stop by the fence watchdog."""
-    command = "docker ps -q | sort | xargs docker inspect -f '{{.State.StartedAt}}'"
-    return [host.run(command) for host in cluster.hosts.values()]
 
 
 def _count_elections(cluster: HostCluster) -> tuple[int, int]:

@@ -28,7 +28,7 @@ class HostOutage:
             shop.loss_limit_s = float(re.findall(r"The worst case is ([\d.]+) s", guarantees)[0])
         host = _find_database_host(shop)
         shop.testbed.cluster.cli("cluster", "transfer-leader", host.name)
-        shop.visitor.avoid(host.address)
+        shop.visitor.use_addresses([address for address in shop.testbed.addresses if address != host.address])
         shop.warm_up_s = _WARM_UP_S
 
     def run(self, shop: Shop) -> Iterator[str]:

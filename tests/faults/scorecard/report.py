@@ -17,6 +17,7 @@ from tests.faults.scorecard.alerting import report as alerting_report
 from tests.faults.scorecard.alerting.row import AlertScore
 from tests.faults.scorecard.host_outage import OFF_S
 from tests.faults.scorecard.measurement import NOTIFICATION_WAIT_S, QUIET_PERIOD_S
+from tests.faults.scorecard.rolling_reboot import BOOT_DELAY_S
 from tests.faults.scorecard.row import Row, Score
 from tests.faults.scorecard.rows import ROWS
 from tests.faults.scorecard.visitor import READ_PAUSE_S, TIMEOUT_S, WRITE_PAUSE_S
@@ -43,10 +44,14 @@ machine. It is deployed from a registry with `cloudless compose up -d`, and its 
 keys. A release changes the web server and the worker, but only the web server has the defect. If a row
 kills the client or the leader's coordinator process, it sends SIGKILL when the new web container appears.
 
-In `power-cut`, `reboot` and `cpu-saturation`, the database and an uploads volume are protected with automatic failover.
-In the first two, the database's host is also the leader. It stays off for {OFF_S} s, and the visitor uses only the
+From `power-cut` on, the database and an uploads volume are protected with automatic failover. In `power-cut` and
+`reboot`, the database's host is also the leader. It stays off for {OFF_S} s, and the visitor uses only the
 other two hosts. In `cpu-saturation`, no container of the site may stop and no volume may fail over. The site's
 containers get the same share of the CPUs as each busy container, so requests can time out.
+
+In `reboot-all`, each host stays off for {BOOT_DELAY_S} s. Like a load balancer with a TCP health check, the visitor
+skips a host while its port 443 is closed. During an upgrade, no container may restart. `upgrade-interrupted` kills the
+client and its SSH connections during an installation, a coordinator's restart and an agent's restart.
 
 A visitor outside the cluster sends HTTPS requests to the three hosts in turn, each on a new connection and without
 retries. The visitor pauses for {READ_PAUSE_S:g} s between reads and for {WRITE_PAUSE_S:g} s between writes. \

@@ -9,6 +9,7 @@ from tests.faults.scorecard.cpu_saturation import CONTAINERS_PER_HOST, CpuSatura
 from tests.faults.scorecard.host_outage import HostOutage
 from tests.faults.scorecard.images import FOREIGN_ARCHITECTURE
 from tests.faults.scorecard.release import Release
+from tests.faults.scorecard.rolling_reboot import RollingReboot
 from tests.faults.scorecard.row import Row
 from tests.faults.scorecard.shop import (
     OLD_VERSION,
@@ -17,9 +18,11 @@ from tests.faults.scorecard.shop import (
     add_uploads_volume,
     remove_restart_policies,
 )
+from tests.faults.scorecard.upgrade import Upgrade
 
 _CRASH = Release("crash", cause="PAYMENT_KEY is not set")
 _UPLOADS = {"customize": add_uploads_volume, "outage_limit_s": 30}
+_UPGRADE = {"customize": add_protected_volumes, "installed_release": "0.11.0"}
 
 ROWS = (
     Row("slow-start", "A good release needs 20 seconds to start", Release("slow-start")),
@@ -86,10 +89,24 @@ ROWS = (
         shorter_than="power-cut",
     ),
     Row(
+        "reboot-all",
+        "`node reboot --all` reboots every host",
+        RollingReboot(),
+        add_protected_volumes,
+        outage_limit_s=60,
+    ),
+    Row(
         "cpu-saturation",
         f"{CONTAINERS_PER_HOST} containers on each host saturate all CPUs",
         CpuSaturation(),
         add_protected_volumes,
         outage_limit_s=math.inf,
+    ),
+    Row("upgrade", "`upgrade --finish` upgrades a cluster from 0.11", Upgrade(), **_UPGRADE),
+    Row(
+        "upgrade-interrupted",
+        "The upgrade is interrupted three times and repeated",
+        Upgrade(is_interrupted=True),
+        **_UPGRADE,
     ),
 )

@@ -38,19 +38,19 @@ def main() -> int:
     options = _parse_options()
     if not sandbox.is_inside():
         _restart_in_sandbox(options.rows)
-    trial = Trial(_SCENARIO, Path(tempfile.mkdtemp(prefix="faults-site-")), binary_lookup.find().path)
-    print(f"Starting three hosts in {trial.root}.", flush=True)
-    try:
-        met = _run_rows(Testbed(trial), options)
-    finally:
-        for error in trial.close():
-            print(f"The cleanup failed: {error}", file=sys.stderr)
+    met = [
+        is_met for release, names in group_by_cluster(options.rows) for is_met in _run_cluster(release, names, options)
+    ]
     print(f"{sum(met)} of {len(met)} rows met their goals.")
-    if all(met) and not options.keep:
-        shutil.rmtree(trial.root)
-    else:
-        print(f"The logs are in {trial.root}.")
     return int(not all(met))
+
+
+def group_by_cluster(names: list[str]) -> list[tuple[str, list[str]]]:
+    """Return the release to install and the rows to run for each cluster. The release "" is this checkout."""
+    releases = {row.name: row.installed_release for row in ROWS if row.installed_release}
+    shared = [name for name in names if name not in releases]
+    separate = [(releases[name], [name]) for name in names if name in releases]
+    return [("", shared), *separate] if shared else separate
 
 
 def select_rows(names: list[str]) -> list[Row]:
@@ -104,10 +104,25 @@ def _restart_in_sandbox(names: list[str]) -> None:
     os.execvp(command[0], command)
 
 
-def _run_rows(testbed: Testbed, options: argparse.Namespace) -> list[bool]:
+def _run_cluster(release: str, names: list[str], options: argparse.Namespace) -> list[bool]:
+    trial = Trial(_SCENARIO, Path(tempfile.mkdtemp(prefix="faults-site-")), binary_lookup.find().path)
+    print(f"Starting three hosts in {trial.root}.", flush=True)
+    try:
+        met = _run_rows(Testbed(trial, release), names, options)
+    finally:
+        for error in trial.close():
+            print(f"The cleanup failed: {error}", file=sys.stderr)
+    if all(met) and not options.keep:
+        shutil.rmtree(trial.root)
+    else:
+        print(f"The logs are in {trial.root}.")
+    return met
+
+
+def _run_rows(testbed: Testbed, names: list[str], options: argparse.Namespace) -> list[bool]:
     """Save each score when its row finishes, and return whether each row met its goals."""
     environment, met = {"machine": machine_facts(), "versions": versions()}, []
-    for name, score in _measure_rows(testbed, options.rows, options.work_minutes):
+    for name, score in _measure_rows(testbed, names, options.work_minutes):
         met.append(not score.missed_goals)
         if options.json:
             report.save_score(options.json, name, score, environment)

@@ -67,9 +67,8 @@ class Visitor:
         for thread in self._threads:
             thread.join()
 
-    def avoid(self, address: str) -> None:
-        """Send no requests to a host that is going to be off. Call this before the visitor starts."""
-        self._addresses = [other for other in self._addresses if other != address]
+    def use_addresses(self, addresses: Sequence[str]) -> None:
+        self._addresses = addresses
 
     def list_failures(self) -> list[Request]:
         return sorted(request for request in self.reads + self.writes if request.error)
@@ -92,7 +91,9 @@ class Visitor:
         return None
 
     def _run(self, send: Callable[[str], object], requests: list[Request], pause_s: float) -> None:
-        for address in itertools.cycle(self._addresses):
+        for number in itertools.count():
+            addresses = self._addresses  # Another thread can replace the list.
+            address = addresses[number % len(addresses)]
             started_s, failure = time.monotonic() - self._started_s, ""
             try:
                 send(address)

@@ -10,7 +10,7 @@ from tests.faults.scorecard.alerting.row import AlertScore
 from tests.faults.scorecard.alerting.rows import SERVER_ERRORS
 from tests.faults.scorecard.release import Release
 from tests.faults.scorecard.row import Score, check_visitor_goals
-from tests.faults.scorecard.run import select_rows
+from tests.faults.scorecard.run import group_by_cluster, select_rows
 from tests.faults.scorecard.visitor import Request, count_failed_seconds, measure_longest_gap_s
 
 
@@ -49,6 +49,12 @@ def test_a_power_cut_may_lose_writes_only_within_the_limit(lost_s, is_missed):
 @pytest.mark.parametrize("names", [["reboot"], ["power-cut", "reboot"]])
 def test_a_reboot_is_compared_with_a_power_cut_of_the_same_run(names):
     assert [row.name for row in select_rows(names)] == ["power-cut", "reboot"]
+
+
+def test_each_upgrade_starts_from_its_own_cluster_of_the_earlier_release():
+    upgrades = [("0.11.0", ["upgrade"]), ("0.11.0", ["upgrade-interrupted"])]
+    assert group_by_cluster(["upgrade", "upgrade-interrupted"]) == upgrades
+    assert group_by_cluster(["crash", "upgrade", "slow-oom"]) == [("", ["crash", "slow-oom"]), upgrades[0]]
 
 
 def test_up_must_fail_and_name_the_cause_only_for_a_bad_release():
