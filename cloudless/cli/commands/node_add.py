@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-import os
-import shutil
-from collections.abc import Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass
+from contextlib import closing, nullcontext
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
+from cloudless.cli.options import confirmation
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NODE
+from cloudless.cli.options.ssh_access import SshAccess, ssh_access_options
 from cloudless.cli.options.unsupported_options import is_given
-from cloudless.errors import StartupError
 
 if TYPE_CHECKING:
+    from cloudless.cli.machines.preparation.workflow import Preparation
+    from cloudless.cli.machines.provisioner import Provisioner
     from cloudless.cli.machines.remote_host import Machine
     from cloudless.cli.machines.remote_install import ProvisionRequest
 
@@ -40,11 +40,15 @@ class _Arguments:
     name: str
     address: str
     settings: tuple[str, ...]
-    ssh_options: tuple[str, ...]
+    access: SshAccess
+    prepare: bool | None
+    agent_only: bool
+    dry_run: bool
 
     @property
     def unique_hosts(self) -> tuple[str, ...]:
-        return tuple(dict.fromkeys(self.hosts))
+        login = f"{self.access.user}@" if self.access.user else ""
+        return tuple(dict.fromkeys(host if "@" in host else login + host for host in self.hosts))
 
     @property
     def adds_coordinators(self) -> bool:
@@ -53,6 +57,16 @@ class _Arguments:
 
 @click.command("add", cls=Command)
 @click.argument("hosts", nargs=-1, required=True, metavar="[USER@]HOST…")
+@click.option(
+    "--prepare/--no-prepare",
+    default=None,
+    help="Install Docker, open the firewalls of all hosts, and make three coordinators once there are three hosts. "
+    "Default: ask in a terminal, unless --yes is given.",
+)
+@click.option(
+    "--dry-run", is_flag=True, help="Only show the plan of --prepare, with its firewall and package commands."
+)
+@click.option("--agent-only", is_flag=True, help="With --prepare, do not add coordinators.")
 @click.option("--coordinator", "coordinators", is_flag=True, help="Add the hosts as coordinators instead of agents.")
 @click.option("--with-agent", is_flag=True, help="With --coordinator, also install an agent to run tasks.")
 @click.option(
@@ -89,7 +103,7 @@ class _Arguments:
 @click.option(
     "--keep-volumes", is_flag=True, help="With --replace, let workloads keep waiting for the dead host's volumes."
 )
-@click.option("--yes", "-y", is_flag=True, help="With --replace, do not ask for confirmation, except about volumes.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation, except about a dead host's volumes.")
 @click.option(
     "--force",
     is_flag=True,
@@ -111,20 +125,14 @@ class _Arguments:
     metavar="NAME=VALUE",
     help="Override a setting (see docs/reference/settings.md). The CLOUDLESS_ prefix is optional.",
 )
-@click.option(
-    "--ssh-option",
-    "ssh_options",
-    multiple=True,
-    metavar="OPTION",
-    help="Option to pass to ssh, such as '-p 2222', '-i FILE' or StrictHostKeyChecking=accept-new.",
-)
+@ssh_access_options
 def add(**params: Any) -> None:
     """Install this version of cloudless on HOSTS over SSH and add them to the cluster.
 
     Each host needs Linux with systemd, Python 3.11 or newer, and root access through a root login or passwordless sudo.
     Run the command again to retry failed steps, change settings or upgrade the hosts.
 
-    With --new-cluster, you are signed in to the new cluster as an admin.
+    Add --prepare for fresh servers. To start a new cluster, use `cloudless cluster create`.
 
     With --restore, the hosts must be empty. An S3 target needs AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and usually
     AWS_ENDPOINT_URL in the environment, and an SFTP target needs SFTP_KEY_FILE. Schedules, backups and notifications
@@ -133,21 +141,30 @@ def add(**params: Any) -> None:
     With --replace, the host takes the place of a permanently lost host, and the lost host can no longer rejoin.
     The command fails while the old host is running or rebooting, and asks before it gives up a volume.
     """
+    from cloudless.cli.machines.host_setup import open_machines, recover_cluster
+    from cloudless.cli.machines.provisioner import Provisioner
+
     args = _Arguments(**params)
     _validate_host_options(args)
     _validate_replacement_options(args)
     _validate_new_cluster_options(args)
-    request = _build_request(args)
-    with _open_machines(args) as machines:
+    request, preparation = _build_request(args), _build_preparation(args)
+    connections = closing(preparation) if preparation else nullcontext()
+    with open_machines(args.unique_hosts, args.access.options) as machines, connections:
+        provisioner = Provisioner(current(), request, machines)
         if args.replace:
-            _replace_host(machines[0], request, args)
+            _replace_host(machines[0], request, args, preparation)
         elif args.restore and args.key_file:
-            _recover_cluster(machines, request, args.restore, args.key_file)
+            recover_cluster(provisioner, preparation, args.restore, args.key_file)
         else:
-            _add_hosts(machines, request)
+            _add_hosts(provisioner, preparation)
 
 
 def _validate_host_options(args: _Arguments) -> None:
+    if args.dry_run and args.prepare is False:
+        raise click.UsageError("--dry-run shows the plan of --prepare, and cannot be combined with --no-prepare")
+    if args.agent_only and (args.adds_coordinators or args.replace):
+        raise click.UsageError("--agent-only cannot be combined with --coordinator, --new-cluster or --replace")
     if len(args.unique_hosts) > 1 and (args.name or args.address):
         raise click.UsageError("--name and --address can be used only with a single host")
     if args.with_agent and not args.adds_coordinators:
@@ -198,63 +215,49 @@ def _build_request(args: _Arguments) -> ProvisionRequest:
     )
 
 
-@contextmanager
-def _open_machines(args: _Arguments) -> Iterator[list[Machine]]:
-    from cloudless.cli.machines.remote_host import Machine
-    from cloudless.cli.machines.ssh import Ssh, create_socket_dir, read_options, require_ssh
+def _build_preparation(args: _Arguments) -> Preparation | None:
+    from cloudless.cli.machines.preparation.workflow import Preparation
+    from cloudless.cli.machines.ssh_targets import load_targets
 
-    require_ssh(shutil.which)
-    ssh_arguments = read_options(args.ssh_options)
-    with create_socket_dir() as directory:
-        machines = [Machine(Ssh(host, ssh_arguments, directory)) for host in args.unique_hosts]
-        try:
-            yield machines
-        finally:
-            for machine in machines:
-                machine.ssh.close()
+    is_requested = args.prepare or args.dry_run
+    is_offered = args.prepare is None and not args.yes and confirmation.is_interactive()
+    if not (is_requested or is_offered):
+        return None
+    # The ssh options of the new hosts must not override those that are remembered for the other hosts.
+    is_remembered = not args.new_cluster and not args.access.targets and load_targets(current())
+    return Preparation(
+        options=current(),
+        access=replace(args.access, options=()) if is_remembered else args.access,
+        assume_yes=args.yes,
+        dry_run=args.dry_run,
+        is_optional=not is_requested,
+        selects_roles=not (args.agent_only or args.adds_coordinators),
+    )
 
 
-def _add_hosts(machines: list[Machine], request: ProvisionRequest) -> None:
-    from cloudless.cli.machines.provisioner import Provisioner
+def _add_hosts(provisioner: Provisioner, preparation: Preparation | None) -> None:
+    from cloudless.cli.machines.host_setup import add_hosts, require_all_added
     from cloudless.cli.machines.remote_install import AGENT
     from cloudless.cli.output.formats import show_done
 
-    Provisioner(current(), request, machines).run()
-    kind = "node" if request.role == AGENT else request.role
+    machines = add_hosts(provisioner, preparation)
+    kind = "node" if provisioner.request.role == AGENT else provisioner.request.role
     for machine in machines:
         if machine.error is None:
             show_done(current(), kind, machine.id, f"joined: host {machine.ssh.target} is part of the cluster")
-    _require_all_added(machines)
+    require_all_added(machines, preparation)
+    if preparation and preparation.plan:
+        click.echo("Next, deploy with `cloudless up`, or run `cloudless protect` for a running project.", err=True)
 
 
-def _require_all_added(machines: list[Machine]) -> None:
-    failed = [machine.ssh.target for machine in machines if machine.error is not None]
-    if failed:
-        raise StartupError(
-            f"{len(failed)} of {len(machines)} hosts could not be added to the cluster: {', '.join(failed)}",
-            hint="fix the errors shown above and run the same command again",
-        )
-
-
-def _recover_cluster(machines: list[Machine], request: ProvisionRequest, url: str, key_file: Path) -> None:
-    from cloudless.cli.machines.recovery_provisioner import RecoveryProvisioner
-    from cloudless.cli.machines.recovery_source import check_source, read_source
-    from cloudless.cli.output.recovery_report import show_report
-    from cloudless.client.operations.cluster.disaster_recovery import complete_recovery
-
-    options, source = current(), read_source(url, key_file, os.environ)
-    check_source(source)
-    RecoveryProvisioner(options, request, machines, source=source).run()
-    _require_all_added(machines)
-    with options.client() as client:
-        show_report(options, complete_recovery(client, source.target, source.credentials))
-
-
-def _replace_host(machine: Machine, provision: ProvisionRequest, args: _Arguments) -> None:
+def _replace_host(
+    machine: Machine, provision: ProvisionRequest, args: _Arguments, preparation: Preparation | None
+) -> None:
     from cloudless.cli.install.options import read_settings, split_settings
     from cloudless.cli.machines.remote_install import AGENT, COORDINATOR
     from cloudless.cli.machines.replacement import HostReplacement, ReplacementRequest
     from cloudless.cli.machines.replacement_prompt import KEEP, RELEASE
+    from cloudless.cli.machines.ssh_targets import remember_targets
     from cloudless.cli.output.formats import show_done
 
     for_coordinator, for_agent = (
@@ -269,7 +272,8 @@ def _replace_host(machine: Machine, provision: ProvisionRequest, args: _Argument
         force=args.force,
         settings_by_role=(for_coordinator, for_agent),
     )
-    plan = HostReplacement(current(), request, machine).run()
+    plan = HostReplacement(current(), request, machine, preparation).run()
+    remember_targets(current(), [machine])
     kind = "node" if AGENT in plan.roles else COORDINATOR
     show_done(current(), kind, plan.new_name, f"joined: host {machine.ssh.target} has replaced {plan.old_name}")
     if COORDINATOR in plan.roles:

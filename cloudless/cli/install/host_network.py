@@ -38,22 +38,16 @@ def install_network_tools(settings: AgentSettings, progress: Progress) -> bool:
     address = settings.advertise_address or settings.listen_address
     if settings.service_network == "false" or is_loopback(address) or _has_tools():
         return False
-    with progress.step("install nftables"):
-        hint = install_packages("nftables", "iproute2")
-    if not _has_tools():
-        click.echo(
-            "warning: cannot install nftables. Without it, service addresses do not work on this node and task "
-            f"ports are open to anyone. To fix this, {hint}, then restart the agent",
-            err=True,
-        )
-    return _has_tools()
+    consequence = "service addresses do not work on this node and task ports are open to anyone"
+    return install_packages(("nftables", "iproute2"), _has_tools, consequence, progress)
 
 
 def warn_about_firewall(settings: CoordinatorSettings | AgentSettings) -> None:
     if commands := find_firewall_commands(settings):
         click.echo(
-            f"warning: this host's firewall blocks cluster traffic; run `{' && '.join(commands)}`. After you deploy "
-            "workloads, run `cloudless cluster doctor` to see which ports the tasks, routes and published ports need",
+            f"warning: this host's firewall blocks cluster traffic; run `{' && '.join(commands)}`. Routes also need "
+            "the ports 80 and 443. `cloudless node add --prepare HOST` opens all required ports, and lists the "
+            "commands if you add --dry-run",
             err=True,
         )
         if port := find_internal_port(settings):

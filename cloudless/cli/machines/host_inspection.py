@@ -159,8 +159,7 @@ def _describe_missing_python(pythons: Sequence[Python]) -> str:
     newest = max(pythons, key=lambda python: python.version)
     return (
         f"the host has Python {'.'.join(map(str, newest.version))} ({newest.path}), but cloudless requires Python "
-        f"{minimum} or newer; install the python3.12 or python3.11 package in addition to it, for example with `dnf "
-        "install python3.12` or `apt install python3.11`"
+        f"{minimum} or newer; use Ubuntu 24.04 or Debian 12 or newer. On RHEL 9, run `dnf install python3.12`"
     )
 
 

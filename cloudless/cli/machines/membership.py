@@ -18,12 +18,14 @@ from cloudless.client.operations.nodes import list_nodes
 from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.transport.rpc_catalog import (
     CREATE_TOKEN,
+    INSPECT_COORDINATOR,
     REVOKE_TOKEN,
 )
 from cloudless.core.discovery.addresses import is_ip, split_address
 from cloudless.errors import CloudlessError, StartupError, UserError
 from cloudless.rpc.v1.cluster_pb2 import Member
 from cloudless.rpc.v1.identity_pb2 import CreateTokenRequest, RevokeTokenRequest
+from cloudless.rpc.v1.maintenance_pb2 import InspectCoordinatorRequest
 from cloudless.rpc.v1.node_pb2 import Node
 from cloudless.rpc.v1.objects_pb2 import Role
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
@@ -48,6 +50,11 @@ class Membership:
     members: Mapping[str, Member]
     replacements: Mapping[str, str]
     volumes: Sequence[PersistentVolume]
+    profile: str = ""
+
+    def list_inherited_options(self, role: str) -> list[str]:
+        """Return the `install` options that give a new coordinator the cluster's timing profile. Later options win."""
+        return ["--set", f"PROFILE={self.profile}"] * (role == "coordinator" and self.profile not in ("", "default"))
 
     def list_dead(self, role: str) -> set[str]:
         """Return the names of the agents or coordinators that show no sign of life."""
@@ -96,6 +103,9 @@ def query_membership(options: Options) -> Membership:
         volumes: Sequence[PersistentVolume] = ()
         with suppress(UserError):  # The coordinators do not support volumes.
             volumes = list_volumes(client)
+        profile = ""
+        with suppress(UserError):
+            profile = client.call(INSPECT_COORDINATOR, InspectCoordinatorRequest()).profile
     context = options.find_context()
     # Use the addresses that the cluster advertises, because the user may be connected through a tunnel.
     advertised = KnownCoordinators(ContextFile(), context).directory.advertised.values() if context else ()
@@ -117,6 +127,7 @@ def query_membership(options: Options) -> Membership:
         members={member.name or f"{member.id:x}": member for member in members},
         replacements={replacement.record.id: replacement.record.new_id for replacement in replacements},
         volumes=volumes,
+        profile=profile,
     )
 
 

@@ -19,12 +19,15 @@ idempotent and skips completed steps when it runs again.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from functools import cached_property
+from typing import ClassVar
 
+from cloudless.cli.install.options import read_settings, split_settings
 from cloudless.cli.machines.admin_login import sign_in_to_new_cluster
+from cloudless.cli.machines.client_addresses import remember_client_addresses
 from cloudless.cli.machines.install_bundle import Bundle
 from cloudless.cli.machines.membership import Membership, query_membership
 from cloudless.cli.machines.name_conflicts import check_name
@@ -39,6 +42,7 @@ from cloudless.cli.machines.remote_install import (
     upload_bundle,
 )
 from cloudless.cli.options.client_options import Options
+from cloudless.client.operations.network import NetworkChanges, configure_network
 from cloudless.errors import AlreadyExists, CloudlessError, Unavailable
 
 CONCURRENT_HOSTS_MAX = 8
@@ -46,22 +50,36 @@ CONCURRENT_HOSTS_MAX = 8
 
 @dataclass
 class Provisioner:
-    """A single run of `node add` for one or more hosts."""
+    """A single run of `node add` for one or more hosts.
+
+    `host_requests` overrides `request` for individual SSH targets. `service_range` applies to a new cluster.
+    `client_addresses` holds the API address of each coordinator whose own address this machine cannot reach.
+    """
+
+    restores: ClassVar[bool] = False
 
     options: Options
     request: ProvisionRequest
     machines: Sequence[Machine]
     membership: Membership | None = None
+    host_requests: Mapping[str, ProvisionRequest] = field(default_factory=dict)
+    service_range: str = ""
+    client_addresses: Mapping[str, str] = field(default_factory=dict)
 
     @cached_property
     def bundle(self) -> Bundle:
         """The cloudless installation archive, which is uploaded to hosts that do not have the local build of cloudless
         yet.
         """
-        return build_bundle(with_etcd=self.request.role == COORDINATOR)
+        return build_bundle(with_etcd=any(self._get_request(machine).role == COORDINATOR for machine in self.machines))
 
     def run(self) -> None:
         """Add all hosts to the cluster. If a host fails, the error is stored in its `Machine`."""
+        self.inspect_hosts()
+        self.check_hosts()
+        self.install_hosts()
+
+    def inspect_hosts(self) -> None:
         outage = None
         if self.membership is None and not self.request.first_admin:
             try:
@@ -73,7 +91,12 @@ class Provisioner:
         _run_concurrently(self.machines, self._inspect)
         if outage is not None:
             self._repair_coordinators(outage)
-        self._check_hosts()
+
+    def check_hosts(self) -> None:
+        self._reject_duplicate_names()
+        self._refuse_second_cluster()
+
+    def install_hosts(self) -> None:
         if all(machine.error for machine in self.machines):
             return
         _ = self.bundle  # Build the cached bundle before multiple threads access it.
@@ -87,10 +110,16 @@ class Provisioner:
             self._bootstrap(first)
         self._upgrade_all(existing)
         _run_concurrently([machine for machine in new if machine is not first], self._join)
+        if self.client_addresses and self.membership is not None:
+            self.membership = query_membership(self.options)  # The response lists the new coordinators.
+            self._remember_client_addresses(self.machines)
 
-    def _check_hosts(self) -> None:
-        self._reject_duplicate_names()
-        self._refuse_second_cluster()
+    def _get_request(self, machine: Machine) -> ProvisionRequest:
+        return self.host_requests.get(machine.ssh.target, self.request)
+
+    def _remember_client_addresses(self, machines: Iterable[Machine]) -> None:
+        names = {machine.id for machine in machines if not machine.error}
+        remember_client_addresses(self.options, {id: at for id, at in self.client_addresses.items() if id in names})
 
     def _needs_serial_restart(self, machine: Machine) -> bool:
         """Return whether a host belongs to the group of hosts that are upgraded one at a time.
@@ -98,10 +127,11 @@ class Provisioner:
         This applies if the host already runs a coordinator or the requested service. Other hosts are processed in
         parallel.
         """
-        return machine.host is not None and bool({self.request.role, COORDINATOR} & machine.host.installed.keys())
+        roles = {self._get_request(machine).role, COORDINATOR}
+        return machine.host is not None and bool(roles & machine.host.installed.keys())
 
     def _inspect(self, machine: Machine) -> None:
-        machine.inspect(self.request.name, [self.request.role])
+        machine.inspect(self.request.name, self.request.roles)
 
     def _repair_coordinators(self, outage: Unavailable) -> None:
         """Reinstall the coordinators whose program does not start, while the cluster is unavailable.
@@ -132,7 +162,7 @@ class Provisioner:
                     hint="add the hosts one at a time, each with a different --name",
                 )
             if self.membership is not None:
-                check_name(self.membership, machine, self.request.roles)
+                check_name(self.membership, machine, self._get_request(machine).roles)
 
         for machine in self.machines:
             _run_step(machine, check)
@@ -180,16 +210,19 @@ class Provisioner:
     def _upgrade(self, machine: Machine) -> None:
         """Upgrade a host, and verify that it belongs to this cluster."""
         upload_bundle(machine, self.bundle)
-        if machine.host is None or self.request.role not in machine.host.installed:
+        request = self._get_request(machine)
+        if machine.host is None or request.role not in machine.host.installed:
             return self._join(machine)
         assert self.membership is not None
-        with self.membership.token(self.request.role, machine.id, machine.ssh.target) as token:
-            install(machine, self.request.role, ["--token", "-", *self.request.to_arguments()], token)
+        with self.membership.token(request.role, machine.id, machine.ssh.target) as token:
+            install(machine, request.role, ["--token", "-", *request.to_arguments()], token)
         self._upgrade_other_service(machine)
 
     def _join(self, machine: Machine) -> None:
         assert self.membership is not None
-        join_cluster(machine, self.membership, self.request.role, self.request.to_arguments())
+        request = self._get_request(machine)
+        inherited = self.membership.list_inherited_options(request.role)
+        join_cluster(machine, self.membership, request.role, [*inherited, *request.to_arguments()])
         self._upgrade_other_service(machine)
 
     def _upgrade_other_service(self, machine: Machine) -> None:
@@ -198,8 +231,9 @@ class Provisioner:
 
         The restart makes both services use the newly installed version.
         """
-        other = AGENT if self.request.role == COORDINATOR else COORDINATOR
-        if machine.host and other in machine.host.installed and not self.request.with_agent:
+        request = self._get_request(machine)
+        other = AGENT if request.role == COORDINATOR else COORDINATOR
+        if machine.host and other in machine.host.installed and not request.with_agent:
             install(machine, other, [])
 
     def _bootstrap(self, machine: Machine) -> None:
@@ -214,11 +248,29 @@ class Provisioner:
                 )
 
     def _start_cluster(self, machine: Machine) -> None:
-        port_options = ["--free-ports"] if self.request.free_ports else []
-        install(machine, self.request.role, [*self.request.to_arguments(), *port_options])
-        self._upgrade_other_service(machine)
-        sign_in_to_new_cluster(machine, self.request.first_admin, self.options)
+        request = self._get_request(machine)
+        if self.service_range:  # The agent starts afterward, because it adds a route for the range.
+            for_coordinator = split_settings(read_settings(request.settings, request.roles))[0]
+            settings = tuple(f"{name}={value}" for name, value in for_coordinator.items())
+            self._install_first_host(machine, replace(request, with_agent=False, settings=settings))
+            with self.options.client() as client:
+                configure_network(client, NetworkChanges(service_range=self.service_range))
+        self._install_first_host(machine, request)
         self.membership = query_membership(self.options)
+
+    def _install_first_host(self, machine: Machine, request: ProvisionRequest) -> None:
+        install(machine, request.role, [*request.to_arguments(), *["--free-ports"] * request.free_ports])
+        self._upgrade_other_service(machine)
+        address = self.client_addresses.get(machine.id, "")
+        try:
+            sign_in_to_new_cluster(machine, request.first_admin, self.options, address)
+        except Unavailable as error:
+            error.hint = (
+                "the coordinator is running, but a firewall or NAT keeps this machine from reaching it. `cloudless "
+                "cluster create` with the same hosts opens the ports, and lists the commands if you add --dry-run"
+            )
+            raise
+        self._remember_client_addresses([machine])
 
 
 def _run_concurrently(machines: Iterable[Machine], step: Callable[[Machine], None]) -> None:

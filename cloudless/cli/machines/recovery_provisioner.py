@@ -13,6 +13,7 @@ from cloudless.cli.local_admin.state_restore import StateRestoreRequest
 from cloudless.cli.machines.admin_login import sign_in_to_restored_cluster
 from cloudless.cli.machines.host_inspection import RECOVERY_FILE
 from cloudless.cli.machines.membership import query_membership
+from cloudless.cli.machines.preparation.plan import require_no_failure
 from cloudless.cli.machines.provisioner import Provisioner
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.machines.remote_install import install
@@ -24,25 +25,29 @@ _WRITE_FILE = 'mkdir -p "${1%/*}" && cat >"$1" && sync "$1"'
 
 @dataclass(kw_only=True)
 class RecoveryProvisioner(Provisioner):
+    restores = True
+
     source: RecoverySource
     recovery_id: str = ""
 
-    def _check_hosts(self) -> None:
-        """Stop before any host is changed, unless all hosts are usable. Then mark the hosts."""
-        super()._check_hosts()
-        if failed := [machine.ssh.target for machine in self.machines if machine.error]:
-            raise StartupError(
-                f"no host was changed, because these hosts cannot be used: {', '.join(failed)}",
-                hint="fix the errors shown above and run the same command again",
-            )
+    def check_hosts(self) -> None:
+        """Stop before any host is changed, unless all hosts are usable."""
+        super().check_hosts()
+        require_no_failure(self.machines)
         first = self.machines[0]
         assert first.host is not None
         self.recovery_id = first.host.recovery.partition(" ")[0] or secrets.token_hex(3)
-        marker = f"{self.recovery_id} {first.id} {self.source.target.url}"
         for machine in self.machines:
-            _require_empty(machine, marker)
+            _require_empty(machine, self._marker)
+
+    def install_hosts(self) -> None:
         for machine in self.machines:
-            _write_marker(machine, marker)
+            _write_marker(machine, self._marker)
+        super().install_hosts()
+
+    @property
+    def _marker(self) -> str:
+        return f"{self.recovery_id} {self.machines[0].id} {self.source.target.url}"
 
     def _needs_serial_restart(self, machine: Machine) -> bool:
         """The hosts of an interrupted recovery join together, unless they need another build and have to restart."""
@@ -51,17 +56,19 @@ class RecoveryProvisioner(Provisioner):
 
     def _join(self, machine: Machine) -> None:
         """A host that has already joined keeps its join addresses, because new settings would restart its services."""
-        if machine.host is not None and self.request.role in machine.host.installed:
+        if machine.host is not None and self._get_request(machine).role in machine.host.installed:
             self._upgrade(machine)
         else:
             super()._join(machine)
 
     def _start_cluster(self, machine: Machine) -> None:
         request = StateRestoreRequest(self.source, tuple(machine.id for machine in self.machines))
-        port_options = ["--free-ports"] if self.request.free_ports else []
-        arguments = [*self.request.to_arguments(), *port_options, "--restore-request"]
-        install(machine, self.request.role, arguments, request.encode())
-        sign_in_to_restored_cluster(machine, self.request.first_admin, self.options, f"restored-{self.recovery_id}")
+        provision = self._get_request(machine)
+        arguments = [*provision.to_arguments(), *["--free-ports"] * provision.free_ports, "--restore-request"]
+        install(machine, provision.role, arguments, request.encode())
+        context_name, address = f"restored-{self.recovery_id}", self.client_addresses.get(machine.id, "")
+        sign_in_to_restored_cluster(machine, provision.first_admin, self.options, context_name, address=address)
+        self._remember_client_addresses([machine])
         self.membership = query_membership(self.options)
 
 

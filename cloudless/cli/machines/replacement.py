@@ -3,7 +3,7 @@
 The steps are:
 
 1. Plan the replacement and ask for confirmation.
-2. Install the package on the new host and run all checks there. The cluster is unchanged up to this point.
+2. Prepare the new host, install the package and run all checks there. The cluster's state is unchanged so far.
 3. Revoke the old agent's identity, and record the replacement in a file on the new host.
 4. Install the coordinator. The leader removes the old etcd member only after the new coordinator has requested to join,
    and only if the remaining voters have a quorum.
@@ -25,8 +25,10 @@ from functools import partial
 
 import click
 
+from cloudless.cli.machines.client_addresses import remember_client_addresses
 from cloudless.cli.machines.host_inspection import REPLACEMENT_FILE, Host
 from cloudless.cli.machines.membership import Membership, query_membership
+from cloudless.cli.machines.preparation.workflow import Preparation
 from cloudless.cli.machines.remote_host import OPEN, Machine
 from cloudless.cli.machines.remote_install import (
     AGENT,
@@ -87,6 +89,7 @@ class HostReplacement:
     options: Options
     request: ReplacementRequest
     machine: Machine
+    preparation: Preparation | None = None
 
     def run(self) -> ReplacementPlan:
         """Replace the old host and return the completed plan. Raises CloudlessError or Abort."""
@@ -94,12 +97,16 @@ class HostReplacement:
         self.machine.ssh.open()
         host = self.machine.inspect(self.request.provision.name, (COORDINATOR, AGENT))
         plan = self._plan(cluster, host)
+        if self.preparation is not None:
+            request = replace(self.request.provision, role=plan.roles[0], with_agent=len(plan.roles) > 1)
+            self.preparation.plan_replacement(self.machine, request, cluster, plan.old_name)
         with self.options.client() as client:
             action = confirm_replacement(client, plan, self.request.volume_action, assume_yes=self.request.assume_yes)
         to_release = plan.volumes if action == RELEASE else ()
         _require_not_moving(to_release)
         if action != RELEASE:
             _require_no_kept_drive(plan)
+        client_addresses = self.preparation.prepare(cluster) if self.preparation else {}
         self._check_new_host(cluster, plan)
         plan = self._plan(self._query_cluster(), host)  # The old host may have come back in the meantime.
         try:
@@ -108,6 +115,9 @@ class HostReplacement:
         except CloudlessError as error:
             error.hint = f"{error.hint}. " * bool(error.hint) + "To continue the replacement, run this command again"
             raise
+        if self.preparation is not None:
+            self.preparation.remove_replaced_host()
+            remember_client_addresses(self.options, client_addresses)
         if action != RELEASE and plan.volumes:
             _warn_about_kept_volumes(plan.volumes)
         return plan
@@ -146,7 +156,7 @@ class HostReplacement:
         if closed := [address for group in groups if reachable.isdisjoint(group) for address in group]:
             raise Unavailable(
                 f"the new host cannot connect to the coordinators at {', '.join(closed)}",
-                hint="check the network, and allow the new host's address in the firewalls of the coordinators",
+                hint="check the network, and allow the new host's address in the coordinators' firewalls, as --prepare does",
             )
         upload_bundle(self.machine, build_bundle(with_etcd=COORDINATOR in plan.roles))
         for role in plan.roles:
@@ -159,6 +169,8 @@ class HostReplacement:
             settings = self.request.settings_by_role[plan.roles.index(role)]
             provision = replace(provision, settings=settings, address=provision.address * (role == COORDINATOR))
         inherited = [f"{name}={value}" for name, value in plan.agent_settings.items() if role == AGENT]
+        if self.preparation and self.preparation.plan and role == AGENT:
+            inherited += self.preparation.plan.hosts[0].selected_settings
         return replace(provision, settings=(*inherited, *provision.settings)).to_arguments()  # The last value wins.
 
     # --- changes ---
@@ -198,7 +210,9 @@ class HostReplacement:
         elif COORDINATOR not in host.installed:
             with suppress(NotFound):  # The old member has already been removed.
                 replace_member(client, plan.old_name, plan.new_name)
-        join_cluster(self.machine, self._query_cluster(), COORDINATOR, self._build_arguments(plan, COORDINATOR))
+        cluster = self._query_cluster()
+        arguments = [*cluster.list_inherited_options(COORDINATOR), *self._build_arguments(plan, COORDINATOR)]
+        join_cluster(self.machine, cluster, COORDINATOR, arguments)
         wait_for(lambda: _poll_members(client, plan), STEP_TIMEOUT_S, f"replaced: coordinator {plan.old_name}")
         # If the new coordinator stays a spare, the leader would wait for its promotion forever.
         with suppress(NotFound):

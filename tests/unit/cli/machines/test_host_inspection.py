@@ -46,7 +46,7 @@ def test_a_host_is_known_by_what_it_says_of_itself():
         ({"root": None}, "allow the user to run sudo without a password"),
         ({"python": None}, "does not have Python 3.11 or newer; install the python3 package"),
         ({"python": "3.10 glibc /usr/bin/python3"}, "has Python 3.10 (/usr/bin/python3), but cloudless requires"),
-        ({"python": "3.9 glibc /usr/bin/python3"}, "install the python3.12 or python3.11 package"),
+        ({"python": "3.9 glibc /usr/bin/python3"}, "use Ubuntu 24.04"),
         ({"systemd": None}, "does not run systemd"),
         ({"free_kb": "1024"}, "/opt: the file system has only 1 MB of free space"),
         ({"time": "1100"}, "the host's clock is out of sync (100 s ahead of the local clock)"),

@@ -162,7 +162,7 @@ def test_the_other_hosts_of_a_new_cluster_are_renewed_only_in_that_very_one(rig,
     cluster = Cluster()
     for number in (7, 8):
         rig(f"10.0.0.{number}", f"c{number}", coordinator=f"c{number}")
-    monkeypatch.setattr(provisioner, "sign_in_to_new_cluster", lambda machine, person, options: None)
+    monkeypatch.setattr(provisioner, "sign_in_to_new_cluster", lambda *arguments: None)
     monkeypatch.setattr(provisioner, "query_membership", lambda options: cluster)
     assert add(tmp_path, None, "10.0.0.7", "10.0.0.8", role="coordinator", first_admin="ann") == [None, None]
     assert cluster.let_in == [("coordinator", "c8")]  # whose token another cluster's coordinator refuses

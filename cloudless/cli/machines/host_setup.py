@@ -1,0 +1,62 @@
+"""The steps that `cluster create` and `node add` share: connect to hosts, install them and recover a cluster."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from cloudless.cli.machines.preparation.workflow import Preparation
+from cloudless.cli.machines.provisioner import Provisioner
+from cloudless.cli.machines.recovery_provisioner import RecoveryProvisioner
+from cloudless.cli.machines.recovery_source import check_source, read_source
+from cloudless.cli.machines.remote_host import Machine
+from cloudless.cli.machines.ssh import Ssh, create_socket_dir, read_options, require_ssh
+from cloudless.cli.machines.ssh_targets import remember_targets
+from cloudless.cli.output.recovery_report import show_report
+from cloudless.client.operations.cluster.disaster_recovery import complete_recovery
+from cloudless.errors import StartupError
+
+
+@contextmanager
+def open_machines(targets: Iterable[str], ssh_options: Sequence[str]) -> Iterator[list[Machine]]:
+    require_ssh(shutil.which)
+    ssh_arguments = read_options(ssh_options)
+    with create_socket_dir() as directory:
+        machines = [Machine(Ssh(target, ssh_arguments, directory)) for target in dict.fromkeys(targets)]
+        try:
+            yield machines
+        finally:
+            for machine in machines:
+                machine.ssh.close()
+
+
+def add_hosts(provisioner: Provisioner, preparation: Preparation | None) -> Sequence[Machine]:
+    """Install the hosts and return them. The error of a failed host is stored in its `Machine`."""
+    if preparation is None:
+        provisioner.run()
+    machines = preparation.provision(provisioner) if preparation else provisioner.machines
+    if not all(machine.error for machine in machines):
+        remember_targets(provisioner.options, machines)
+    return machines
+
+
+def require_all_added(machines: Sequence[Machine], preparation: Preparation | None) -> None:
+    if failed := [machine.ssh.target for machine in machines if machine.error is not None]:
+        advice = "" if preparation and preparation.plan else ". If a firewall blocks the cluster's ports, add --prepare"
+        raise StartupError(
+            f"{len(failed)} of {len(machines)} hosts could not be added to the cluster: {', '.join(failed)}",
+            hint=f"fix the errors shown above and run the same command again{advice}",
+        )
+
+
+def recover_cluster(hosts: Provisioner, preparation: Preparation | None, url: str, key_file: Path) -> None:
+    """Install `hosts` with the state in a backup target, recover the data and print the report."""
+    options, source = hosts.options, read_source(url, key_file, os.environ)
+    check_source(source)
+    provisioner = RecoveryProvisioner(options, hosts.request, hosts.machines, source=source)
+    require_all_added(add_hosts(provisioner, preparation), preparation)
+    with options.client() as client:
+        show_report(options, complete_recovery(client, source.target, source.credentials))

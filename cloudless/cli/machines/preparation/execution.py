@@ -1,0 +1,95 @@
+"""Carry out a confirmed plan, up to the installation of cloudless. Every step is idempotent.
+
+The firewalls come first, so that a blocked port is reported before any package is installed.
+"""
+
+from __future__ import annotations
+
+import click
+
+from cloudless.cli.machines.preparation import probe
+from cloudless.cli.machines.preparation.connectivity import (
+    PROFILE_ORDER,
+    Connectivity,
+    check_connectivity,
+    list_required_rules,
+    select_profile,
+)
+from cloudless.cli.machines.preparation.firewall import change_firewall
+from cloudless.cli.machines.preparation.packages import install_packages
+from cloudless.cli.machines.preparation.plan import HostPlan, Plan
+from cloudless.cli.machines.preparation.planner import run_step
+from cloudless.cli.machines.preparation.survey import map_hosts, run_probe
+from cloudless.cli.machines.remote_host import Machine
+from cloudless.cli.machines.remote_install import COORDINATOR
+from cloudless.errors import StartupError
+from cloudless.etcd.timing_profiles import PROFILES
+from cloudless.settings import COORDINATOR_DATA_DIR
+
+_NOT_INSTALLED = "cloudless was not installed"
+
+
+def prepare_hosts(plan: Plan, cluster_profile: str) -> dict[str, str]:
+    """Prepare the hosts, and return `Connectivity.client_addresses`. Raises StartupError or Unavailable."""
+    run_step(plan.hosts, _open_firewall, _NOT_INSTALLED)
+    connectivity = check_connectivity(plan)
+    _require_open_ports(plan, connectivity)
+    first = plan.hosts[0]
+    if plan.creates_cluster and (configured := first.settings[COORDINATOR].get("CLOUDLESS_PROFILE")):
+        _check_profile(configured, connectivity.round_trip_ms)
+    elif plan.creates_cluster and COORDINATOR in first.new_roles:
+        _set_profile(plan, connectivity.round_trip_ms)
+    else:
+        _check_profile(cluster_profile, connectivity.round_trip_ms)
+    run_step(plan.joining, lambda host, machine: install_packages(machine, host.packages), _NOT_INSTALLED)
+    return connectivity.client_addresses
+
+
+def _open_firewall(host: HostPlan, machine: Machine) -> None:
+    if host.firewall.commands:
+        machine.report(f"opening the ports in {host.firewall.name}")
+        change_firewall(machine, host.firewall.commands)
+
+
+def _require_open_ports(plan: Plan, connectivity: Connectivity) -> None:
+    for text in connectivity.warnings:
+        click.echo(f"warning: {text}; check the firewall of your provider", err=True)
+    if not connectivity.blocked:
+        return
+    for heading, lines in (
+        ("Blocked connections:", connectivity.blocked),
+        ("Inbound rules:", list_required_rules(plan)),
+    ):
+        click.echo(heading, err=True)
+        for line in lines:
+            click.echo(f"  {line}", err=True)
+    raise StartupError(
+        f"{_NOT_INSTALLED}, because the network or a firewall that it cannot change blocks required ports",
+        hint="allow the inbound rules above, for example in your provider's firewall, and run the same command again. "
+        "If the hosts have no common network, see docs/guides/vpn.md",
+    )
+
+
+def _set_profile(plan: Plan, round_trip_ms: float) -> None:
+    fsync_ms = max(map_hosts(_measure_fsync, plan.coordinators))
+    profile = select_profile(round_trip_ms, fsync_ms)
+    click.echo(f"timing profile: {profile} (round trip {round_trip_ms:.1f} ms, disk write {fsync_ms:.1f} ms)", err=True)
+    for host in plan.coordinators:
+        host.set_default(COORDINATOR, "PROFILE", profile)
+
+
+def _measure_fsync(host: HostPlan) -> float:
+    assert host.machine is not None
+    directory = host.settings[COORDINATOR].get("CLOUDLESS_DATA_DIR") or str(COORDINATOR_DATA_DIR)
+    return run_probe(host.machine, probe.measure_fsync, directory)
+
+
+def _check_profile(name: str, round_trip_ms: float) -> None:
+    profile, needed = PROFILES.get(name, PROFILES[PROFILE_ORDER[0]]), select_profile(round_trip_ms)
+    if 2 * round_trip_ms >= profile.heartbeat_ms and profile.name != needed:
+        click.echo(
+            f"warning: a round trip between the coordinators takes {round_trip_ms:.0f} ms, which is too slow for the "
+            f"timing profile {profile.name}. Afterward, run `cloudless node add --coordinator --set PROFILE={needed} "
+            "HOST…` with all coordinators",
+            err=True,
+        )

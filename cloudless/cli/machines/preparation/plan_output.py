@@ -1,0 +1,75 @@
+"""Describe the plan for preparing hosts, as text and as a document."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import click
+
+from cloudless import __version__
+from cloudless.cli.machines.preparation.connectivity import format_ports
+from cloudless.cli.machines.preparation.plan import HostPlan, Plan
+from cloudless.cli.machines.remote_install import COORDINATOR
+
+
+def show_plan(plan: Plan, *, with_commands: bool = False, err: bool = True) -> None:
+    for host in plan.hosts:
+        if changes := list(_describe_changes(host)):
+            click.echo(f"{host.name} ({host.address}): {' and '.join(host.roles)}", err=err)
+            commands = [f"  $ {command}" for command in _list_commands(host) if with_commands]
+            for line in (*changes, *commands):
+                click.echo(f"  {line}", err=err)
+    for line in _describe_cluster(plan):
+        click.echo(line, err=err)
+    for warning in plan.warnings:
+        click.echo(f"warning: {warning}", err=True)
+
+
+def build_document(plan: Plan) -> dict[str, Any]:
+    hosts = [
+        {
+            "name": host.name,
+            "address": host.address,
+            "roles": host.roles,
+            "newRoles": sorted(host.new_roles),
+            "packages": list(host.packages.names),
+            "firewall": host.firewall.name,
+            "commands": _list_commands(host),
+        }
+        for host in plan.hosts
+    ]
+    return {"hosts": hosts, "serviceRange": plan.service_range, "warnings": plan.warnings}
+
+
+def _list_commands(host: HostPlan) -> list[str]:
+    return [*host.firewall.commands, *host.packages.commands]
+
+
+def _describe_changes(host: HostPlan) -> Iterator[str]:
+    firewall = host.firewall
+    if firewall.public_ports:
+        yield f"{firewall.name}: open TCP {format_ports(firewall.public_ports)} to everyone"
+    if firewall.peers:
+        yield f"{firewall.name}: open the cluster's internal ports to {', '.join(firewall.peers)}"
+    if host.packages.names:
+        yield f"install {', '.join(host.packages.names)}"
+    if host.packages.starts_docker:
+        yield "start Docker, also at boot"
+    if host.request is None:
+        return
+    if host.installed_roles:
+        yield f"update cloudless to this build of {__version__} if it differs; tasks keep running"
+        yield from (f"add the {role}" for role in sorted(host.new_roles))
+    else:
+        yield f"install cloudless {__version__}"
+    yield from (f"set {text}" for text in host.selected_settings)
+
+
+def _describe_cluster(plan: Plan) -> Iterator[str]:
+    if plan.service_range:
+        yield f"Service addresses use {plan.service_range}, because the default range overlaps a route of a host."
+    if any(COORDINATOR in host.new_roles for host in plan.hosts) and len(plan.coordinators) >= 3:
+        yield f"With {len(plan.coordinators)} coordinators, the cluster keeps working if one host fails."
+    elif plan.creates_cluster and len(plan.hosts) < 3:
+        yield "Automatic failover needs three hosts. You can add them later with `cloudless node add --prepare`."
