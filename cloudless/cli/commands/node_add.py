@@ -31,6 +31,7 @@ class _Arguments:
     free_ports: bool
     restore: str | None
     key_file: Path | None
+    drill: bool
     replace: bool
     old_name: str
     release_volumes: bool
@@ -86,6 +87,11 @@ class _Arguments:
     "--key-file",
     type=click.Path(dir_okay=False, path_type=Path),
     help="With --restore, the file that contains the recovery key.",
+)
+@click.option(
+    "--drill",
+    is_flag=True,
+    help="With --restore, practice the recovery: tasks get no outbound access, and your context stays selected.",
 )
 @click.option("--replace", is_flag=True, help="Replace a dead host and take over its roles, labels and taints.")
 @click.option(
@@ -155,7 +161,7 @@ def add(**params: Any) -> None:
         if args.replace:
             _replace_host(machines[0], request, args, preparation)
         elif args.restore and args.key_file:
-            recover_cluster(provisioner, preparation, args.restore, args.key_file)
+            recover_cluster(provisioner, preparation, args.restore, args.key_file, drill=args.drill)
         else:
             _add_hosts(provisioner, preparation)
 
@@ -183,6 +189,8 @@ def _validate_replacement_options(args: _Arguments) -> None:
 
 
 def _validate_new_cluster_options(args: _Arguments) -> None:
+    if args.drill and not args.restore:
+        raise click.UsageError("--drill requires --restore")
     if args.free_ports and not args.new_cluster:
         raise click.UsageError(
             "--free-ports requires --new-cluster. To free the ports of an existing cluster, run `cloudless cluster "

@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from cloudless.cli.machines.install_bundle import PRINT_ENVIRONMENT_VERSION, PROGRAM, PROGRAMS_DIR
+from cloudless.cli.machines.install_bundle import ACTIVE_DIR, PRINT_ENVIRONMENT_VERSION, PROGRAM, PROGRAMS_DIR
 from cloudless.errors import BadSettings, Problem
 
 OLDEST_PYTHON = (3, 11)
@@ -44,7 +44,7 @@ sys.version_info < (3, 11) or os.pidfd_open  # Some builds, such as those of con
 print("%d.%d" % sys.version_info[:2], platform.libc_ver()[0] or "other")' 2>/dev/null) || continue
   say python "$found $python"
 done
-if found=$($sudo {PROGRAMS_DIR}/bin/python -c '{PRINT_ENVIRONMENT_VERSION}' 2>/dev/null); then
+if found=$($sudo {ACTIVE_DIR}/bin/python -c '{PRINT_ENVIRONMENT_VERSION}' 2>/dev/null); then
   say environment "$found"
   if $sudo {PROGRAM} --version >/dev/null 2>&1; then
     say runs yes

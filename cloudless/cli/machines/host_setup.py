@@ -52,11 +52,13 @@ def require_all_added(machines: Sequence[Machine], preparation: Preparation | No
         )
 
 
-def recover_cluster(hosts: Provisioner, preparation: Preparation | None, url: str, key_file: Path) -> None:
+def recover_cluster(
+    hosts: Provisioner, preparation: Preparation | None, url: str, key_file: Path, *, drill: bool
+) -> None:
     """Install `hosts` with the state in a backup target, recover the data and print the report."""
     options, source = hosts.options, read_source(url, key_file, os.environ)
     check_source(source)
-    provisioner = RecoveryProvisioner(options, hosts.request, hosts.machines, source=source)
+    provisioner = RecoveryProvisioner(options, hosts.request, hosts.machines, source=source, drill=drill)
     require_all_added(add_hosts(provisioner, preparation), preparation)
     with options.client() as client:
         show_report(options, complete_recovery(client, source.target, source.credentials))

@@ -28,6 +28,7 @@ class RecoveryProvisioner(Provisioner):
     restores = True
 
     source: RecoverySource
+    drill: bool = False
     recovery_id: str = ""
 
     def check_hosts(self) -> None:
@@ -47,7 +48,7 @@ class RecoveryProvisioner(Provisioner):
 
     @property
     def _marker(self) -> str:
-        return f"{self.recovery_id} {self.machines[0].id} {self.source.target.url}"
+        return f"{self.recovery_id} {self.machines[0].id} {self.source.target.url}" + (" drill" if self.drill else "")
 
     def _needs_serial_restart(self, machine: Machine) -> bool:
         """The hosts of an interrupted recovery join together, unless they need another build and have to restart."""
@@ -62,12 +63,14 @@ class RecoveryProvisioner(Provisioner):
             super()._join(machine)
 
     def _start_cluster(self, machine: Machine) -> None:
-        request = StateRestoreRequest(self.source, tuple(machine.id for machine in self.machines))
+        request = StateRestoreRequest(self.source, tuple(machine.id for machine in self.machines), self.drill)
         provision = self._get_request(machine)
         arguments = [*provision.to_arguments(), *["--free-ports"] * provision.free_ports, "--restore-request"]
         install(machine, provision.role, arguments, request.encode())
         context_name, address = f"restored-{self.recovery_id}", self.client_addresses.get(machine.id, "")
-        sign_in_to_restored_cluster(machine, provision.first_admin, self.options, context_name, address=address)
+        sign_in_to_restored_cluster(
+            machine, provision.first_admin, self.options, context_name, select=not self.drill, address=address
+        )
         self._remember_client_addresses([machine])
         self.membership = query_membership(self.options)
 
@@ -77,7 +80,7 @@ def _require_empty(machine: Machine, marker: str) -> None:
     if host is not None and (host.installed or host.former) and host.recovery != marker:
         raise AlreadyExists(
             f"cannot restore the cluster onto host {machine.ssh.target}, because it belongs or belonged to a cluster",
-            hint="use empty hosts. To continue an interrupted recovery, use the same target and the same first host",
+            hint="use empty hosts. To continue an interrupted recovery, use the same target, first host and --drill option",
         )
 
 

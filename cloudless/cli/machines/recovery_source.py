@@ -13,6 +13,7 @@ import click
 from cloudless.adapters.restic.binary_lookup import find_restic
 from cloudless.adapters.restic.ssh import scan_host_keys
 from cloudless.cli.local_admin.state_restore import fetch_state
+from cloudless.cli.options.operating_system import is_linux
 from cloudless.core.text.encodings import decode_key_file
 from cloudless.core.text.recovery_keys import explain_malformed_key, normalize_recovery_key
 from cloudless.core.volume_backups.targets import find_ssh_server, is_directory, is_s3, parse_target, validate_target
@@ -46,6 +47,8 @@ def read_source(url: str, key_file: Path, environ: Mapping[str, str]) -> Recover
 def check_source(source: RecoverySource) -> None:
     """Download and verify the cluster state if this machine is able to. Raises BackupError."""
     url = source.target.url
+    if not is_linux():
+        return _report_postponed("checking a backup requires Linux")
     if is_directory(url) and not Path(url).exists():
         return _report_postponed(f"{url} does not exist on this machine")
     try:

@@ -156,7 +156,7 @@ class HostReplacement:
         if closed := [address for group in groups if reachable.isdisjoint(group) for address in group]:
             raise Unavailable(
                 f"the new host cannot connect to the coordinators at {', '.join(closed)}",
-                hint="check the network, and allow the new host's address in the coordinators' firewalls, as --prepare does",
+                hint="check the network, or add --prepare to allow the new host in the coordinators' firewalls",
             )
         upload_bundle(self.machine, build_bundle(with_etcd=COORDINATOR in plan.roles))
         for role in plan.roles:

@@ -21,6 +21,11 @@ from cloudless.cli.options.unsupported_options import cluster_wide, no_names, re
     help="With --restore, the file that contains the recovery key.",
 )
 @click.option(
+    "--drill",
+    is_flag=True,
+    help="With --restore, practice the recovery: tasks get no outbound access, and your context stays selected.",
+)
+@click.option(
     "--address",
     default="",
     metavar="IP",
@@ -47,6 +52,7 @@ def create(
     dry_run: bool,
     restore: str | None,
     key_file: Path | None,
+    drill: bool,
     address: str,
     name: str,
     settings: tuple[str, ...],
@@ -75,6 +81,8 @@ def create(
     options = current()
     if (restore is not None or key_file) and not (restore and key_file):
         raise click.UsageError("to recover a cluster, specify both --restore TARGET and --key-file FILE")
+    if drill and not restore:
+        raise click.UsageError("--drill requires --restore")
     if name and len(set(hosts)) > 1:
         raise click.UsageError("--name can be used only with a single host")
     if options.coordinators_given:
@@ -92,7 +100,7 @@ def create(
     with host_setup.open_machines(hosts, ssh_options) as machines:
         provisioner = Provisioner(options, request, machines)
         if restore and key_file:
-            return host_setup.recover_cluster(provisioner, preparation, restore, key_file)
+            return host_setup.recover_cluster(provisioner, preparation, restore, key_file, drill=drill)
         host_setup.require_all_added(host_setup.add_hosts(provisioner, preparation), preparation)
     assert preparation.plan is not None
     summary = f"The cluster is ready on {', '.join(machine.id for machine in machines)} (context {options.context})."

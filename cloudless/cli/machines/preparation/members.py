@@ -45,5 +45,5 @@ def _read_advertised(host: ClusterHost, membership: Membership) -> dict[str, dic
             for name, addresses in listeners.items()
             for address in addresses
             if split_address(address)[0] == host.address
-        } | {"CLOUDLESS_RAFT_ADDR": url.partition("://")[2] for url in host.member.peer_urls}
+        } | {"CLOUDLESS_RAFT_ADDR": next(iter(host.member.peer_urls), "").partition("://")[2]}
     return settings

@@ -29,11 +29,12 @@ def recover(tmp_path, monkeypatch):
     monkeypatch.setattr(recovery_provisioner, "sign_in_to_restored_cluster", sign_in)
     monkeypatch.setattr(recovery_provisioner, "query_membership", lambda options: test_provisioner.Cluster())
 
-    def run():
+    def run(drill=False):
         machines = [Machine(Ssh(target, (), tmp_path, interactive=False)) for target in "ab"]
         request = ProvisionRequest(role="coordinator", with_agent=True, first_admin="admin")
-        recovery_provisioner.RecoveryProvisioner(None, request, machines, source=SOURCE).run()
+        recovery_provisioner.RecoveryProvisioner(None, request, machines, source=SOURCE, drill=drill).run()
         assert [machine.error for machine in machines] == [None, None]
+        assert sign_in.call_args.kwargs["select"] is not drill
         return sign_in.call_args.args[-1]
 
     return run
@@ -54,6 +55,20 @@ def test_no_host_is_changed_if_one_belongs_to_a_cluster(rig, recover, tmp_path, 
     with pytest.raises(AlreadyExists, match="onto host b"):
         recover()
     assert not [*tmp_path.glob("marker"), *tmp_path.glob("*/archive")]
+
+
+def test_the_first_host_restores_the_state_as_a_drill(rig, recover):
+    first, _ = rig("a", "h1"), rig("b", "h2")
+    recover(drill=True)
+    assert StateRestoreRequest.decode((first / "given").read_text()).drill
+
+
+@pytest.mark.parametrize("drill", [True, False])
+def test_a_drill_and_a_real_recovery_do_not_continue_each_other(rig, recover, drill):
+    rig("a", "h1", coordinator="h1", recovery=f"abcdef h1 {URL}" + ("" if drill else " drill"))
+    rig("b", "h2")
+    with pytest.raises(AlreadyExists):
+        recover(drill)
 
 
 def test_no_host_is_changed_if_one_is_unreachable(rig, recover, tmp_path):
