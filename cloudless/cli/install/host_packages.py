@@ -51,6 +51,16 @@ def install_btrfs_tools(settings: AgentSettings, progress: Progress) -> None:
         install_packages(("btrfs-progs",), has_programs, "this node cannot store protected volumes", progress)
 
 
+def warn_about_missing_docker(settings: AgentSettings) -> None:
+    socket_path = settings.docker_host.removeprefix("unix://")
+    if settings.docker != "false" and socket_path.startswith("/") and not os.path.exists(socket_path):
+        click.echo(
+            "warning: Docker is not running on this host, so the node cannot run containers. Install and start Docker, "
+            "or run `cloudless node add --prepare HOST` on your machine",
+            err=True,
+        )
+
+
 def _install(packages: tuple[str, ...], is_installed: Callable[[], bool]) -> None:
     program = next(filter(shutil.which, INSTALL_COMMANDS), None)
     if program is None:

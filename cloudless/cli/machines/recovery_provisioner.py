@@ -80,7 +80,7 @@ def _require_empty(machine: Machine, marker: str) -> None:
     if host is not None and (host.installed or host.former) and host.recovery != marker:
         raise AlreadyExists(
             f"cannot restore the cluster onto host {machine.ssh.target}, because it belongs or belonged to a cluster",
-            hint="use empty hosts. To continue an interrupted recovery, use the same target, first host and --drill option",
+            hint="use empty hosts. To continue an interrupted recovery, repeat its command with the same options",
         )
 
 
