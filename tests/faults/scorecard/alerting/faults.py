@@ -79,7 +79,7 @@ def leak_memory(project: Project, *, lifetime_s: int, kills: int) -> Iterator[fl
     """Yield after the given number of OOM kills. The container sends a heartbeat just before each kill."""
     project.resources.enter_context(project.visiting())
     with Webhook(GATEWAY) as counter:
-        allocate = "exec dd if=/dev/zero of=/dev/null bs=100M count=1"
+        allocate = "exec dd if=/dev/zero of=/dev/null bs=100M"  # without a count, because a read can be short
         script = f"sleep {lifetime_s} & wait $!; wget -qO- {counter.http_url}; {allocate}"
         project.web |= {"mem_limit": f"{MEMORY_LIMIT_MB}m", "command": build_server_command(script)}
         with project.deploying():
