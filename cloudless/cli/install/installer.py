@@ -28,7 +28,7 @@ from cloudless.cli.install import readiness
 from cloudless.cli.install.enrollment import enroll_host, require_same_cluster
 from cloudless.cli.install.executable import find_build, find_program, put_on_path, warn_about_ownership
 from cloudless.cli.install.host_network import install_network_tools, warn_about_firewall
-from cloudless.cli.install.host_packages import install_btrfs_tools
+from cloudless.cli.install.host_packages import install_btrfs_tools, warn_about_missing_docker
 from cloudless.cli.install.initial_credentials import create_agent_token, find_enrollment_addresses, sign_in_first_admin
 from cloudless.cli.install.options import InstallOptions, resolve_settings
 from cloudless.cli.install.preflight import run_preflight_checks, wait_for_safe_restart, warn_about_docker_snap
@@ -118,6 +118,7 @@ class Installer:
         has_changes |= isinstance(settings, AgentSettings) and install_network_tools(settings, self.progress)
         if isinstance(settings, AgentSettings):
             install_btrfs_tools(settings, self.progress)
+            warn_about_missing_docker(settings)
         warn_about_firewall(settings)
         warn_about_docker_snap(settings)
         if state.is_stopped:
