@@ -25,9 +25,12 @@ COMMANDS = {
     ),
     "cluster": (
         "cloudless.cli.commands.cluster.command_group:cluster",
-        "Manage the coordinators: status, members, join, remove, backups.",
+        "Manage the cluster and its coordinators: create, status, members, what-if.",
     ),
-    "node": ("cloudless.cli.commands.node:node", "Manage the machines that run tasks: list, cordon, drain, label."),
+    "node": (
+        "cloudless.cli.commands.node:node",
+        "Manage the machines that run tasks: list, add, reboot, retire, drain.",
+    ),
     "upgrade": ("cloudless.cli.commands.hosts.upgrade:upgrade", "Upgrade the cluster to the version of this CLI."),
     "workload": (
         "cloudless.cli.commands.workload.command_group:workload",

@@ -13,6 +13,7 @@ EXIT_DIGESTS_DIFFER = 1
 
 
 _LAZY = {
+    "create": ("cloudless.cli.commands.cluster.create:create", "Create a cluster on one or more servers over SSH."),
     "bootstrap": ("cloudless.cli.commands.cluster.bootstrap:bootstrap", "Create the bootstrap file for a new cluster."),
     "join": (
         "cloudless.cli.commands.cluster.members:join",
@@ -69,7 +70,7 @@ _LAZY = {
     lazy=_LAZY,
     aliases={
         "info": "status", "inspect": "status", "health": "status", "ls": "members", "list": "members",
-        "found": "bootstrap", "hygiene": "maintenance",
+        "init": "create", "found": "bootstrap", "hygiene": "maintenance",
         "backup": "snapshot", "snapshots": "snapshot", "backups": "snapshot",
     },
 )  # fmt: skip

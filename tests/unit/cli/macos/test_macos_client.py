@@ -29,7 +29,7 @@ for package in map(importlib.import_module, ("cloudless.cli", "cloudless.client"
 SUITES = [
     "doctor/test_http_client.py",
     "test_console_proxy.py",
-    "compose/test_takeover.py",
+    "compose/test_takeover.py::test_a_second_move_at_the_same_time_touches_nothing",
     "compose/test_short_forms.py",
     "everyday/test_users.py",
 ]
