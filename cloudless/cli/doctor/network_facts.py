@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from cloudless.client.operations.workloads.queries import list_workloads
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.diagnosis.facts import NodeNetworkFacts, WorkloadPortFacts
-from cloudless.core.model import NodeNetwork, WorkloadRecord
+from cloudless.core.model import ExecutorKind, NodeNetwork, WorkloadRecord
 from cloudless.core.network.kernel.host_network import LOCALHOST, is_loopback
 from cloudless.core.network.settings import LEVEL
 from cloudless.core.versions import has_reached, level_of
@@ -27,6 +27,7 @@ def read_networks(nodes: Iterable[Node], feature_level: str) -> tuple[NodeNetwor
             id=node.id,
             host=node.info.address.rpartition(":")[0].strip("[]"),
             on_loopback=is_loopback(node.info.address),
+            has_docker=not node.info.executors or ExecutorKind.DOCKER.value in node.info.executors,
             network=_OLD_AGENT if _is_old(node) else from_message(node.info.network, NodeNetwork),
         )
         for node in nodes

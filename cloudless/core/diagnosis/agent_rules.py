@@ -52,5 +52,11 @@ def check_agent_versions(cluster: ClusterFacts) -> Iterator[Finding]:
         yield create_finding("defaults-left-out", "", *_format_versions(behind), count=len(behind), paths=paths)
 
 
+def check_docker(cluster: ClusterFacts) -> Iterator[Finding]:
+    """Report nodes without Docker, except those of a development cluster."""
+    if nodes := [node.id for node in cluster.networks if not node.has_docker and not node.on_loopback]:
+        yield create_finding("no-docker", ", ".join(nodes[:EVIDENCE_MAX]))
+
+
 def _format_versions(agents: Sequence[tuple[str, str]]) -> tuple[str, ...]:
     return tuple(f"{node_id}: {version}" for node_id, version in agents[:EVIDENCE_MAX])

@@ -158,6 +158,7 @@ class NodeNetworkFacts:
     network: NodeNetwork
     on_loopback: bool = False
     host: str = ""
+    has_docker: bool = True
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

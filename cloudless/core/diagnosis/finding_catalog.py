@@ -214,6 +214,8 @@ _STATE = (
         "reach",
         "You cannot read logs, run commands or see resource usage for tasks on this node. The DNS names of workloads "
         "may resolve to an unreachable address."),
+    FindingTemplate("no-docker", _N, "node {subject} cannot run containers, because Docker is missing or disabled",
+        "to install Docker, run `cloudless node add --prepare USER@HOST`"),
     FindingTemplate("nodes-unlimited", _W, "{count} node(s) cannot enforce memory limits",
         "resolve the cause, which is shown in the agent log and by `cloudless node describe NODE_ID`. Alternatively, "
         "remove `resources.limits.memory` from the manifest",
@@ -397,7 +399,7 @@ _NETWORK = (
         "then fails to start."),
     FindingTemplate("firewall-blocks", _W, "the firewall of {subject} blocks ports that cloudless needs",
         "run these commands as root on that host: {commands}",
-        "The `cluster doctor` command only reads the ufw and firewalld configuration. cloudless never changes it."),
+        "The `cluster doctor` command only reads the ufw and firewalld configuration."),
     FindingTemplate("plain-mode", _W,
         "all task ports on node {subject} are open to everyone because nftables rules are not in use "
         "(plain mode): {reason}",

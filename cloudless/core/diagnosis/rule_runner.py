@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from cloudless.core.diagnosis.agent_rules import check_agent_versions
+from cloudless.core.diagnosis.agent_rules import check_agent_versions, check_docker
 from cloudless.core.diagnosis.certificate_rules import check_certificates
 from cloudless.core.diagnosis.cluster_rules import (
     check_clocks,
@@ -53,6 +53,7 @@ _CLUSTER_RULES: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     check_memory_limits,
     check_agent_versions,
     check_plain_mode,
+    check_docker,
     check_public_addresses,
     check_open_ports,
     check_port_conflicts,

@@ -150,6 +150,8 @@ PLANTED: dict[str, Callable[[], Facts]] = {
     "port-unpublished": lambda: reported("port-unpublished"),
     "firewall-blocks": lambda: reported("firewall-blocks"),
     "plain-mode": lambda: network(plain=True, kernel_fault="not root"),
+    "no-docker": lambda: Facts(cluster=replace(cluster().cluster,
+        networks=(NodeNetworkFacts(id="n1", network=NodeNetwork(), has_docker=False),))),
     "plain-mode-local": lambda: network(plain=True, kernel_fault="loopback", on_loopback=True),
     "task-traffic-unencrypted": lambda: advertised("10.0.0.1", "2a01:4f8::1"),
     "ports-left-open": lambda: network(level=""),

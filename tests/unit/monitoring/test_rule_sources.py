@@ -37,7 +37,7 @@ ADVICE = {
     "describes the user's configuration": """even-voters volumes-unprotected single-point-of-failure nodes-cordoned
         host-port-conflict plain-mode plain-mode-local task-traffic-unencrypted ports-left-open ports-fixed
         ports-published""",
-    "causes workload-unplaced once a workload is affected": "no-ready-node nodes-unlimited",
+    "causes workload-unplaced once a workload is affected": "no-ready-node nodes-unlimited no-docker",
     "describes the doctor's own run": "what-if-failed problems-omitted",
 }
 ALERTS_WITHOUT_COORDINATOR = {

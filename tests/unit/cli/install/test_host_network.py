@@ -40,10 +40,20 @@ def test_btrfs_progs_is_installed_only_if_the_kernel_supports_btrfs(apt, monkeyp
     monkeypatch.setattr(host_packages, "has_programs", lambda: False)
     monkeypatch.setattr(host_packages, "has_kernel_support", lambda: has_kernel_support)
     host_packages.install_btrfs_tools(AgentSettings(node_id="n1", advertise_address="192.0.2.2:8090"), Progress())
-    assert ("btrfs-progs`" in capsys.readouterr().err) == has_kernel_support
+    assert ("btrfs-progs`" if has_kernel_support else "does not support Btrfs") in capsys.readouterr().err
 
 
-def test_a_failure_is_a_warning_with_the_command(apt, capsys):
-    apt.write_text("#!/bin/sh\nexit 100\n")
+def test_a_failure_is_a_warning_with_the_reason_and_the_command(apt, capsys):
+    apt.write_text("#!/bin/sh\necho 'E: Unable to locate package nftables' >&2\nexit 100\n")
     assert not provide()
-    assert "task ports are open to anyone. To fix this, run `apt-get install" in capsys.readouterr().err
+    output = capsys.readouterr().err
+    assert "✗ install nftables" in output
+    assert "Unable to locate package" in output
+    assert "task ports are open to anyone. To fix this, run `apt-get install" in output
+
+
+@pytest.mark.parametrize(("docker", "warns"), [("auto", True), ("false", False)])
+def test_missing_docker_is_reported_unless_it_is_disabled(tmp_path, capsys, docker, warns):
+    settings = AgentSettings(node_id="n1", docker=docker, docker_host=f"unix://{tmp_path}/docker.sock")
+    host_packages.warn_about_missing_docker(settings)
+    assert ("cannot run containers" in capsys.readouterr().err) == warns

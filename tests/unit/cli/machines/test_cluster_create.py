@@ -1,0 +1,175 @@
+"""`cluster create` and `node add --prepare` with simulated servers. Host hN has the address 10.0.0.N."""
+
+import json
+import shlex
+from collections import defaultdict
+from contextlib import nullcontext
+from unittest.mock import Mock
+
+import pytest
+from click.testing import CliRunner
+
+from cloudless import __version__
+from cloudless.cli.machines import provisioner
+from cloudless.cli.machines.cluster_hosts import ClusterHost
+from cloudless.cli.machines.membership import Membership
+from cloudless.cli.machines.preparation import connectivity, probe, workflow
+from cloudless.cli.machines.remote_host import Machine
+from cloudless.cli.machines.ssh import CommandResult, Ssh
+from cloudless.cli.main import cli
+from cloudless.cli.options import confirmation
+from cloudless.rpc.v1.cluster_pb2 import Member
+from cloudless.rpc.v1.node_pb2 import Node
+
+
+class Servers:
+    """Servers with ufw and without Docker. `changes` holds the commands that changed each of them."""
+
+    def __init__(self):
+        self.facts, self.surveys, self.changes = defaultdict(dict), defaultdict(dict), defaultdict(str)
+        self.blocked, self.round_trip_ms, self.installation, self.members = set(), 1, None, {}
+
+    def run(self, name, command):
+        words, output = shlex.split(command), ""
+        if command == "sh -s":
+            facts = {"system": "Linux", "name": name, "root": "sudo", "python": "3.12 glibc python3", "systemd": "yes"}
+            output = "".join(f"cloudless-host:{key}={value}\n" for key, value in (facts | self.facts[name]).items())
+        elif "python3" in words:
+            output = probe.RESULT_MARK + json.dumps(self.probe(name, words[-2], *json.loads(words[-1])))
+        elif words[0] == "sudo":
+            self.changes[name] += command
+        return CommandResult(0, output, "")
+
+    def probe(self, name, function, argument=None):
+        if function == "measure_round_trips":
+            return self.measure(argument)
+        return {
+            "observe_host": {"programs": ["apt-get"], "settings": {}, **self.surveys[name]},
+            "observe_firewall": {"iptables": "-A ufw-before-input -j ufw-user-input"},
+            "find_route": [f"10.0.0.{name[1:]}", argument],
+            "measure_fsync": 1,
+        }[function]
+
+    def measure(self, endpoints):
+        return [None if port in self.blocked else self.round_trip_ms for _, port in endpoints]
+
+    def add_member(self, name, *, coordinator=False, version=__version__):
+        address = f"10.0.0.{name[1:]}"
+        node = Node(id=name, phase="READY", info={"address": f"{address}:8090", "version": version})
+        member = Member(name=name, peer_urls=[f"https://{address}:7383"]) if coordinator else None
+        self.members[name] = ClusterHost(name=name, address=address, node=node, member=member)
+        self.facts[name] = self.members[name].ids
+
+    def query_membership(self, options):
+        nodes = {name: host.node for name, host in self.members.items()}
+        members = {name: host.member for name, host in self.members.items() if host.member}
+        return Membership(options, ("10.0.0.1:7380",), (), nodes, members, {}, ())
+
+    def connect(self, host):
+        machine = Machine(Ssh(host.name, (), None))
+        machine.inspect(host.name, ())
+        return machine
+
+    def list_new_coordinators(self):
+        return sorted(name for name, request in self.installation.host_requests.items() if request.role != "agent")
+
+
+@pytest.fixture
+def servers(tmp_path, monkeypatch):
+    servers = Servers()
+    cluster = Mock(hosts=servers.members, connect=servers.connect)
+    monkeypatch.setenv("CLOUDLESS_CONFIG", str(tmp_path))
+    monkeypatch.setattr("shutil.which", lambda name: f"/bin/{name}")
+    monkeypatch.setattr(Ssh, "run", lambda ssh, command, *_, **__: servers.run(ssh.target, command))
+    monkeypatch.setattr(Ssh, "close", lambda ssh: None)
+    monkeypatch.setattr(connectivity, "find_ssh_host", lambda machine: "")
+    monkeypatch.setattr(probe, "find_route", Mock(__name__="find_route", return_value=[]))
+    monkeypatch.setattr(probe, "_measure_round_trip", lambda at: servers.measure([at])[0])
+    monkeypatch.setattr(provisioner.Provisioner, "install_hosts", lambda self: setattr(servers, "installation", self))
+    monkeypatch.setattr(provisioner, "query_membership", servers.query_membership)
+    monkeypatch.setattr(workflow, "query_membership", servers.query_membership)
+    monkeypatch.setattr(workflow, "open_cluster_hosts", lambda *_: nullcontext(cluster))
+    monkeypatch.setattr(workflow.Preparation, "_get_service_range", lambda self: "10.218.0.0/16")
+    monkeypatch.setattr(workflow.Preparation, "_wait_for_voters", lambda self: None)
+    return servers
+
+
+def run(command, stdin=None, *, fails=False):
+    result = CliRunner().invoke(cli, command.split(), input=stdin, catch_exceptions=False)
+    assert bool(result.exit_code) == fails, result.output
+    return result
+
+
+@pytest.mark.parametrize(("hosts", "coordinators"), [("h1", "h1"), ("h1 h2", "h1"), ("h1 h2 h3 h4", "h1 h2 h3")])
+def test_a_new_cluster_has_one_or_three_coordinators(servers, hosts, coordinators):
+    servers.round_trip_ms = 30
+    run(f"cluster create -y {hosts}")
+    first = servers.installation.host_requests["h1"]
+    assert servers.list_new_coordinators() == coordinators.split()
+    assert (first.address, first.free_ports, first.settings) == ("10.0.0.1", True, ("PROFILE=wan",))
+    assert all("docker.io" in servers.changes[name] for name in hosts.split())
+
+
+def test_nothing_changes_without_consent(servers, monkeypatch):
+    assert "--yes" in run("cluster create h1", fails=True).stderr
+    assert "ufw allow 7380/tcp" in json.loads(run("cluster create h1 --dry-run -o json").stdout)["hosts"][0]["commands"]
+    monkeypatch.setattr(confirmation, "is_interactive", lambda: True)
+    run("cluster create h1", "n\n", fails=True)
+    assert (servers.changes, servers.installation) == ({}, None)
+
+
+@pytest.mark.parametrize(
+    ("facts", "survey"),
+    [({"system": "Darwin"}, {}), ({"name": "h1"}, {}), ({"agent": "h3"}, {}), ({}, {"listening_ports": [7383]})],
+)
+def test_nothing_changes_if_one_host_is_unsuitable(servers, facts, survey):
+    servers.facts["h3"], servers.surveys["h3"] = facts, survey
+    assert "no host was changed" in run("cluster create -y h1 h2 h3", fails=True).stderr
+    assert (servers.changes, servers.installation) == ({}, None)
+
+
+def test_another_firewall_leads_to_one_list_of_all_rules(servers):
+    servers.blocked = {7383}
+    output = run("cluster create -y h1 h2 h3", fails=True).stderr
+    assert "h1 cannot reach h2 (10.0.0.2) on TCP 7383" in output
+    assert "on h1, h2, h3: TCP 80, 443 from anywhere" in output
+    assert "docker.io" not in servers.changes["h1"]
+
+
+def test_a_host_behind_nat_is_reached_at_its_ssh_address(servers, monkeypatch):
+    monkeypatch.setattr(connectivity, "find_ssh_host", lambda machine: "192.0.2.1")
+    run("cluster create -y h1")
+    assert servers.installation.client_addresses == {"h1": "192.0.2.1:7380"}
+
+
+def test_the_ranges_avoid_the_route_of_a_vpn(servers):
+    servers.surveys["h2"] = {"routes": [("10.0.0.0/8", "wg0"), ("128.0.0.0/1", "tun0")]}
+    run("cluster create -y h1 h2")
+    assert servers.installation.service_range == "172.29.0.0/16"
+    assert servers.installation.host_requests["h2"].settings == ("CONTAINER_RANGE=172.28.0.0/16",)
+
+
+@pytest.mark.parametrize(("added", "coordinators"), [("h2", []), ("h2 h3", ["h2", "h3"]), ("h2 h3 --agent-only", [])])
+def test_growth_changes_only_the_firewall_of_the_first_server(servers, added, coordinators):
+    servers.add_member("h1", coordinator=True)
+    run(f"node add --prepare -y {added}")
+    assert servers.list_new_coordinators() == coordinators
+    assert "h1" not in servers.installation.host_requests
+    assert "allow from 10.0.0.2" in servers.changes["h1"]
+    assert "443" not in servers.changes["h1"]
+
+
+@pytest.mark.parametrize(("version", "coordinators"), [(__version__, ["h2", "h3"]), ("0.11.0", [])])
+def test_the_third_host_promotes_the_second_unless_that_would_upgrade_it(servers, version, coordinators):
+    servers.add_member("h1", coordinator=True)
+    servers.add_member("h2", version=version)
+    run("node add --prepare -y h3")
+    assert servers.list_new_coordinators() == coordinators
+
+
+@pytest.mark.parametrize(("answer", "prepares"), [(None, False), ("n\n", False), ("y\n", True)])
+def test_node_add_prepares_only_if_the_offer_is_accepted(servers, monkeypatch, answer, prepares):
+    monkeypatch.setattr(confirmation, "is_interactive", lambda: answer is not None)
+    servers.add_member("h1", coordinator=True)
+    run("node add h2 h3", answer)
+    assert bool(servers.changes) == bool(servers.list_new_coordinators()) == prepares
