@@ -29,6 +29,7 @@ from pathlib import Path
 
 from cloudless.cli.install.environments import ENVIRONMENTS, NAME_PREFIX, STAGED
 from cloudless.cli.machines.wheels import find_libraries, is_portable, write_own_wheel, write_wheel
+from cloudless.cli.options.operating_system import is_linux
 from cloudless.etcd.cache import PROGRAMS, SYSTEM_ROOT
 
 PROGRAMS_DIR = "/opt/cloudless"
@@ -212,11 +213,6 @@ def pip_settings(environ: Mapping[str, str]) -> str:
     output = io.StringIO()
     parser.write(output)
     return output.getvalue() if parser["global"] else ""
-
-
-def is_linux() -> bool:
-    """Return whether this machine's native code can be useful on a host."""
-    return platform.system() == "Linux"
 
 
 def matches_local_platform(version: tuple[int, int], machine: str, libc: str) -> bool:

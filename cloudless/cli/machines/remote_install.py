@@ -12,9 +12,10 @@ from pathlib import Path
 import click
 
 from cloudless.adapters.restic.binary_lookup import find_restic
-from cloudless.cli.machines.install_bundle import PROGRAM, Bundle, is_linux, make_bundle, matches_local_platform
+from cloudless.cli.machines.install_bundle import PROGRAM, Bundle, make_bundle, matches_local_platform
 from cloudless.cli.machines.membership import Membership
 from cloudless.cli.machines.remote_host import Machine
+from cloudless.cli.options.operating_system import is_linux
 from cloudless.errors import StartupError, ToolMissing
 from cloudless.etcd.binary_lookup import EtcdNotFound, SearchOptions, find
 from cloudless.etcd.progress import report_to_stderr

@@ -132,9 +132,9 @@ def _write(directory: Path, name: str, version: str, files: Files) -> Path:
     info = next(path.partition("/")[0] for path in files if path.endswith(".dist-info/WHEEL"))
     path = directory / f"{re.sub(r'[-_.]+', '_', name)}-{version}-{_tag(files[f'{info}/WHEEL'].decode())}.whl"
     record = [f"{member},sha256={_digest(data)},{len(data)}" for member, data in files.items()]
-    with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED, compresslevel=1) as wheel:
+    with zipfile.ZipFile(path, "w") as wheel:
         for member, data in files.items():
-            wheel.writestr(_entry(member), data)
+            wheel.writestr(_entry(member), data, compresslevel=1)
         wheel.writestr(_entry(f"{info}/RECORD"), "\n".join([*record, f"{info}/RECORD,,", ""]))
     return path
 

@@ -16,7 +16,7 @@ from cloudless.cli.options.help import ExpertOption
 from cloudless.cli.options.name_completion import NODE
 from cloudless.cli.options.ssh_access import SshAccess, ssh_access_options
 from cloudless.cli.options.unsupported_options import cluster_wide, no_names
-from cloudless.errors import CloudlessError, Conflict
+from cloudless.errors import CloudlessError, Conflict, UserError
 
 if TYPE_CHECKING:
     from cloudless.cli.machines.upgrade.plan import UpgradePlan
@@ -127,7 +127,7 @@ def _confirm_plan(plan: UpgradePlan, args: _Arguments) -> None:
     if args.yes or args.dry_run:
         return
     if not is_interactive():
-        raise click.UsageError("nothing was changed, because there is no terminal to confirm the plan; add --yes")
+        raise UserError("nothing was changed, because there is no terminal to confirm the plan", hint="add --yes")
     click.confirm("Continue?", abort=True, err=True)
 
 

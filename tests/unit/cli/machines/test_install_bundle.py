@@ -201,7 +201,7 @@ def test_restic_does_not_change_the_build_id(tmp_path, monkeypatch):
 
 def test_a_bundle_from_macos_contains_no_native_code(tmp_path, monkeypatch):
     (tmp_path / "own").touch()
-    monkeypatch.setattr(platform, "system", lambda: "Darwin")
+    monkeypatch.setattr(sys, "platform", "darwin")
     monkeypatch.setattr(platform, "libc_ver", lambda: ("", ""))
     monkeypatch.setattr(install_bundle, "write_own_wheel", lambda directory: tmp_path / "own")
     monkeypatch.setattr(install_bundle, "find_libraries", lambda: {n: distribution(n) for n in ("click", "bcrypt")})
