@@ -370,3 +370,18 @@ async def test_the_wait_for_standbys_is_limited(tmp_path):
     async with booted(tmp_path) as agent:
         agent.wait_for_standbys = asyncio.Event().wait
         assert await agent.shut_down() == pytest.approx(STANDBY_WAIT_S, abs=1)
+
+
+@pytest.mark.parametrize(("run", "state"), [(0, TaskState.RUNNING), (1, TaskState.FAILED)])
+@virtually
+async def test_a_planned_reboot_overrides_the_restart_policy_except_for_a_run(tmp_path, monkeypatch, run, state):
+    monkeypatch.setattr("cloudless.agent.host_shutdown.is_reboot_planned", lambda: True)
+    task = replace(build_task("db", restart_policy=RestartPolicy(condition=RestartCondition.NEVER)), run=run)
+    async with booted(tmp_path) as agent:
+        await agent.start(task)
+        await agent.shut_down()
+    async with booted(tmp_path, agent) as agent:
+        agent.runner.assign(task)
+        agent.runner.unassign_others({task.id})
+        await CLOCK.sleep(10)
+    assert agent.report("db").state is state

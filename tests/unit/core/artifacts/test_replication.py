@@ -7,7 +7,12 @@ import pytest
 from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import find_artifact
 from cloudless.core.artifacts.references import pin_newest, require_pushed, with_artifact_preconditions
-from cloudless.core.artifacts.replica_placement import describe_unavailable_artifacts, list_sources, plan_holder_updates
+from cloudless.core.artifacts.replica_placement import (
+    describe_unavailable_artifacts,
+    list_required_holders,
+    list_sources,
+    plan_holder_updates,
+)
 from cloudless.core.artifacts.replication import GRACE_MS, REPLICATION_DELAY_MS, plan_replication
 from cloudless.core.model import (
     ArtifactHolder,
@@ -136,3 +141,13 @@ def test_a_large_push_is_given_time_for_its_second_copy():
     cluster.put(KEY, replace(record, versions=(large,)))
     assert not list_copies(cluster, 200_000)
     assert list_copies(cluster, 600_000)
+
+
+def test_the_only_holder_of_an_older_version_is_required():
+    cluster = build_cluster("old", "new")
+    stored = find_artifact(cluster.machine, "default", ArtifactKind.IMAGE, "team/web:latest")
+    assert list_required_holders(cluster.machine, stored) == []
+    old, new = stored.record.versions
+    cluster.put(KEY, replace(stored.record, versions=(replace(old, holders=old.holders[:1]), new)))
+    stored = find_artifact(cluster.machine, "default", ArtifactKind.IMAGE, "team/web:latest")
+    assert list_required_holders(cluster.machine, stored) == ["n1"]

@@ -5,7 +5,8 @@ from dataclasses import replace
 import pytest
 
 from cloudless.core import keys
-from cloudless.core.model import NodeCondition, Reachability, TaskState
+from cloudless.core.model import NodeCondition, NodeSpec, Reachability, TaskState, Volume
+from cloudless.core.model.node import REBOOT_LABEL
 from cloudless.core.model.node_condition import SHUTTING_DOWN
 from cloudless.core.orchestration.nodes.reliability import find_incident
 from tests.unit.core.orchestration.test_condition_evictions import NEVER, ConditionStage
@@ -65,3 +66,42 @@ def test_the_notice_of_a_shutdown_does_not_start_a_run_once_job_again(state):
     stage.cluster.report(job.id, state, attempt=1)
     stage.go_on()
     assert stage.active_ids() == [job.id]
+
+
+def plan_reboot(stage, node_id):
+    stage.cluster.put(keys.node_spec(node_id), NodeSpec(cordoned=True, labels={REBOOT_LABEL: "was-schedulable"}))
+    stage.go_on()
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_a_planned_reboot_moves_a_stateless_task_if_there_is_another_node(nodes):
+    stage = ConditionStage.start(nodes)
+    (before,) = stage.active()
+    plan_reboot(stage, before.desired.node_id)
+    (after,) = stage.active()
+    assert (after.id == before.id) is (nodes == 1)
+
+
+def test_a_task_with_a_host_path_waits_for_a_planned_reboot():
+    stage = ConditionStage.start(volumes=(Volume(name="data", mount_path="/data", host_path="/srv/data"),))
+    (task,) = stage.active()
+    node_id = task.desired.node_id
+    plan_reboot(stage, node_id)
+    stage.report(node_id, SHUTTING_DOWN)
+    stage.go_on()
+    status = stage.cluster.machine.nodes[node_id].status
+    stage.cluster.put(keys.node_status(node_id), replace(status, reachability=Reachability.UNREACHABLE))
+    stage.go_on()
+    assert stage.active_ids() == [task.id]
+    stage.cluster.put(keys.node_spec(node_id), NodeSpec())
+    stage.go_on()
+    assert task.id not in stage.active_ids()
+
+
+def test_an_image_volume_waits_for_a_planned_reboot_without_a_time_limit():
+    stage, node = deploy_with_data()
+    plan_reboot(stage, node)
+    shut_down(stage, node, reboot=True)
+    stage.away_s = {node: 86400}
+    stage.go_on()
+    assert place_of(stage) == (node, "first")

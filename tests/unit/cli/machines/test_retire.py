@@ -1,0 +1,128 @@
+"""`node retire` removes a host only after its data is elsewhere."""
+
+from itertools import count
+
+import pytest
+
+from cloudless.cli.machines.maintenance import host_cleanup
+from cloudless.errors import Conflict
+from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING
+from tests.unit.cli.machines.maintenance_world import World, create_certificate
+
+
+@pytest.fixture(autouse=True)
+def world(monkeypatch, tmp_path):
+    monkeypatch.setenv("CLOUDLESS_CONFIG", str(tmp_path))
+    return World(monkeypatch)
+
+
+@pytest.mark.parametrize("option", ["", "--delete-data"])
+def test_an_interruption_at_any_step_is_continued(monkeypatch, option):
+    command = f"retire h1 -y --ssh-target h1=root@192.0.2.1 {option}"
+    for step in count(1):
+        world = World(monkeypatch)
+        world.interrupt_after = step
+        world.add_volume("db", protection={})
+        world.add_volume("cache.image-volumes.0")
+        world.add_backup()
+        world.add_image()
+        first = world.run(command)
+        world.interrupt_after = None
+        second = world.run(command)
+        assert second.exit_code == 0, second.output
+        assert list(world.nodes) == list(world.members) == ["h2", "h3"]
+        assert {volume.node_id for volume in world.volumes.values()} == {"h2"}
+        assert world.repositories[0]["target"] == "node:h2"
+        assert (world.hosts["h1"].installed, world.hosts["h1"].has_data) == (set(), not option)
+        assert {"revoke agent h1", "revoke coordinator h1", "close 192.0.2.1 on h3"} <= set(world.changes)
+        if first.exit_code == 0:
+            break
+    assert step > 12
+
+
+def test_the_only_server_is_not_retired(monkeypatch):
+    world = World(monkeypatch, count=1)
+    assert "only voting coordinator" in world.run("retire h1 -y").stderr
+    assert not world.changes
+
+
+def test_a_healthy_coordinator_is_not_retired_while_another_one_is_dead(world):
+    world.set_power("h2", is_up=False)
+    assert "no quorum" in world.run("retire h1 -y").stderr
+    assert not world.changes
+
+
+def test_the_host_stays_until_its_images_have_another_copy(world):
+    world.add_image()
+    world.replicates = False
+    assert "no copy on another node" in world.run("retire h1 -y").stderr
+    assert len(world.hosts["h1"].installed) == 2
+
+
+def test_the_host_stays_until_its_standbys_are_replaced(world):
+    world.add_volume("db", protection={}, standby={"node_id": "h2", "state": "READY"})
+    assert "still on node h2" in world.run("retire h2 -y").stderr
+    assert len(world.hosts["h2"].installed) == 2
+
+
+def test_a_damaged_copy_of_the_backups_is_not_used(world):
+    world.add_backup()
+    world.copies_correctly = False
+    assert "the copy differs" in world.run("retire h1 -y --delete-data").stderr
+    assert (world.repositories[0]["target"], world.hosts["h1"].has_data) == ("node:h1", True)
+
+
+def test_host_paths_are_abandoned_only_on_request(world):
+    world.tasks = [
+        {"desired": {"workload": "web", "desired": DESIRED_RUNNING, "spec": {"volumes": [{"host_path": "/srv"}]}}}
+    ]
+    assert "--abandon-data" in world.run("retire h1 -y").stderr
+    assert not world.changes
+    assert world.run("retire h1 -y --abandon-data").exit_code == 0
+
+
+@pytest.mark.parametrize("add_data", [World.add_backup, World.add_image])
+def test_the_only_copy_on_a_dead_host_is_abandoned_only_on_request(world, add_data):
+    add_data(world)
+    world.set_power("h1", is_up=False)
+    assert "--abandon-data" in world.run("retire h1 -y").stderr
+    assert not world.changes
+    assert world.run("retire h1 -y --abandon-data").exit_code == 0
+    assert list(world.nodes) == list(world.members) == ["h2", "h3"]
+
+
+@pytest.mark.parametrize(
+    ("fields", "command"),
+    [
+        ({}, "volume release"),
+        ({"backup_target": "s3"}, "backup restore"),
+        ({"standby": {"captured_at_ms": 1}}, "volume failover"),
+    ],
+)
+def test_the_volumes_of_a_dead_host_are_never_given_up(world, fields, command):
+    world.add_volume("db", **fields)
+    world.set_power("h1", is_up=False)
+    assert f"cloudless {command} shop/db" in world.run("retire h1 -y --abandon-data").stderr
+    assert not world.changes
+
+
+def test_a_running_host_without_ssh_access_is_not_treated_as_dead(world):
+    world.hosts["h1"].is_up = False
+    assert "cannot reach host h1" in world.run("retire h1 -y").stderr
+    assert not world.changes
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_a_machine_at_the_address_of_a_dead_host_is_left_alone(world, is_restored):
+    world.set_power("h1", is_up=False)
+    world.hosts["h1"].is_up, world.nodes["h1"].info.stale = True, is_restored
+    if not is_restored:  # The original host of a restored cluster has the enrolled key.
+        world.hosts["h1"].certificate = create_certificate()
+    assert world.run("retire h1 -y").exit_code == 0
+    assert len(world.hosts["h1"].installed) == 2
+
+
+@pytest.mark.parametrize("path", ["/", "/srv", "cloudless", "/var/lib/cloudless/.."])
+def test_a_data_directory_that_may_be_shared_is_not_deleted(path):
+    with pytest.raises(Conflict):
+        host_cleanup.require_deletable([path])

@@ -1,0 +1,43 @@
+"""A repository switches to another node only if it has not changed since it was copied."""
+
+from dataclasses import replace
+
+import pytest
+
+from cloudless.core.model import BackupOperation, BackupRepository
+from cloudless.core.volume_backups import catalog
+from cloudless.core.volume_backups.relocation import plan_relocation
+from cloudless.core.volume_backups.storage_nodes import StorageNode
+from cloudless.errors import Conflict, NotFound
+from tests.harness.builders import TestCluster
+
+IDLE = BackupRepository(namespace="shop", id="r1", target="node:n1", volume="db", volume_id="v1", storage_agent_id="a")
+BUSY = replace(IDLE, pruning=BackupOperation(phase="pruning"))
+DISK = StorageNode("n2", "b")
+
+
+def build_view(repository):
+    cluster = TestCluster()
+    cluster.add_node("n2", agent_id="b")
+    cluster.put(catalog.repository_key(repository), repository)
+    return cluster.machine
+
+
+def test_only_the_location_changes_and_a_repeated_request_changes_nothing():
+    (put,) = plan_relocation(build_view(IDLE), IDLE, DISK).puts
+    assert put.record == replace(IDLE, target="node:n2", storage_agent_id="b")
+    assert plan_relocation(build_view(put.record), IDLE, DISK) is None
+
+
+@pytest.mark.parametrize(
+    ("existing", "copied", "disk", "error"),
+    [
+        (replace(IDLE, backup=BackupOperation(finished_at_ms=1)), IDLE, DISK, Conflict),
+        (BUSY, BUSY, DISK, Conflict),
+        (IDLE, IDLE, StorageNode("n2", "wiped"), NotFound),
+        (replace(IDLE, target="offsite"), IDLE, DISK, NotFound),
+    ],
+)
+def test_a_copy_that_may_be_incomplete_is_rejected(existing, copied, disk, error):
+    with pytest.raises(error):
+        plan_relocation(build_view(existing), copied, disk)
