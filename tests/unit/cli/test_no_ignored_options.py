@@ -49,6 +49,7 @@ ALWAYS_LINEARIZABLE = {
     "compose ps",
     "plan",
     "ps",
+    "volume cleanup",
     "workload explain",
     "workload wait",
 }
