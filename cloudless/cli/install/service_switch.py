@@ -23,7 +23,7 @@ from cloudless.errors import CloudlessError, StartupError, Unavailable
 
 LEASE_AGE_MAX_S = 5.0
 """The part of a fence's duration that can already have elapsed when a healthy agent stops."""
-RESTART_PER_LOAD = 3.0
+RESTART_PER_LOAD = 4.0
 """The estimated duration of a restart, as a multiple of the time that the service's modules take to load."""
 LOAD_ATTEMPTS_MAX = 10
 _MODULES = {COORDINATOR: "cloudless.coordinator.main", AGENT: "cloudless.agent.runtime"}
@@ -60,6 +60,8 @@ def _require_fast_restart(role: str, fence_s: float) -> None:
     allowed_s = max(0.0, fence_s - LEASE_AGE_MAX_S)
     for _ in range(LOAD_ATTEMPTS_MAX):
         if (restart_s := RESTART_PER_LOAD * _measure_load_s(role)) <= allowed_s:
+            if fence_s < math.inf:
+                click.echo(f"the restart should take {restart_s:.0f} s, and the fence allows {allowed_s:.0f} s")
             return
     raise Unavailable(
         f"the {role} was not restarted, because that would take about {restart_s:.0f} s on this host, and the fence "
