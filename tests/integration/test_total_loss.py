@@ -1,5 +1,6 @@
 """A second cluster is recovered from a copy of the backup target while the original cluster keeps running."""
 
+import json
 import shutil
 from contextlib import closing
 
@@ -116,3 +117,27 @@ def test_a_drill_recovers_the_cluster_without_changing_the_original_or_the_targe
 
         must(run_cli(drill, "cluster", "resume", "-y"))
         assert "were not paused" in must(run_cli(drill, "cluster", "resume", "-y"))
+
+
+def test_a_project_on_one_server_is_recoverable_as_soon_as_protect_ends(tmp_path, binary):
+    target, key = tmp_path / "target", tmp_path / "key"
+    target.mkdir()
+    with declare_cluster(tmp_path / "old", binary) as original:
+        original.found_together()
+        original.start(COORDINATOR, AGENT)
+        original.wait_ready()
+        deploy(original, tmp_path)
+        run_in_db(original, "echo row > /mnt/rows")
+        pids = original.task_pids(AGENT)
+        must(run_cli(original, "protect", "default", "--backup-to", target, "--key-file", key, "-y"))
+        shutil.copytree(target, tmp_path / "copy", ignore=shutil.ignore_patterns("locks", "*-tmp-*"))
+        summary = json.loads(must(run_cli(original, "protect", "default", "--check", "-o", "json")))
+        assert [failure["survives"] for failure in summary["failures"] if AGENT in failure["hosts"]] == ["no"]
+        assert "needs three servers" in summary["unprotected"][0]
+        assert original.task_pids(AGENT) == pids
+    with declare_cluster(tmp_path / "new", binary) as recovered:
+        source = read_source(str(tmp_path / "copy"), key, {})
+        start_from_backup(recovered, source, binary)
+        report = complete_recovery(recovered.client(), source.target, source.credentials)
+        assert all(entry.recovered for entry in report.objects)
+        assert run_in_db(recovered, "cat /mnt/rows /srv/*; echo $PASSWORD") == ["row", "page", "page"]

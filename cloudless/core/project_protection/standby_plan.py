@@ -45,7 +45,7 @@ def check_cluster_size(voter_count: int) -> str:
         return ""
     return (
         f"failover needs three servers that run a coordinator, and the cluster has {voter_count}; add servers with "
-        "`cloudless node add`, and run `cloudless protect` again"
+        "`cloudless node add --prepare HOST…`, and run `cloudless protect` again"
     )
 
 

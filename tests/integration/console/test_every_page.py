@@ -121,6 +121,8 @@ def test_all_pages_are_accessible_and_show_markup_as_text(published, tmp_path):
         open_route(page, route)
         if route in PAGES_WITH_MARKUP:
             page.locator("main", has_text=MARKUP).wait_for()
+        if route == "projects/shop/protection":
+            page.locator("main", has_text="DNS records that point to a lost host").wait_for()
         faults += audit(page, route or "home")
         for label in DIALOGS.get(route, ()):
             page.locator("main").get_by_role("button", name=label).first.press("Enter")

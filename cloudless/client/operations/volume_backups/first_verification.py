@@ -16,7 +16,9 @@ from cloudless.rpc.v1.volume_backup_pb2 import CoveredVolume
 TIMEOUT_S = 86_400.0
 
 
-def wait_for_first_verification(client: Client, volume: CoveredVolume, timeout_s: float = TIMEOUT_S) -> VolumeSnapshot:
+def wait_for_first_verification(
+    client: Client, volume: CoveredVolume, timeout_s: float | None = None
+) -> VolumeSnapshot:
     """Return the verified backup. Raises BackupError or WaitTimeout."""
     name = qualified(volume.namespace, volume.name)
     method = volume.method if volume.method in PRESETS else ""
@@ -32,7 +34,7 @@ def wait_for_first_verification(client: Client, volume: CoveredVolume, timeout_s
         return False, VolumeSnapshot(), report_transfer(action, operation.done_bytes, operation.total_bytes)
 
     with report_step(f"first backup and verification of volume {name}"):
-        return wait_for(poll, timeout_s, f"verified: {subject}")
+        return wait_for(poll, TIMEOUT_S if timeout_s is None else timeout_s, f"verified: {subject}")
 
 
 def _find_verified(repository: BackupRepository, method: str, subject: str) -> VolumeSnapshot | None:

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from cloudless.coordinator.api.projects.protection import ProjectProtectionHandlers
 from cloudless.coordinator.api.storage.data_loss_warnings import find_spec_warnings
 from cloudless.coordinator.api.storage.volume_protection import ProtectionHandlers
 from cloudless.coordinator.api.storage.volumes import VolumeHandlers
@@ -18,11 +19,13 @@ from cloudless.core.problems.standby_problems import find_standby_problems
 from cloudless.core.volumes.standby_state import find_standby
 from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1 import volume_protection_pb2 as pb
+from cloudless.rpc.v1.project_protection_pb2 import CheckProtectionRequest, ProtectProjectRequest
 from cloudless.rpc.v1.volume_pb2 import GetVolumeRequest
 from tests.harness.builders import build_node
 from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.standbys.protected_cluster import AUTO, DATA, LOG, MANUAL, NAME, protected_cluster
+from tests.unit.core.project_protection.project import build_members
 
 DECLARED = DATA | {"protect": {"failover": "auto"}}
 
@@ -271,3 +274,26 @@ async def test_the_first_copy_is_not_reported_as_older_than_it_is():
     async with serving(AUTO) as (cluster, _):
         await CLOCK.sleep(2)
         assert find_standby(cluster.view, cluster.volume).age_ms < 2_000
+
+
+@virtually
+async def test_a_project_is_protected_only_after_the_upgrade_and_remembers_its_exclusions():
+    async def plan_inline(view, cost, actor, plan):
+        return plan(view)
+
+    async with serving() as (cluster, api):
+        members = SimpleNamespace(views=lambda: build_members(("n1", "n2", "n3")))
+        context = SimpleNamespace(access=api.access, members=members, planner=SimpleNamespace(make=plan_inline))
+        handlers = ProjectProtectionHandlers(context)
+        await cluster.cluster.put(keys.CLUSTER, replace(cluster.view.cluster, feature_level="0.11"))
+        with pytest.raises(Conflict, match="feature level"):
+            await handlers.ProtectProject(ProtectProjectRequest(dry_run=True), None)
+        await cluster.cluster.put(keys.CLUSTER, replace(cluster.view.cluster, feature_level="0.12"))
+        with pytest.raises(NotFound):
+            await handlers.ProtectProject(ProtectProjectRequest(namespace="a/b"), None)
+        plan = await handlers.ProtectProject(ProtectProjectRequest(dry_run=True), None)
+        assert (plan.standbys[0].action, plan.backup_volumes, plan.max_loss_s) == ("protect", [NAME], 84)
+        request = ProtectProjectRequest(exclude=[NAME], options={"request_id": "once"})
+        for repeated in (request, request, ProtectProjectRequest()):
+            assert (await handlers.ProtectProject(repeated, None)).standbys[0].action == "skip"
+        assert "is excluded" in (await handlers.CheckProtection(CheckProtectionRequest(), None)).unprotected[0]

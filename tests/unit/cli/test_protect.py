@@ -1,0 +1,163 @@
+"""The order of the steps of `protect`, and the conditions under which `volume cleanup` deletes a copy."""
+
+import json
+from types import SimpleNamespace
+
+import pytest
+
+from cloudless.client.transport import rpc_catalog as rpc
+from cloudless.rpc.v1 import (
+    node_pb2,
+    notification_pb2,
+    project_protection_pb2,
+    volume_backup_pb2,
+    volume_pb2,
+    volume_protection_pb2,
+)
+from tests.unit.cli.scripted_coordinator import FakeCoordinator
+from tests.unit.cli.test_commands import run
+
+URL = "s3://bucket/shop"
+PLAN = {"standbys": [{"volumes": ["db"], "action": "protect", "restarted_workloads": ["pg"]}], "max_loss_s": 84}
+FAILOVER = {"displaced_id": "old", "from_node_id": "h1", "to_node_id": "h2"}
+DB = {"namespace": "shop", "name": "db"}
+VOLUMES = [
+    DB | {"id": "new", "node_id": "h2", "standby": {"state": "READY", "group": ["db"]}, "failovers": [FAILOVER]},
+    DB | {"id": "old", "node_id": "h1", "state": "COPY"},
+    DB | {"id": "before-a-restore", "node_id": "h1", "state": "COPY"},
+]
+
+
+def build_reads():
+    repository = {"id": "r", "snapshots": [{"verified_at_ms": 1}]}
+    return {
+        "CHECK_PROTECTION": project_protection_pb2.CheckProtectionResponse(upload="stored", unprotected=["DNS"]),
+        "LIST_BACKUP_TARGETS": volume_backup_pb2.ListBackupTargetsResponse(),
+        "LIST_VOLUME_BACKUPS": volume_backup_pb2.ListVolumeBackupsResponse(repositories=[{"repository": repository}]),
+        "REVEAL_RECOVERY_KEY": volume_backup_pb2.RevealRecoveryKeyResponse(recovery_key="KEY"),
+        "LIST_DESTINATIONS": notification_pb2.ListDestinationsResponse(),
+        "LIST_VOLUMES": volume_pb2.ListVolumesResponse(volumes=VOLUMES),
+        "LIST_NODES": node_pb2.ListNodesResponse(nodes=[{"id": "h1", "phase": "READY"}]),
+    }
+
+
+def build_writes():
+    return {
+        "SET_DESTINATION": notification_pb2.SetDestinationResponse(),
+        "TEST_DESTINATION": notification_pb2.TestDestinationResponse(),
+        "DELETE_DESTINATION": notification_pb2.DeleteDestinationResponse(),
+        "SET_BACKUP_TARGET": volume_backup_pb2.SetBackupTargetResponse(),
+        "CONFIRM_RECOVERY_KEY": volume_backup_pb2.ConfirmRecoveryKeyResponse(),
+        "ENABLE_VOLUME_BACKUPS": volume_backup_pb2.EnableVolumeBackupsResponse(volumes=[DB | {"repository_id": "r"}]),
+        "PROTECT_VOLUME": volume_protection_pb2.ProtectVolumeResponse(volumes=[DB], unprotected_volumes=["uploads"]),
+        "PROTECT_PROJECT": project_protection_pb2.ProtectProjectResponse(**PLAN),
+        "DELETE_VOLUME": volume_pb2.DeleteVolumeResponse(),
+        "ACKNOWLEDGE_FAILOVER": volume_protection_pb2.AcknowledgeFailoverResponse(),
+    }
+
+
+@pytest.fixture
+def cluster(monkeypatch):
+    """A coordinator whose `responses` a test can edit. `written` contains the last request of each write, in order."""
+    monkeypatch.setenv("AWS_ACCESS_KEY_ID", "id")
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "secret")
+    fake, writes, written = FakeCoordinator(), build_writes(), {}
+    responses = build_reads() | writes
+
+    def respond(name, request):
+        if name in writes and not getattr(request, "dry_run", False):
+            written[name] = request
+        return responses[name]
+
+    for name in responses:
+        fake.answer(getattr(rpc, name), lambda request, name=name: respond(name, request))
+    yield SimpleNamespace(fake=fake, responses=responses, written=written)
+    fake.stop()
+
+
+def protect(cluster, *flags):
+    return run(cluster.fake, "protect", "shop", "--backup-to", URL, "--notify", "json://hook.test/token", *flags)
+
+
+def test_the_key_and_the_backup_come_before_the_conversion(cluster):
+    result = protect(cluster, "-y")
+    assert list(cluster.written) == [
+        "SET_DESTINATION",
+        "TEST_DESTINATION",
+        "SET_BACKUP_TARGET",
+        "CONFIRM_RECOVERY_KEY",
+        "ENABLE_VOLUME_BACKUPS",
+        "PROTECT_VOLUME",
+        "PROTECT_PROJECT",
+    ]
+    assert result.stdout.index("Recovery key: KEY") < result.stdout.index("- DNS")
+    assert "token" not in result.stdout + result.stderr
+
+
+@pytest.mark.parametrize(("flags", "exit_code"), [((), 2), (("--dry-run",), 0)])
+def test_the_plan_names_the_costs_and_changes_nothing(cluster, flags, exit_code):
+    result = protect(cluster, *flags)
+    assert (result.exit_code, cluster.written) == (exit_code, {})
+    for cost in ("Btrfs: pg", "write throughput", "fence", "84 s"):
+        assert cost in result.stdout + result.stderr
+
+
+def test_a_failed_verification_converts_nothing(cluster):
+    cluster.responses["LIST_VOLUME_BACKUPS"].repositories[0].repository.verification.error = "corrupt"
+    assert protect(cluster, "-y").exit_code == 9
+    assert not {"PROTECT_VOLUME", "PROTECT_PROJECT"} & cluster.written.keys()
+
+
+def test_a_failed_test_message_keeps_the_working_destination(cluster):
+    cluster.responses["LIST_DESTINATIONS"].destinations.add(name="protect-shop")
+    cluster.responses["TEST_DESTINATION"].error = "status 404"
+    assert "status 404" in protect(cluster, "-y").stderr
+    assert [request.name for request in cluster.written.values()] == ["test-protect-shop"] * 3
+
+
+def test_nothing_changes_if_the_key_cannot_be_delivered(cluster, tmp_path):
+    (tmp_path / "key").write_text("OTHER\n")
+    for flags in (("-o", "json"), ("--key-file", f"{tmp_path}/key"), ("--key-file", f"{tmp_path}/missing/key")):
+        assert (protect(cluster, "-y", *flags).exit_code, cluster.written) == (2, {})
+
+
+def test_a_repeated_command_keeps_the_target_and_accepts_its_own_key_file(cluster, tmp_path):
+    (tmp_path / "key").write_text("KEY\n")
+    cluster.responses["LIST_BACKUP_TARGETS"].targets.add(name="offsite", url=URL)
+    assert json.loads(protect(cluster, "-y", "--key-file", f"{tmp_path}/key", "-o", "json").stdout)["project"] == "shop"
+    assert "SET_BACKUP_TARGET" not in cluster.written
+    assert cluster.written["ENABLE_VOLUME_BACKUPS"].target == "offsite"
+
+
+def test_another_url_does_not_relocate_an_existing_target(cluster):
+    cluster.responses["LIST_BACKUP_TARGETS"].targets.add(name="shop", url="s3://old/shop")
+    protect(cluster, "-y")
+    assert cluster.written["SET_BACKUP_TARGET"].name == "shop-2"
+
+
+def test_volume_protect_names_the_other_volumes(cluster):
+    assert "no standby: uploads" in run(cluster.fake, "volume", "protect", "shop/db").stderr
+
+
+def test_a_cleanup_deletes_only_the_old_primary_after_a_confirmation(cluster):
+    assert (run(cluster.fake, "volume", "cleanup", "shop").exit_code, cluster.written) == (2, {})
+    assert run(cluster.fake, "volume", "cleanup", "shop", "-y").exit_code == 0
+    assert list(cluster.written) == ["DELETE_VOLUME", "ACKNOWLEDGE_FAILOVER"]
+    assert (cluster.written["DELETE_VOLUME"].id, cluster.written["DELETE_VOLUME"].purge) == ("old", False)
+
+
+@pytest.mark.parametrize(("phase", "standby"), [("OFFLINE", "READY"), ("READY", "PREPARING")])
+def test_a_cleanup_waits_for_the_old_host_and_the_new_standby(cluster, phase, standby):
+    cluster.responses["LIST_NODES"].nodes[0].phase = phase
+    cluster.responses["LIST_VOLUMES"].volumes[0].standby.state = standby
+    assert (run(cluster.fake, "volume", "cleanup", "shop", "-y").exit_code, cluster.written) == (5, {})
+    run(cluster.fake, "volume", "cleanup", "shop", "-y", "--keep-copies")
+    assert list(cluster.written) == ["ACKNOWLEDGE_FAILOVER"]
+
+
+def test_a_cleanup_stops_if_the_primary_fails_during_the_confirmation(cluster, monkeypatch):
+    def fail_primary(question, yes):
+        cluster.responses["LIST_VOLUMES"].volumes[0].standby.state = "PRIMARY_DOWN"
+
+    monkeypatch.setattr("cloudless.cli.commands.protect.cleanup.confirm_plan", fail_primary)
+    assert (run(cluster.fake, "volume", "cleanup", "shop").exit_code, cluster.written) == (5, {})
