@@ -11,7 +11,7 @@ from cloudless.core.state import View
 
 POLL_PERIOD_S = 0.1
 DELAY_MAX_S = 45.0
-"""A release starts after this time even if the controller for protected volumes has not reported any result."""
+"""A release that does not require a snapshot starts after this time, even if no result has been reported."""
 
 Ref = tuple[str, str]
 
@@ -29,12 +29,18 @@ class ReleaseGate:
         self._waits = {namespace: wait for namespace, wait in self._waits.items() if namespace in namespaces}
         if not namespaces:
             return {}
-        from cloudless.core.standbys.pending_releases import is_rollout_pending
+        from cloudless.core.orchestration.start_order.conditions import needs_snapshot
+        from cloudless.core.standbys.pending_releases import is_rollout_pending, list_waiting_releases
 
         candidates = (ref for ref in refs if ref[0] in namespaces and ref in view.workloads)
         pending = [ref for ref in candidates if is_rollout_pending(view, view.workloads[ref].record)]
         closed = {namespace for namespace in {ref[0] for ref in pending} if self._is_closed(view, namespace, now_s)}
-        return {ref: WorkloadPlan(*ref, next_deadline_s=POLL_PERIOD_S) for ref in pending if ref[0] in closed}
+        return {
+            ref: WorkloadPlan(*ref, next_deadline_s=POLL_PERIOD_S)
+            for ref in pending
+            if ref[0] in closed
+            or (needs_snapshot(view, view.workloads[ref].record) and list_waiting_releases(view, ref[0]))
+        }
 
     def _is_closed(self, view: View, namespace: str, now_s: float) -> bool:
         from cloudless.core.standbys.pending_releases import list_waiting_releases

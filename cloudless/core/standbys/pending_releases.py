@@ -9,6 +9,7 @@ from __future__ import annotations
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.core.model import ImagePullPolicy, WorkloadRecord
 from cloudless.core.orchestration.revisions import find_revision, find_rollout
+from cloudless.core.orchestration.start_order.conditions import needs_snapshot
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.task_template import same_task_template
 from cloudless.core.volumes.claims import list_stored_volumes
@@ -30,6 +31,12 @@ def list_waiting_releases(view: View, namespace: str) -> frozenset[str]:
     protected = [record for record in records if record.protection is not None and record.node_id]
     pending = list_pending_releases(view, namespace)
     return frozenset(id for id in pending if any(id not in record.admitted_releases for record in protected))
+
+
+def list_snapshot_dependents(view: View, namespace: str) -> list[WorkloadRecord]:
+    """Return the workloads whose new tasks cannot start after a failed snapshot."""
+    records = (view.workloads[ref].record for ref in sorted(ref for ref in view.workloads if ref[0] == namespace))
+    return [record for record in records if needs_snapshot(view, record)]
 
 
 def is_rollout_pending(view: View, record: WorkloadRecord) -> bool:

@@ -57,29 +57,37 @@ def build_undo_snapshots(group: VolumeGroup, snapshot_id: str, label: str, now_m
     }
 
 
-def admit_releases(group: VolumeGroup, release_ids: Collection[str], snapshots: Mapping[str, UndoSnapshot]) -> Change:
-    """Let the pending releases start, and record the snapshots that were taken for them, if any."""
+def admit_releases(
+    group: VolumeGroup, release_ids: Collection[str], snapshots: Mapping[str, UndoSnapshot], error: str = ""
+) -> Change:
+    """Let the pending releases start, and record the snapshots that were taken for them, if any.
+
+    An `error` blocks the workloads that require a snapshot.
+    """
     records = []
     for record in group.records:
         added = (snapshots[record.id],) if record.id in snapshots else ()
         retained = (*record.undo_snapshots, *added)[-SNAPSHOTS_MAX:]
-        records.append(replace(record, admitted_releases=tuple(release_ids), undo_snapshots=retained))
+        records.append(
+            replace(record, admitted_releases=tuple(release_ids), undo_snapshots=retained, snapshot_error=error)
+        )
     return replace(write_group(group, records, f"releases no longer wait for {group.describe()}"), routine=True)
 
 
 def admit_after_failure(
-    group: VolumeGroup, release_ids: Collection[str], label: str, error: str, now_ms: int
+    group: VolumeGroup, release_ids: Collection[str], label: str, error: str, now_ms: int, *, is_required: bool
 ) -> Change:
-    """Let the pending releases start without a snapshot, and record a warning."""
+    """Let the pending releases start unless they require the snapshot, and record a warning."""
+    effect = "cannot continue" if is_required else "starts"
     event = EventRecord(
         id=f"{now_ms:013d}-{group.ids[0]}",
         at_ms=now_ms,
         kind="VolumeSnapshotFailed",
         subject=f"volume/{group.namespace}/{group.names[0]}",
-        message=f"{label} starts without an undo snapshot of {group.describe()}: {error}",
+        message=f"{label} {effect} without an undo snapshot of {group.describe()}: {error}",
         severity=Severity.WARNING,
     )
-    change = admit_releases(group, release_ids, {})
+    change = admit_releases(group, release_ids, {}, error if is_required else "")
     return replace(change, puts=(*change.puts, PutRecord(keys.event(event.id), event)))
 
 

@@ -10,6 +10,7 @@ from cloudless.core.orchestration.prefetch.prefetch_status import list_prefetch_
 from cloudless.core.orchestration.restart_backoff import describe_exit
 from cloudless.core.orchestration.revisions import find_rollout, is_rollout_complete
 from cloudless.core.orchestration.runs.status import find_pre_deploy_error
+from cloudless.core.orchestration.start_order.conditions import find_snapshot_error
 from cloudless.core.orchestration.status_summary import WorkloadState, summarize_workload
 from cloudless.core.orchestration.task_inventory import Occupant, TaskInventory, build_task_inventory, tasks_of
 from cloudless.core.state.cluster_view import Task, View
@@ -91,6 +92,8 @@ class ServiceState:
     def find_failure(self) -> Failure | None:
         if self.is_undone:
             return Failure("was rolled back")
+        if error := find_snapshot_error(self.view, self.record):
+            return Failure("was not started", error)
         if error := find_pre_deploy_error(self.view, self.record):
             return Failure("has a failed pre-deploy step", error)
         if failure := self._find_exit() or self._find_failing_task():

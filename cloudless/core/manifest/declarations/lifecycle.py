@@ -436,4 +436,13 @@ ROLLOUT = (
         "fails during a release.",
         since=(Since("0.12", feature=""),),
     ),
+    Field(
+        "rollout.requireSnapshot",
+        "rollout.require_snapshot",
+        Custom(lambda fields, name: None if fields.peek(name) is None else fields.flag(name, False), FLAG),
+        "Does not start a new version if the [undo snapshot](../guides/undo-migration.md#if-a-snapshot-fails) of a "
+        "protected volume has failed.",
+        since=(Since("0.12", when=lambda spec, _: spec.rollout.require_snapshot is not None, feature=""),),
+        default_label="true for migrations with `rollbackRelease`, otherwise false",
+    ),
 )

@@ -32,11 +32,13 @@ from cloudless.core.orchestration.per_node_planner import count_desired_tasks
 from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.runs.status import find_last_result, find_pre_deploy_error, read_history
 from cloudless.core.orchestration.start_order.failed_hooks import find_blocking_hook
+from cloudless.core.orchestration.start_order.required_snapshots import describe_snapshot_failure, requires_snapshot
 from cloudless.core.orchestration.task_inventory import Occupant, Slot, TaskInventory, build_task_inventory
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 
+SNAPSHOT_POLL_PERIOD_S = 2.0
 _CONDITION_PHRASES: Mapping[StartCondition, str] = {
     StartCondition.READY: "is ready",
     StartCondition.STARTED: "has started",
@@ -65,9 +67,22 @@ def find_unmet_dependencies(
 
     The result is empty once the workload or its newest rollout has started.
     """
+    if error := find_snapshot_error(view, record):
+        return (UnmetDependency(error, failed=True, due_s=SNAPSHOT_POLL_PERIOD_S, workload=record.name),)
     if not record.spec.after or record.spec.schedule or _has_started(view, record):
         return ()
     return check_dependencies(view, record, now_ms, unreachable_s)
+
+
+def needs_snapshot(view: View, record: WorkloadRecord) -> bool:
+    """Return whether a failed undo snapshot would block the workload's new tasks at the moment."""
+    rollout = record.spec.rollout
+    may_require = bool(rollout.require_snapshot or rollout.rollback_release)  # Most workloads need no lookup.
+    return may_require and not _has_started(view, record) and requires_snapshot(view, record)
+
+
+def find_snapshot_error(view: View, record: WorkloadRecord) -> str:
+    return describe_snapshot_failure(view, record.namespace) if needs_snapshot(view, record) else ""
 
 
 def check_dependencies(

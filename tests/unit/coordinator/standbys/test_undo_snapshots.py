@@ -8,6 +8,7 @@ import pytest
 from cloudless.coordinator.api.storage import volume_undo
 from cloudless.coordinator.standbys.release_gate import DELAY_MAX_S
 from cloudless.core.model import SwitchPhase
+from cloudless.core.orchestration.status_summary import explain_workload
 from cloudless.errors import Conflict, NotFound
 from cloudless.rpc.v1 import volume_undo_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
@@ -89,6 +90,31 @@ async def test_a_failed_snapshot_is_reported_and_the_release_starts(delay_s):
         await eventually(lambda: count_tasks(cluster), within_s=20)
         assert not cluster.volume.undo_snapshots
         assert "VolumeSnapshotFailed" in {event.kind for event in cluster.view.events.values()}
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [{"rollout": {"requireSnapshot": True}}, {"rollout": {"rollbackRelease": True}, "preDeploy": [{"command": ["m"]}]}],
+)
+@pytest.mark.parametrize("is_repaired", [True, False])
+@virtually
+async def test_a_required_snapshot_blocks_until_it_succeeds_or_is_waived(spec, is_repaired):
+    async with protected_cluster() as cluster:
+        await release(cluster, "v1")
+        cluster.pools.failing.add("capture")
+        await cluster.stop_leader()
+        await release(cluster, "v2", **spec)
+        for _ in range(2):
+            await CLOCK.sleep(DELAY_MAX_S + 5)
+            await cluster.restart_leader()
+        assert count_tasks(cluster) == 1
+        assert explain_workload(cluster.view, "default", "app", CLOCK.wall_ms()).blocked_by
+        if is_repaired:
+            cluster.pools.failing.clear()
+        else:
+            await release(cluster, "v2", **{**spec, "rollout": {**spec["rollout"], "requireSnapshot": False}})
+        await eventually(lambda: count_tasks(cluster) == 2 and not cluster.volume.snapshot_error, within_s=30)
+        assert len(cluster.volume.undo_snapshots) == 1 + is_repaired
 
 
 @virtually

@@ -110,6 +110,7 @@ FULL = WorkloadSpec(
         auto_promote=True,
         prefer_start_first=True,
         rollback_release=True,
+        require_snapshot=False,
     ),
     stop_grace_s=9.0,
     lost_after_s=9.0,

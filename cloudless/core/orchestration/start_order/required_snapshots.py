@@ -1,0 +1,41 @@
+"""Decide whether a workload's new tasks must not start without an undo snapshot."""
+
+from __future__ import annotations
+
+from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
+from cloudless.core.model import StartCondition, WorkloadRecord
+from cloudless.core.orchestration.runs.status import needs_pre_deploy
+from cloudless.core.state.cluster_view import View
+from cloudless.core.state.releases import find_project, is_compose_service
+from cloudless.core.volumes.claims import list_stored_volumes
+
+
+def requires_snapshot(view: View, record: WorkloadRecord) -> bool:
+    """By default, only the migrations of safe releases require a snapshot. A rollback never does."""
+    rollout = record.spec.rollout
+    if not (rollout.rollback_release if rollout.require_snapshot is None else rollout.require_snapshot):
+        return False
+    if record.deleted_at_ms or record.spec.schedule or ONE_OFF_ANNOTATION in record.annotations:
+        return False
+    return not _is_rollback(view, record) and (rollout.require_snapshot or _is_migration(view, record))
+
+
+def describe_snapshot_failure(view: View, namespace: str) -> str:
+    for volume in list_stored_volumes(view, namespace):
+        if volume.record.protection is not None and volume.record.node_id and volume.record.snapshot_error:
+            return (
+                f"the undo snapshot of volume {volume.record.name} has failed: {volume.record.snapshot_error}; "
+                "fix the cause and deploy again, or set `rollout.requireSnapshot` to false to start without a snapshot"
+            )
+    return ""
+
+
+def _is_rollback(view: View, record: WorkloadRecord) -> bool:
+    project = find_project(view, record.namespace) if is_compose_service(record) else None
+    return bool(record.rollback_of or (project and project.releases[-1].restored_number))
+
+
+def _is_migration(view: View, record: WorkloadRecord) -> bool:
+    others = (workload.record for ref, workload in view.workloads.items() if ref[0] == record.namespace)
+    conditions = (entry.condition for other in others for entry in other.spec.after if entry.workload == record.name)
+    return needs_pre_deploy(view, record) or StartCondition.COMPLETED in conditions
