@@ -24,7 +24,12 @@ def confirm(client: Client, confirmation: Confirmation) -> None:
         if confirmation.abandons_data:
             raise Conflict(confirmation.problem, hint=f"{confirmation.remedy}; to continue without the data, add --yes")
         if confirmation.replaces_secrets and current().ci_credential is not None:
-            raise Conflict(confirmation.problem, hint=f"{confirmation.remedy}; to replace the value, add --yes")
+            raise Conflict(
+                confirmation.problem,
+                hint=f"{confirmation.remedy} or add --keep-secrets; to replace the value, add --update-secrets",
+            )
+        if confirmation.replaces_secrets:
+            click.echo("note: without a terminal, secrets are replaced unless you add --keep-secrets", err=True)
         return
     for line in confirmation.details:
         click.echo(line, err=True)

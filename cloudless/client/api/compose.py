@@ -25,7 +25,6 @@ from cloudless.client.api.tasks import to_task
 from cloudless.client.api.timestamps import to_datetime
 from cloudless.client.compose.project_options import ProjectOptions
 from cloudless.client.identity.namespace_source import NamespaceSource
-from cloudless.client.progress import warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import InvalidSpec, Problem
 
@@ -58,6 +57,7 @@ class Compose(SessionBound):
         recreate: bool = False,
         remove_orphans: bool = False,
         assume_yes: bool = False,
+        update_secrets: bool | None = None,
         timeout: float = 600.0,
     ) -> tuple[ComposeChange, ...]:
         """Build, upload and deploy a project, and wait until its services are running, like `cloudless compose up -d`.
@@ -83,6 +83,8 @@ class Compose(SessionBound):
             remove_orphans: Remove the services that are no longer in the Compose files.
             assume_yes: Continue where the CLI would ask for confirmation: if a secret would get a different value, a
                 service would start without its existing data, or the project was never deployed from this location.
+            update_secrets: `True` replaces the secrets that have a different value in the cluster, and confirms
+                nothing else. `False` keeps the values in the cluster. Default: a replacement needs `assume_yes`.
 
         Raises:
             InvalidSpec: A Compose file is invalid, or contains a setting that cloudless does not support.
@@ -99,12 +101,10 @@ class Compose(SessionBound):
         options = UpOptions(timeout_s=timeout, recreate=recreate, remove_orphans=remove_orphans, assume_yes=assume_yes)
         with self._session.operation() as client:
             choice = self._select_files(files, name, namespace, profiles, variables, ignore, same_project)
+            choice.update_secrets = update_secrets
             deployment = Deployment(client, choice, selection, Hooks())
             results = deploy_project(deployment, options)
             placements = read_placements(deployment)
-            for service, result in results.items():
-                for fault in result.exposure.faults:
-                    warn(f"{service}: {fault}")
         return tuple(_to_change(service, result, placements[service]) for service, result in results.items())
 
     def plan(

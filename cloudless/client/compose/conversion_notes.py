@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
+
 from cloudless.client.compose.placement.folder_sizes import format_folders, measure_folders
 from cloudless.client.progress import report, warn
+from cloudless.core.compose.compose_terms import merge_warnings
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.conversion import list_conversion_notes
 from cloudless.core.discovery.common_ports import FREE_PORTS_COMMAND, UNCOMMON_PORTS
@@ -15,6 +18,12 @@ def report_conversion_notes(conversion: Conversion) -> None:
     if sizes := measure_folders(conversion.prerequisites.folders.values()):
         report(f"note: these local paths are copied to the cluster: {format_folders(sizes)}")
     for warning in conversion.warnings:
+        warn(warning)
+
+
+def warn_about_services(warnings: Mapping[str, Iterable[str]]) -> None:
+    """Report the cluster's warnings for each service. A warning that several services share is reported once."""
+    for warning in merge_warnings(warnings):
         warn(warning)
 
 

@@ -120,6 +120,7 @@ class Deployment:
         self.release = 0
         self.is_submitted = False
         self._choice = choice
+        self.update_secrets = choice.update_secrets
         self.project = choice.load(selection.services)
         self.namespace = choice.resolve_namespace(self.project)
         self.deployed, self.record = open_project(client, choice, self.project)

@@ -16,6 +16,7 @@ from typing import NamedTuple
 from cloudless.client.compose.manifest_text import dump_manifests
 from cloudless.client.transport.rpc_catalog import APPLY_WORKLOAD, PLAN_WORKLOAD
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.compose_terms import to_compose_terms
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.manifests import Manifest, copy_manifest
 from cloudless.core.compose.problem_locations import locate_problem
@@ -97,7 +98,7 @@ def _map_errors_to_lines(client: Client, conversion: Conversion, manifests: Mani
             problems, hints = _locate_rejections(conversion, rejections)
         else:
             raise
-        hint = "; ".join(dict.fromkeys(filter(None, hints)))
+        hint = to_compose_terms("; ".join(dict.fromkeys(filter(None, hints))))
         if isinstance(first, InvalidSpec):
             raise InvalidSpec(problems, hint=hint) from error
         raise type(first)("\n".join(map(str, problems)), hint=hint, problems=problems) from error

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
+from cloudless.client.compose.conversion_notes import warn_about_services
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.manifest_apply import apply_manifests, apply_project
 from cloudless.client.compose.observation import read_observed_project
@@ -117,13 +118,16 @@ def _apply(
 def _report_results(
     results: Mapping[str, ApplyResult], plan: StartupPlan, dry_run: Mapping[str, ApplyResult], outdated: Collection[str]
 ) -> None:
+    warnings = {}
     for service, result in results.items():
         result.action = "changed" if result.action == "unchanged" and service in plan.renewed else result.action
         reported = dry_run[service].warnings if service in dry_run else ()
-        _report_result(service, result, reported, outdated=result.name in outdated)
+        warnings[service] = _report_result(service, result, reported, outdated=result.name in outdated)
+    warn_about_services(warnings)
 
 
-def _report_result(service: str, result: ApplyResult, reported: Sequence[str], *, outdated: bool) -> None:
+def _report_result(service: str, result: ApplyResult, reported: Sequence[str], *, outdated: bool) -> list[str]:
+    """Report the action, and return the warnings that remain to be reported."""
     if result.action != "unchanged":
         changed = list(result.changed_fields)
         if outdated:  # The new versions are reported once, whether or not the apply has already selected them.
@@ -135,6 +139,4 @@ def _report_result(service: str, result: ApplyResult, reported: Sequence[str], *
         for warning in value_warnings:
             result.warnings.remove(warning)
             result.reason_codes.pop(warning, None)
-    for warning in result.warnings:
-        if warning not in reported or warning in value_warnings:
-            warn(f"{service}: {warning}")
+    return [warning for warning in result.warnings if warning not in reported or warning in value_warnings]

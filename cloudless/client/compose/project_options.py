@@ -18,7 +18,7 @@ class ProjectOptions:
 
     If `namespace` is empty, the namespace is derived from the project name. `same_project` skips the check that this
     checkout contains the project that is deployed under the same name. `variables` and `read_stdin` are passed to
-    `load_project`.
+    `load_project`. `update_secrets` is True to replace the cluster's secrets, False to keep them, or None to ask.
     """
 
     files: tuple[str, ...] = ()
@@ -30,6 +30,7 @@ class ProjectOptions:
     moved_ports: dict[int, int] = field(default_factory=dict)
     namespace: str = ""
     same_project: bool = False
+    update_secrets: bool | None = None
     variables: Mapping[str, str] = field(default_factory=dict, repr=False)
     read_stdin: Callable[[int], bytes] | None = None
 

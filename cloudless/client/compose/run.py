@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
-from cloudless.client.compose.conversion_notes import report_conversion_notes
+from cloudless.client.compose.conversion_notes import report_conversion_notes, warn_about_services
 from cloudless.client.compose.deployed_project import list_tasks
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.local_docker import docker_cli
@@ -27,7 +27,6 @@ from cloudless.client.operations.tasks.exec import execute_command
 from cloudless.client.operations.tasks.logs import read_logs
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.operations.workloads.rollouts import raise_if_blocked
-from cloudless.client.progress import warn
 from cloudless.client.transport.rpc_catalog import GET_ROLLOUT, GET_TASK
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.manifests import Manifest, copy_manifest
@@ -181,9 +180,7 @@ def _warn_about_volumes(deployment: Deployment, service: str, manifest: Manifest
     if any("claim" in mount for mount in manifest["spec"].get("volumes", ())):
         manifests = {service: with_unique_name(manifest, "run")}
         for result in apply_manifests(deployment.client, deployment.conversion, manifests, dry_run=True):
-            for warning in result.warnings:
-                if warning.startswith("spec.volumes"):
-                    warn(f"{service}: {warning}")
+            warn_about_services({service: [text for text in result.warnings if text.startswith("spec.volumes")]})
 
 
 def _start_dependencies(deployment: Deployment, options: RunOptions, takeover_hook: TakeoverHook) -> None:

@@ -26,6 +26,7 @@ from cloudless.client.operations.workloads.rollouts import (
 )
 from cloudless.client.progress import report
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.compose_terms import to_compose_terms
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.convert.project_converter import convert_project
 from cloudless.core.compose.plan.lifecycle import plan_restart, plan_start
@@ -161,7 +162,7 @@ class _StartupTracker:
         missing = {name: self._advance(name) for name in self.list_pending()}
         self._fail_crashing_services()
         pending = self.list_pending()
-        return not pending, None, {self.service_of[name]: missing[name] for name in pending}
+        return not pending, None, {self.service_of[name]: to_compose_terms(missing[name]) for name in pending}
 
     def accept_stopping(self) -> None:
         """Stop waiting for the services that are ready and only have old tasks that are still stopping."""
@@ -246,7 +247,7 @@ class _StartupTracker:
         line = next(iter(ReasonCode.STOPS_FIRST.select(response.waiting, response.reason_codes)), "")
         if line and name not in self._interrupted:
             self._interrupted.add(name)
-            report(f"{self.service_of[name]}: {line}")
+            report(f"{self.service_of[name]}: {to_compose_terms(line)}")
 
     def _has_failed_step(self, workload: Workload) -> bool:
         """Return whether a pre-deploy step has failed the awaited rollout, which may have been rolled back since."""
@@ -354,7 +355,7 @@ def _build_error(tracker: _StartupTracker, failed: Mapping[str, str], *more: str
         hint = f"run `cloudless compose logs {' '.join(started)}` to see the output"
     else:
         hint = "; ".join(dict.fromkeys(tracker.start_failure_hints[name] for name in failed))
-    return RolloutFailed("\n".join((*failed.values(), *more)), hint=hint)
+    return RolloutFailed(to_compose_terms("\n".join((*failed.values(), *more))), hint=hint)
 
 
 def _describe_monitoring(response: GetRolloutResponse) -> str:

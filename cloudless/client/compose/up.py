@@ -16,7 +16,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 
-from cloudless.client.compose.conversion_notes import report_conversion_notes
+from cloudless.client.compose.conversion_notes import report_conversion_notes, warn_about_services
 from cloudless.client.compose.deployed_project import (
     list_image_volume_copies,
     list_tasks,
@@ -139,6 +139,7 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
         for result in results.values():
             if result.HasField("exposure"):
                 result.exposure.CopyFrom(wait_exposed(client, result, options.timeout_s))
+    warn_about_services({service: result.exposure.faults for service, result in results.items()})
     _report_leftovers(deployment)
     return results
 

@@ -31,6 +31,8 @@ _PATTERNS = (
     ),
     (re.compile(r" *\t"), "line %d is indented with a tab, but YAML allows only spaces"),
 )
+_RESERVED_START = re.compile(r"(?:^\s*-|:|[\[,])\s*(?<![:-])(\*(?![\w-])|[@%`])")
+_CRON = re.compile(r"[\d*][\w*/,-]*( +[\w*/,?-]*[\w*?]){4,5}")
 _NOMAD = re.compile(r"^[ \t]*job[ \t]+\"?[\w.-]+\"?\s*\{", re.MULTILINE)
 _COMPOSE_SERVICES = re.compile(r"^services:", re.MULTILINE)
 _API_VERSION = re.compile(r"^apiVersion:", re.MULTILINE)
@@ -76,4 +78,12 @@ def locate_yaml_error(text: str, line: int = _LINES_MAX) -> tuple[int, str]:
                 return number, message % number
         if invisible := find_invisible_character(unquoted.partition("#")[0].lstrip("\ufeff")):
             return number, f"line {number} contains {invisible}"
+        if number == line and (match := _RESERVED_START.search(unquoted.partition(" #")[0])):
+            return number, f"line {number} has a value that starts with {match[1]}; {_suggest_quotes(match)}"
     return 0, ""
+
+
+def _suggest_quotes(start: re.Match[str]) -> str:
+    """Repeat the value only if it is a schedule, because another value may be a password."""
+    schedule = _CRON.match(start.string, start.start(1))
+    return "put the value in quotes" + (f': "{schedule[0]}"' if schedule else "")

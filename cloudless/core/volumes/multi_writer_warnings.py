@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 
 from cloudless.core.model import RestartCondition, Volume, WorkloadRecord
 from cloudless.core.state.cluster_view import View
+from cloudless.core.state.releases import is_compose_service
 from cloudless.core.volumes.claims import list_claimants
 from cloudless.core.volumes.write_conflicts import find_overlaps, list_writable_claims
 
@@ -24,10 +25,11 @@ def find_writer_warnings(
 
     `changes` contains the old and new record of each workload in one request. The result is the same whether or not
     `view` contains the changes. If several workloads become writers together, each warning lists only the earlier
-    workloads.
+    workloads. The services of a Compose project all get the same warning, so that a client can show it once.
     """
     added = {(after.namespace, after.name): list(_list_added_mounts(before, after)) for before, after in changes}
     warnings: dict[tuple[str, str], list[str]] = {}
+    projects: dict[str, list[tuple[WorkloadRecord, str, list[str]]]] = {}
     for position, (_, record) in enumerate(changes):
         if overlap := _describe_overlap(*changes[position]):
             warnings[record.namespace, record.name] = [overlap]
@@ -46,8 +48,16 @@ def find_writer_warnings(
             names = sorted(
                 name for name, other_mounts in others.items() if any(find_overlaps(claim_mounts, other_mounts))
             )
-            if names or record.spec.replicas > 1:
-                warnings.setdefault((record.namespace, record.name), []).append(_describe(record, claim, names))
+            if not names and record.spec.replicas <= 1:
+                continue
+            if is_compose_service(record):
+                projects.setdefault(record.namespace, []).append((record, claim, names))
+            else:
+                warnings.setdefault((record.namespace, record.name), []).append(_describe([(record, claim, names)]))
+    for namespace, conflicts in projects.items():
+        message = _describe(conflicts)
+        for name in dict.fromkeys(record.name for record, _, _ in conflicts):
+            warnings.setdefault((namespace, name), []).append(message)
     return warnings
 
 
@@ -93,13 +103,18 @@ def _has_finished(view: View, record: WorkloadRecord) -> bool:
     return is_job and bool(task_ids) and all(view.tasks[task_id].ended for task_id in sorted(task_ids))
 
 
-def _describe(record: WorkloadRecord, claim: str, others: Sequence[str]) -> str:
-    writers = [f"{record.spec.replicas} replicas of {record.name}" if record.spec.replicas > 1 else record.name]
+def _describe(conflicts: Sequence[tuple[WorkloadRecord, str, Sequence[str]]]) -> str:
+    """Each conflict consists of a workload, a claim and the claim's other writers."""
+    replicas = {record.name: record.spec.replicas for record, _, _ in conflicts}
+    writers = [f"{count} replicas of {name}" if count > 1 else name for name, count in replicas.items()]
+    others = sorted({name for _, _, names in conflicts for name in names} - replicas.keys())
     writers += others[:NAMES_MAX]
     if len(others) > NAMES_MAX:
         writers.append(f"{len(others) - NAMES_MAX} more")
+    claims = dict.fromkeys(claim for _, claim, _ in conflicts)
+    setting = "x-cloudless: {shared: true}" if is_compose_service(conflicts[0][0]) else "shared: true"
     return (
-        f"spec.volumes: volume {claim} will have more than one writer ({', '.join(writers)}), which can corrupt a "
-        "database. Keep one writer and mount the volume read-only elsewhere; if several writers are safe, set "
-        "`shared: true` on the mount"
+        f"spec.volumes: {'volume' if len(claims) == 1 else 'volumes'} {', '.join(claims)} will have more than one "
+        f"writer ({', '.join(writers)}), which can corrupt a database. Keep one writer and mount the volume read-only "
+        f"elsewhere; if several writers are safe, set `{setting}` on the mount"
     )

@@ -33,7 +33,10 @@ export function describePlan({ plan, confirmations = [] }, removeOrphans) {
 }
 
 function servicePlan({ service: title, action, restartReason, plan }, removeOrphans) {
-  if (action !== "orphan") return workloadPlan(plan, { title, action, notes: [RESTART_REASONS[restartReason]] });
+  if (action !== "orphan") {
+    // The project's warnings include those of its services.
+    return workloadPlan({ ...plan, warnings: [] }, { title, action, notes: [RESTART_REASONS[restartReason]] });
+  }
   const details = removeOrphans ? { action: "remove", notes: [REMOVED_NOTE] } : { action, notes: [ORPHAN_NOTE] };
   return workloadPlan({}, { title, ...details });
 }

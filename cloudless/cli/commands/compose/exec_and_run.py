@@ -18,6 +18,7 @@ from cloudless.cli.commands.compose.options import (
     wait_option,
     yes_option,
 )
+from cloudless.cli.commands.compose.secrets_option import secrets_option
 from cloudless.cli.options.global_options import current
 
 _NO_INTERSPERSED_ARGS = {"allow_interspersed_args": False}
@@ -90,6 +91,7 @@ def exec_(ctx: click.Context, /, service: str, command: tuple[str, ...], index: 
     help="This option has no effect, because the one-off task is always removed.",
 )
 @yes_option
+@secrets_option
 @same_project_option
 @wait_option
 @click.argument("service")

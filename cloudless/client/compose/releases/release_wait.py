@@ -17,6 +17,7 @@ from cloudless.client.operations.tasks.failed_task_logs import report_last_outpu
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import LIST_RELEASES
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.compose_terms import to_compose_terms
 from cloudless.core.compose.plan.observed_state import ObservedProject
 from cloudless.core.compose.plan.project_workloads import has_pending_start, is_stopped
 from cloudless.core.compose.plan.steps import StartupPlan
@@ -93,7 +94,7 @@ class ReleaseWait:
         reason = "; ".join(filter(None, (self._release.reason, *rollback.notes)))
         if rollback.state == pb.AUTO_ROLLBACK_STATE_WAITING:
             reason += f"; if no data is being migrated, run `cloudless compose rollback {self._selection}`"
-        return is_decided, None, reason or f"release {self._number} is being monitored"
+        return is_decided, None, to_compose_terms(reason) or f"release {self._number} is being monitored"
 
     def _report_failure(self) -> str:
         """Show the output of the failed task, wait for the restored services, and return a hint with the result."""
@@ -120,7 +121,7 @@ class ReleaseWait:
 
     def _build_error(self, hint: str) -> RolloutFailed:
         message = ": ".join(filter(None, (f"release {self._number} failed", self._release.reason)))
-        return RolloutFailed("\n".join((message, *self._release.auto_rollback.notes)), hint=hint)
+        return RolloutFailed(to_compose_terms("\n".join((message, *self._release.auto_rollback.notes))), hint=hint)
 
 
 def wait_for_project(client: Client, namespace: str, timeout_s: float) -> None:

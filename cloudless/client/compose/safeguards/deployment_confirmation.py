@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from cloudless.client.compose.conversion_notes import warn_about_services
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.hooks import Confirmation
 from cloudless.client.compose.identity.source_location import detect_origin
@@ -27,11 +28,7 @@ def review_deployment(
     The warnings come from the dry run and from the deployment's effects on existing data. Raises Conflict.
     """
     require_no_hidden_volume(deployment)
-    for service, result in dry_run.items():
-        value_warnings = ReasonCode.OUTDATED_VALUES.select(result.warnings, result.reason_codes)
-        for message in result.warnings:
-            if message not in value_warnings:  # `up` resolves this warning itself.
-                warn(f"{service}: {message}")
+    warn_about_services({service: _list_lasting_warnings(result) for service, result in dry_run.items()})
     report_effects(deployment)
     changed = [service for service, result in dry_run.items() if result.action == "changed"]
     if deployment.origin_warning and changed and not assume_yes:
@@ -51,6 +48,12 @@ def review_deployment(
     if not assume_yes:
         confirm_large_copy(deployment)
     return review_values(deployment, values, assume_yes=assume_yes)
+
+
+def _list_lasting_warnings(result: ApplyResult) -> list[str]:
+    """Omit the warnings about outdated values, which `up` resolves itself."""
+    resolved = ReasonCode.OUTDATED_VALUES.select(result.warnings, result.reason_codes)
+    return [message for message in result.warnings if message not in resolved]
 
 
 def report_effects(deployment: Deployment) -> None:

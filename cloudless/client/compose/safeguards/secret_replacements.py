@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.hooks import Confirmation
 from cloudless.client.compose.project_resources import Values, list_stored
-from cloudless.client.progress import warn
+from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import COMPARE_SECRET, GET_CONFIG
 from cloudless.core.keys import Kind
 from cloudless.errors import Conflict, Denied, MethodNotAllowed
@@ -36,6 +36,7 @@ def review_values(deployment: Deployment, values: Values, *, assume_yes: bool) -
     The replacement of secrets needs a confirmation, because a checkout often contains development values. Raises
     Conflict if a workload outside the project uses a value that would be replaced.
     """
+    values = _drop_kept_secrets(deployment, values)
     replacements = list(_find_replacements(deployment, values))
     storable = _drop_foreign(deployment, values, replacements)
     secrets = [
@@ -47,7 +48,7 @@ def review_values(deployment: Deployment, values: Values, *, assume_yes: bool) -
             f"the local value of secret {secret.name} differs from the value in the cluster (version "
             f"{secret.version}{author})"
         )
-    if secrets and not assume_yes:
+    if secrets and not (assume_yes or deployment.update_secrets):
         names = ", ".join(secret.name for secret in secrets)
         confirmation = Confirmation(
             namespace=deployment.namespace,
@@ -66,7 +67,17 @@ def check_foreign_values(deployment: Deployment, values: Values) -> Values:
 
     Raises Conflict if a workload outside the project uses a value that would be replaced.
     """
+    values = _drop_kept_secrets(deployment, values)
     return _drop_foreign(deployment, values, list(_find_replacements(deployment, values, only_foreign=True)))
+
+
+def _drop_kept_secrets(deployment: Deployment, values: Values) -> Values:
+    if deployment.update_secrets is not False:
+        return values
+    kept = [(entry.kind, entry.name) for entry in _find_replacements(deployment, values) if entry.kind is Kind.SECRET]
+    if kept:
+        report(f"note: keeping the cluster's value of secret {', '.join(name for _, name in kept)}")
+    return {key: value for key, value in values.items() if key not in kept}
 
 
 def _drop_foreign(deployment: Deployment, values: Values, replacements: list[Replacement]) -> Values:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
+from cloudless.core.compose.compose_terms import merge_warnings
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.observed_state import ObservedProject
 from cloudless.core.compose.project import format_path
@@ -57,6 +58,8 @@ def add_services(
 
 def finish_response(response: pb.PlanComposeResponse, problems: Sequence[SourceProblem]) -> None:
     """Add the problems, and escape control characters in the text that comes from the Compose file."""
+    warned = [service for service in response.services if service.plan.warnings]
+    response.warnings.extend(merge_warnings({service.service: service.plan.warnings for service in warned}))
     for texts in (response.notes, response.warnings):
         texts[:] = [escape_controls(text, lines=True) for text in texts]
     response.problems.extend(_to_messages(problems))

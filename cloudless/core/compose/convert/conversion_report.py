@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Any
 
+from cloudless.core.compose.compose_terms import to_compose_terms
 from cloudless.core.compose.project import KeyPath, Project, SourceLocation, format_path
 from cloudless.core.reason_codes import ReasonCode
 
@@ -40,7 +41,7 @@ class SettingResult:
 
     `message` describes how the setting was converted, or why it was rejected and how to fix it. `field` is the field of
     the service's manifest that the setting was converted to, if any. `is_minor` marks a difference that only
-    `convert --explain` lists.
+    `convert --explain` lists. Results whose messages differ only in their `subject` share one note.
     """
 
     path: KeyPath
@@ -49,6 +50,14 @@ class SettingResult:
     message: str
     field: str = ""
     is_minor: bool = False
+    subject: str = ""
+
+    def describe_problem(self, field: str, message: str) -> str:
+        """Return the message of an invalid manifest field that was generated from this setting, in Compose terms."""
+        is_extension = self.path[2:3] == ("x-cloudless",)
+        message = to_compose_terms(message, is_extension=is_extension)
+        field = field.rpartition("spec.")[2]
+        return f"{field}: {message}" if is_extension and field and field != self.field else message
 
     @property
     def severity(self) -> tuple[int, bool]:
@@ -82,14 +91,18 @@ class ConversionReport:
         self._visited.setdefault(path[:-1], []).append(str(path[-1]))
         return ComposeSetting(self, path, None if value is not None and self._apply_ignores(path) else value)
 
-    def record_result(self, path: KeyPath, outcome: ConversionOutcome, message: str, field: str = "") -> None:
+    def record_result(
+        self, path: KeyPath, outcome: ConversionOutcome, message: str, field: str = "", subject: str = ""
+    ) -> None:
         """Record the conversion outcome of the Compose setting at `path` in the report. If the path already has a
         result, the more severe result is kept.
         """
-        result = SettingResult(path, self.project.find_location(path), outcome, message, field)
+        result = SettingResult(path, self.project.find_location(path), outcome, message, field, subject=subject)
         existing = self._results.get(path)
         if existing is None or result.severity > existing.severity:
-            self._results[path] = result
+            # A rejected setting keeps its field, so that further problems with the field are not blamed on the service.
+            is_rejected = outcome is ConversionOutcome.REFUSED
+            self._results[path] = replace(result, field=existing.field) if existing and is_rejected else result
 
     def record_minor_difference(self, path: KeyPath, message: str) -> None:
         """Report a minor difference for a setting that already has a result, unless that result is more severe."""
@@ -117,12 +130,15 @@ class ConversionReport:
         ]
         # An invalid mapping key is reported against the whole mapping.
         key = ReasonCode.INVALID_KEY.find_subject(message, reason_code)
+        if full_field == "spec" and key:  # Only `x-cloudless` can add an unknown field.
+            self.record_result(("services", service, "x-cloudless", key), ConversionOutcome.REFUSED, message)
+            return
         cause = max(candidates, key=lambda result: (result.path[-1] == key, len(result.field)), default=None)
-        self.record_result(
-            cause.path if cause else ("services", service),
-            ConversionOutcome.REFUSED,
-            f"this setting is converted to the manifest field {full_field}, which is invalid: {message}",
-        )
+        if cause is None:
+            message = to_compose_terms(f"{full_field}: {message}")
+            self.record_result(("services", service), ConversionOutcome.REFUSED, message)
+        else:
+            self.record_result(cause.path, ConversionOutcome.REFUSED, cause.describe_problem(field, message))
 
     def close(self) -> tuple[SettingResult, ...]:
         """Finish the report and return all results in source order. Settings that have no result are rejected."""
@@ -205,8 +221,8 @@ class ComposeSetting:
     def mark_no_effect(self, reason: str) -> None:
         self._record_result(ConversionOutcome.NO_EFFECT, reason)
 
-    def mark_different(self, difference: str, field: str = "") -> None:
-        self._record_result(ConversionOutcome.DIFFERS, difference, field)
+    def mark_different(self, difference: str, field: str = "", *, subject: str = "") -> None:
+        self._record_result(ConversionOutcome.DIFFERS, difference, field, subject)
 
     def mark_minor_difference(self, difference: str) -> None:
         self.report.record_minor_difference(self.path, difference)
@@ -225,9 +241,9 @@ class ComposeSetting:
         else:
             self.reject(otherwise)
 
-    def _record_result(self, outcome: ConversionOutcome, message: str, field: str = "") -> None:
+    def _record_result(self, outcome: ConversionOutcome, message: str, field: str = "", subject: str = "") -> None:
         if self:
-            self.report.record_result(self.path, outcome, message, field)
+            self.report.record_result(self.path, outcome, message, field, subject)
 
 
 def _list_children(value: Any) -> list[tuple[str | int, Any]]:

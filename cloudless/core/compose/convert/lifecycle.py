@@ -135,7 +135,9 @@ def _convert_healthcheck(draft: ManifestDraft, check: ComposeSetting, facts: Dep
     command = ["/bin/sh", "-c", " ".join(arguments)] if kind == "CMD-SHELL" else arguments
     probe: dict[str, Any] = {"exec": {"command": command}, **_CHECK_DEFAULTS} if kind else {"image": {}}
     probe |= {field: value for field, value in overrides.items() if value}
-    draft.put("readinessProbe", probe, *(check[key] for key in ("test", "interval", "timeout", "retries", "disable")))
+    draft.put("readinessProbe", probe, check["test"], check["disable"])
+    for key, field in (("interval", "period"), ("timeout", "timeout"), ("retries", "failureThreshold")):
+        check[key].accept(f"becomes spec.readinessProbe.{field}", f"readinessProbe.{field}")
     check["start_period"].accept("a task is not ready until it has passed its first health check")
     check["start_interval"].accept(
         "`start_interval` is not needed, because health checks already run more frequently while a task is starting"

@@ -44,7 +44,7 @@ _GLOBAL_SERVICE_ERROR = (
     "a global service cannot mount a volume that is stored on a single node; use an absolute path, or add "
     ":ro to mount local files read-only"
 )
-_COPIED = (
+COPIED_NOTE = (
     "the path is copied to the cluster by `compose up` and `compose run`, and the service gets the latest copy from "
     "the next `compose up`, or from `compose stop` and `start`; to mount the path itself, run "
     "`compose up --bind-mounts` on a node"
@@ -156,7 +156,7 @@ class MountConverter:
                 "the file is writable, so it is stored on one node and the service is pinned to that node; add :ro "
                 "to let the service run on any node"
             )
-        mount["source"].mark_different(_COPIED)
+        mount["source"].mark_different(COPIED_NOTE)
         return fields | ({"persistent": True, "claim": source.folder.name} if source.is_persistent else {})
 
     def _check_local_path(self, mount: ComposeSetting, path: str, folder: Folder) -> str:
@@ -170,7 +170,9 @@ class MountConverter:
             return f"the file {path} is missing, and its data is in volume {folder.name}; restore the file"
         if problem := describe_missing_path(mount, path):
             return problem
-        mount["source"].mark_different(f"the path {path} is missing, so an empty directory is mounted, as in Docker")
+        mount["source"].mark_different(
+            f"the path {path} is missing, so an empty directory is mounted, as in Docker", subject=path
+        )
         return ""
 
 

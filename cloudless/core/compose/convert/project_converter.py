@@ -30,6 +30,7 @@ from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 from cloudless.core.compose.convert.minor_differences import report_minor_differences
 from cloudless.core.compose.convert.mounts import MountConverter, convert_volumes_from
 from cloudless.core.compose.convert.network import convert_network, convert_networks
+from cloudless.core.compose.convert.network_features.routed_ports import declare_routed_ports
 from cloudless.core.compose.convert.placement import convert_placement
 from cloudless.core.compose.convert.resources import convert_resources
 from cloudless.core.compose.convert.safe_releases import apply_safe_releases
@@ -116,7 +117,12 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
     mounts.mark_unused()
     _convert_top_level_keys(root, drafts, facts, prerequisites, has_routes=routers.has_routes)
     results = report.close()
-    warnings = (*project.warnings, *placement_warnings, *list_warnings(drafts, report.list_unused_ignores()))
+    warnings = (
+        *project.warnings,
+        *routers.warnings,
+        *placement_warnings,
+        *list_warnings(drafts, report.list_unused_ignores()),
+    )
     return Conversion(
         namespace=namespace,
         manifests=manifests,
@@ -157,6 +163,7 @@ def _build_manifest(
         annotations[BIND_MOUNTS_ANNOTATION] = encode_annotation(facts.bind_mounts.location)
     report_minor_differences(draft)
     draft.overlay(draft["x-cloudless"])
+    declare_routed_ports(draft)
     metadata = {"name": draft.name, "namespace": namespace, "labels": {PROJECT_LABEL: namespace}}
     manifest = {
         "apiVersion": "cloudless/v1",

@@ -10,6 +10,9 @@ from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 
 _DATABASE = re.compile(r"(.*/)?(postgres|postgis|mysql|mariadb|mongo|influxdb|couchdb|neo4j|cassandra)([:@].*)?")
 """Database images that declare a data volume, which Compose preserves across updates even if the file omits it."""
+COPY_ADVICE = (
+    "run `compose up` again to upload local changes, or `compose up --bind-mounts` on a node to mount the paths"
+)
 _TASKS = re.compile(r"(?<![\w.])tasks\.([\w-]+)")
 
 
@@ -27,28 +30,33 @@ def list_warnings(drafts: Mapping[str, ManifestDraft], unused_ignores: Sequence[
             "these services will not restart after a crash or reboot (the Compose default): "
             f"{', '.join(never_restarted)}; set `restart: unless-stopped` to restart them automatically"
         )
-    for service, draft in drafts.items():
-        volumes = draft.service.value.get("volumes", ())
-        if _DATABASE.fullmatch(str(draft.spec["image"])) and all(mount.get("read_only") for mount in volumes):
-            yield f"service {service} has no volume, so its data is lost on every update; add a named volume"
-        if draft.spec.get("internalOnly") and draft["ports"].value:
-            yield (
-                f"the `ports` of service {service} are not published, because all of its networks are internal; "
-                "add a network that is not internal to publish them"
-            )
-        if "." in service and draft.spec.get("discoverPorts") and not _has_container_name(draft, service.lower()):
-            yield (
-                f"other services must use the name {draft.name} to reach service {service}, because names with dots "
-                "require feature level 0.7"
-            )
-    if copied := [service for service, draft in drafts.items() if _writes_to_folder(draft)]:
+    if names := [service for service, draft in drafts.items() if _is_database_without_volume(draft)]:
+        subject = "service {} has no volume, so its" if len(names) == 1 else "services {} have no volume, so their"
+        yield f"{subject.format(', '.join(names))} data is lost on every update; add a named volume"
+    if names := [name for name, draft in drafts.items() if draft.spec.get("internalOnly") and draft["ports"].value]:
         yield (
-            f"the bind-mounted files of {', '.join(copied)} are copied one way, to the cluster; run `compose up` "
-            "again to upload local changes"
+            f"the `ports` of service {', '.join(names)} are not published, because all of its networks are internal; "
+            "add a network that is not internal to publish them"
         )
+    if renamed := [f"{draft.name} to reach service {name}" for name, draft in drafts.items() if _is_renamed(draft)]:
+        yield (
+            f"other services must use the name {', '.join(renamed)}, because names with dots require feature level 0.7"
+        )
+    if copied := [service for service, draft in drafts.items() if _writes_to_folder(draft)]:
+        yield f"the bind-mounted files of {', '.join(copied)} are copied one way, to the cluster; {COPY_ADVICE}"
     yield from _list_task_lookups(drafts)
     for key in unused_ignores:
         yield f"the option --ignore {key} does not match any setting in the project"
+
+
+def _is_database_without_volume(draft: ManifestDraft) -> bool:
+    volumes = draft.service.value.get("volumes", ())
+    return bool(_DATABASE.fullmatch(str(draft.spec["image"]))) and all(mount.get("read_only") for mount in volumes)
+
+
+def _is_renamed(draft: ManifestDraft) -> bool:
+    service = draft.service.key
+    return "." in service and bool(draft.spec.get("discoverPorts")) and not _has_container_name(draft, service.lower())
 
 
 def _has_container_name(draft: ManifestDraft, name: str) -> bool:
@@ -64,13 +72,14 @@ def _writes_to_folder(draft: ManifestDraft) -> bool:
 
 
 def _list_task_lookups(drafts: Mapping[str, ManifestDraft]) -> Iterator[str]:
-    for service, draft in drafts.items():
-        for name in sorted(
-            {name for value in list_command_and_env_values(draft) for name in _TASKS.findall(value)} & drafts.keys()
-        ):
+    lookups = {
+        service: _TASKS.findall(" ".join(list_command_and_env_values(draft))) for service, draft in drafts.items()
+    }
+    for name in sorted(drafts):
+        if users := [service for service, names in lookups.items() if name in names]:
             yield (
-                f"service {service} uses the DNS name `tasks.{name}`, which works only in Docker Swarm; use `{name}` "
-                "instead to connect to a single task"
+                f"service {', '.join(users)} uses the DNS name `tasks.{name}`, which works only in Docker Swarm; use "
+                f"`{name}` instead to connect to a single task"
             )
 
 

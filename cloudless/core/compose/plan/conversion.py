@@ -7,14 +7,15 @@ from dataclasses import replace
 
 from cloudless.core.compose.convert.conversion_report import ConversionOutcome, SettingResult
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion, DeploymentFacts, Prerequisites
+from cloudless.core.compose.convert.mounts import COPIED_NOTE
 from cloudless.core.compose.convert.project_converter import convert_project
+from cloudless.core.compose.convert.warnings import COPY_ADVICE
 from cloudless.core.compose.names import NAME_ANNOTATION
 from cloudless.core.compose.plan.manifests import Manifest, list_dependencies, list_values
 from cloudless.core.compose.plan.project_workloads import sort_by_dependencies
 from cloudless.core.compose.project import Project, format_path
+from cloudless.core.compose.resolve.diagnostics import format_repetitions
 from cloudless.errors import InvalidSpec, NotFound, Problem
-
-LOCATIONS_MAX = 3
 
 
 def convert(project: Project, facts: DeploymentFacts) -> Conversion:
@@ -75,11 +76,12 @@ def list_conversion_notes(conversion: Conversion) -> Iterator[str]:
     by_message: dict[str, list[SettingResult]] = {}
     for result in conversion.filter_results(ConversionOutcome.DIFFERS, ConversionOutcome.IGNORED):
         if not result.is_minor:
-            by_message.setdefault(result.message, []).append(result)
-    for message, (first, *others) in by_message.items():
-        more = f" and {len(others) - LOCATIONS_MAX} more" if len(others) > LOCATIONS_MAX else ""
-        also = f" (also {', '.join(str(other.place) for other in others[:LOCATIONS_MAX])}{more})" if others else ""
-        yield f"{format_source_line(first)}: {message}{also}"
+            by_message.setdefault(result.message.replace(result.subject, "", 1), []).append(result)
+    if any(warning.endswith(COPY_ADVICE) for warning in conversion.warnings):
+        by_message.pop(COPIED_NOTE, None)
+    for results in by_message.values():
+        repetitions = format_repetitions(result.subject or str(result.place) for result in results)
+        yield f"{results[0]}{repetitions}"
 
 
 def format_source_line(verdict: SettingResult) -> str:

@@ -68,7 +68,7 @@ def interpolate_string(
         if is_secret and f"${{{name}}}" not in text:  # The name may be part of a secret, as in `pa$sword`.
             findings.warn(place, path, _DOLLAR_IN_VALUE)
         else:
-            findings.warn(place, (), f"the variable {name} is not set; defaulting to an empty string")
+            findings.add_unset_variable(place, name)
 
     try:
         return _substitute(text, variables, warn, DEPTH_MAX)

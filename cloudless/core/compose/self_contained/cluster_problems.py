@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cloudless.core.compose.compose_terms import to_compose_terms
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.project_workloads import require_no_foreign_workload
 from cloudless.core.compose.plan.view_observation import observe_project
 from cloudless.core.compose.plan.write_conflicts import require_no_write_conflict
-from cloudless.core.compose.problem_locations import find_cause
+from cloudless.core.compose.problem_locations import describe_problem, find_cause
 from cloudless.core.compose.self_contained.inputs_and_outputs import SourceProblem
 from cloudless.core.state.cluster_view import View
 from cloudless.errors import Conflict, Problem, UserError
@@ -43,9 +44,9 @@ def locate_problems(desired: DesiredProject, error: UserError) -> Iterator[Sourc
     }
     for problem in error.problems or [Problem("", error.message)]:
         if (service := services.get(problem.workload)) is None:
-            yield SourceProblem(str(problem), hint=error.hint)
+            yield SourceProblem(describe_problem(None, problem), hint=to_compose_terms(error.hint))
             continue
         cause = find_cause(conversion, service, problem.field)
         path = cause.path if cause else ("services", service)
         place = cause.place if cause else desired.project.find_location(path)
-        yield SourceProblem(problem.message, place, path, error.hint)
+        yield SourceProblem(describe_problem(cause, problem), place, path, to_compose_terms(error.hint))

@@ -22,6 +22,7 @@ from cloudless.core.compose.self_contained.inputs_and_outputs import (
 )
 from cloudless.core.external_access.route_edits import RouteEdit, build_missing_port, edit_ingress
 from cloudless.core.manifest import parse_manifest
+from cloudless.core.model import WorkloadSpec
 from cloudless.core.redaction import REDACTED
 from cloudless.errors import Conflict
 
@@ -136,12 +137,26 @@ class _ServiceEditor:
                 "the routes of this service are copied to `x-cloudless.ingress` in the Compose file, which overrides "
                 "the routes from Traefik labels or `extends`"
             )
+        self._expose_routed_ports(spec)
         if port := build_missing_port(spec, edit):
             if (ports := self._read("x-cloudless", "ports")) is not None:
                 self._write("x-cloudless", "ports", value=[*ports, port])
             elif str(edit.port) not in (exposed := self._read("expose") or ()):
                 self._write("expose", value=[*exposed, str(edit.port)])
         self._write("x-cloudless", "ingress", value=edit_ingress(entries, spec, edit))
+
+    def _expose_routed_ports(self, spec: WorkloadSpec) -> None:
+        """List the ports that only a route declares, so that the edit neither removes nor reorders them."""
+        if self._read("x-cloudless", "ports") is not None or not self._read("x-cloudless", "ingress"):
+            return
+        exposed = self._read("expose") or ()
+        listed = {str(entry).removesuffix("/tcp") for entry in exposed}
+        routed = {route.port for route in spec.service.routes} - {
+            port.name for port in spec.service.ports if port.published
+        }
+        numbers = (str(port.container_port) for port in spec.ports if port.name in routed and not port.host_port)
+        if missing := [number for number in numbers if number not in listed]:
+            self._write("expose", value=[*exposed, *missing])
 
     def _read(self, *path: str) -> Any:
         return self._document.read(*self._path, *path)

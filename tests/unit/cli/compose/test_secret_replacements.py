@@ -65,7 +65,7 @@ def test_a_config_cannot_overwrite_the_project_record(compose, cluster):
     assert "reserved because cloudless stores the project's metadata" in compose("up", "-d", code=2).stderr
 
 
-def test_a_ci_job_replaces_a_secret_only_with_yes(compose, cluster, folder, monkeypatch):
+def test_a_ci_job_replaces_a_secret_only_with_consent(compose, cluster, folder, monkeypatch):
     write_project(folder, "secrets", "rotated")
     compose("up", "-d")
     monkeypatch.setattr(prompts, "current", lambda: Options(ci_credential="clci1.value"))
@@ -73,8 +73,8 @@ def test_a_ci_job_replaces_a_secret_only_with_yes(compose, cluster, folder, monk
     write_project(folder, "secrets", "stale")
     stderr = compose("up", "-d", code=5).stderr
     assert "`external: true`" in stderr
-    assert "add --yes" in stderr
-    compose("up", "-d", "--yes")
+    assert "add --update-secrets" in stderr
+    compose("up", "-d", "--update-secrets")
     assert cluster.secrets[KEY] == [b"rotated", b"stale"]
 
 
@@ -84,3 +84,16 @@ def test_a_script_without_a_ci_credential_replaces_a_secret_with_a_warning(compo
     write_project(folder, "secrets", "second")
     assert "the local value of secret pw differs" in compose("up", "-d").stderr
     assert cluster.secrets[KEY] == [b"first", b"second"]
+
+
+def test_keep_secrets_stores_only_new_secrets(compose, cluster, folder):
+    for value in ("production", "dev"):
+        write_project(folder, "secrets", value)
+        compose("up", "-d", "--keep-secrets", "--yes")
+    assert cluster.secrets[KEY] == [b"production"]
+
+
+def test_update_secrets_does_not_confirm_an_empty_volume(compose, cluster):
+    for name, code in (("old", 0), ("new", 5)):
+        write({"db": {"image": "x", "volumes": [f"{name}:/data"]}}, volumes={name: {}})
+        compose("up", "-d", "--update-secrets", code=code)

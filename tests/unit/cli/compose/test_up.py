@@ -110,8 +110,8 @@ def test_problems_with_a_workload_are_mapped_to_lines_without_more_requests(coor
     done = run(coordinator, "compose", "up")
     assert (done.exit_code, has_written(coordinator)) == (5, False)
     assert [line.strip() for line in done.stderr.splitlines() if ": spec." in line] == [
-        "error: compose.yaml:6: services.a.ports[1]: spec.ports[1].publish: is taken",
-        "compose.yaml:9: services.b.pid: spec.hostPid: is denied",
+        "error: compose.yaml:6: services.a.ports[1]: is taken",
+        "compose.yaml:9: services.b.pid: is denied",
     ]
     assert "--port FROM=TO" in done.stderr
     assert "ask an admin" in done.stderr

@@ -527,3 +527,10 @@ async def test_a_viewer_cannot_test_a_guess_of_a_password_variable(coordinator):
         return str(response).replace(password, "GUESS")
 
     assert await guess("wrong-value") == await guess("right-value")
+
+
+async def test_shared_volumes_cause_one_warning(coordinator):
+    services = "".join(f"  s{n}: {{image: x, restart: always, volumes: ['a:/a', 'b:/b', 'c:/c']}}\n" for n in range(8))
+    (warning,) = (await coordinator.plan(f"services:\n{services}volumes: {{a: , b: , c: }}")).warnings
+    assert "s7: volumes a, b, c will have more than one writer" in warning
+    assert "`x-cloudless: {shared: true}`" in warning

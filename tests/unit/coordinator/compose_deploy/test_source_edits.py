@@ -112,6 +112,7 @@ async def test_concurrent_edits_are_detected_and_a_retry_is_not(shop):
         ROUTED,
         ("x-cloudless: {ports: [{name: tcp-3000, containerPort: 3000}], ingress: ['${HOST:-a.example.com}']}",),
         ("expose: [3000]", "labels: {traefik.enable: 'true', traefik.http.routers.a.rule: 'Host(`a.example.com`)'}"),
+        ("x-cloudless: {ingress: [{host: a.example.com, port: 3000}]}",),
     ],
 )
 async def test_a_domain_is_added_corrected_and_removed(shop, settings):

@@ -55,7 +55,9 @@ def _pin_to_mounts(draft: ManifestDraft, partners: Sequence[ManifestDraft], fact
         subject = f"the external {resource}" if is_volume else f"the host path {resource}"
         limitation = f"{subject} is local to one node" if is_volume else f"{subject} is not uploaded"
         if facts.nodes is None:
-            source.mark_different(f"{limitation}; `compose up` pins the service to the node where it exists")
+            source.mark_different(
+                f"{limitation}; `compose up` pins the service to the node where it exists", subject=resource
+            )
         elif not node:
             kind = "volume" if is_volume else "path"
             source.reject(f"{limitation}, so the service must run on the node that has this {kind}; {_PIN_NODE_HINT}")
@@ -70,7 +72,8 @@ def _pin_to_mounts(draft: ManifestDraft, partners: Sequence[ManifestDraft], fact
                 f"{limitation} and must exist on node {node}, to which the service is "
                 f"pinned; if your data is on another node, {_PIN_NODE_HINT}"
                 if node == chosen
-                else f"the service is pinned to node {node}, because {subject} is on that node"
+                else f"the service is pinned to node {node}, because {subject} is on that node",
+                subject=resource,
             )
 
 

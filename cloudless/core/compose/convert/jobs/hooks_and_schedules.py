@@ -18,7 +18,7 @@ JOBS_UNSUPPORTED = (
 )
 _STEP_FIELDS = {"command": "args", "image": "image", "working_dir": "workingDir"}
 _HOOK_DIFFERENCE = (
-    "the step becomes part of spec.preDeploy, which times out after five minutes and does not run again for a rollback"
+    "the step becomes a pre-deploy step, which times out after five minutes and does not run again for a rollback"
 )
 
 

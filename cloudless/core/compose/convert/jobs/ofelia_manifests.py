@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from cloudless.core.compose.compose_terms import to_compose_terms
 from cloudless.core.compose.convert.container import parse_user
 from cloudless.core.compose.convert.jobs.ofelia_labels import OfeliaJob
 from cloudless.core.compose.convert.network import NO_NETWORK
@@ -76,6 +77,6 @@ def _report_conversion(job: OfeliaJob, manifest: dict[str, Any]) -> None:
     except InvalidSpec as error:
         problem = error.problems[0]
         job.labels["image" if job.image else "command"].reject(
-            f"the job is converted to the manifest field {problem.field}, which is invalid: {problem.message}; to use "
+            f"the job is invalid: {to_compose_terms(str(problem))}; to use "
             f"ofelia instead, add `{KEEP_KEY}: true` to the service"
         )

@@ -21,7 +21,7 @@ class EntryPoints:
     """
 
     def __init__(self, traefiks: Sequence[ComposeSetting]) -> None:
-        settings = {key: setting for traefik in traefiks for key, setting in _read_settings(traefik)}
+        settings = {key: setting for traefik in traefiks for key, setting in read_settings(traefik)}
         switches = [setting for key, setting in settings.items() if key.endswith(".exposedbydefault")]
         self.exposed_by_default = all(map(is_true, switches))
         self._ports = [port for traefik in traefiks for port in traefik["ports"]]
@@ -105,7 +105,7 @@ class EntryPoints:
         return [options for name, options in self._options.items() if not names or name in names]
 
 
-def _read_settings(traefik: ComposeSetting) -> Iterator[tuple[str, ComposeSetting]]:
+def read_settings(traefik: ComposeSetting) -> Iterator[tuple[str, ComposeSetting]]:
     """Yield each option from Traefik's environment variables and command line as an (option key, Compose setting) pair.
     An example of a key is `entrypoints.web.address`.
     """

@@ -16,6 +16,7 @@ from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 from cloudless.core.compose.convert.quantities import is_number
 from cloudless.core.compose.convert.traefik.backends import convert_backend
 from cloudless.core.compose.convert.traefik.entry_points import EntryPoints
+from cloudless.core.compose.convert.traefik.hidden_restrictions import review_restrictions
 from cloudless.core.compose.convert.traefik.labels import (
     CONVERTED_TO_INGRESS,
     Options,
@@ -64,8 +65,10 @@ class RouterConverter:
         self._entry_points = EntryPoints(traefiks)
         self.keeps_traefik = keeps_traefik(traefiks)
         routed = [] if self.keeps_traefik else [service for service in others if self._is_enabled(service)]
-        self.has_routes = any(group_labels(service, "routers") for service in routed)
+        names = [service.key for service in routed if group_labels(service, "routers")]
+        self.has_routes = bool(names)
         self.replaced = traefiks if self.has_routes else []
+        self.warnings = [text for traefik in self.replaced for text in review_restrictions(traefik, names, facts)]
         self._redirects = any(map(redirects_all, traefiks))
         self._middlewares = {
             name: options for service in services for name, options in group_labels(service, "middlewares").items()

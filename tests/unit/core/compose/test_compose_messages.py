@@ -1,0 +1,116 @@
+"""A route takes one line, errors name Compose keys, and a warning appears once."""
+
+import pytest
+
+from cloudless.core.compose.compose_terms import to_compose_terms
+from cloudless.core.compose.convert.inputs_and_outputs import DeployedService
+from cloudless.core.compose.plan.conversion import list_conversion_notes
+from cloudless.errors import InvalidSpec
+from tests.unit.core.compose.converting import Converted
+
+
+def convert_web(tmp_path, *lines, **facts):
+    return Converted(tmp_path, "\n    ".join(("services:\n  web:", "image: x", *lines)), **facts)
+
+
+def route(port):
+    return f"x-cloudless: {{ingress: [{{host: a.example.com, port: {port}}}]}}"
+
+
+@pytest.mark.parametrize("facts", [{"safe_releases": True}, {"can_publish_ports": False}])
+@pytest.mark.parametrize("port", ["8000", "'${UNSET:-8000}'"])
+@pytest.mark.parametrize("other", ["", "ports: ['2222:22']"])
+def test_a_route_declares_its_port(tmp_path, facts, port, other):
+    exposed = convert_web(tmp_path, other, "expose: [8000]", route(8000), **facts)
+    assert convert_web(tmp_path, other, route(port), **facts)["web"] == exposed["web"]
+
+
+@pytest.mark.parametrize(
+    ("lines", "key", "expected"),
+    [
+        (["x-cloudless: {ingress: [a.example.com]}"], "x-cloudless.ingress", "port: 8000"),
+        (["x-cloudless: {ingress: {host: a.example.com}}"], "x-cloudless.ingress", "must be a list"),
+        ([route(81), "ports: ['81:80']"], "x-cloudless.ingress", "use `port: 80`"),
+        (["x-cloudless: {host: a.example.com}"], "x-cloudless.host", "port: 8000"),
+        (["x-cloudless: {ingres: []}"], "x-cloudless.ingres", "did you mean ingress"),
+        (["healthcheck: {test: a, interval: 2h}"], "healthcheck.interval", "3600 seconds"),
+        ([route(70000)], "x-cloudless.ingress", "between 1 and 65535"),
+        ([route("http")], "x-cloudless.ingress", "ingress[0].port: "),
+        ([route(80), "network_mode: none"], "x-cloudless.ingress", "`network_mode: none`"),
+        (["network_mode: host", "sysctls: {net.a: 1}"], "sysctls.net.a", "`network_mode: host`"),
+    ],
+)
+def test_an_error_names_one_compose_key(tmp_path, lines, key, expected):
+    ((path, message),) = convert_web(tmp_path, *lines).said("refused").items()
+    assert path == f"services.web.{key}"
+    assert expected in message
+    assert "spec." not in message
+
+
+@pytest.mark.parametrize(
+    ("message", "expected"),
+    [
+        ("use `spec.ingress` instead", "use `x-cloudless.ingress` instead"),
+        ("remove `resources.limits.memory` from the manifest", "remove `mem_limit` from the Compose file"),
+        ("spec.after[0].workload: cycle", "depends_on: cycle"),
+        ("cannot open spec.yaml, /app/spec.env, `rollout.sh` or `myValue`", None),
+    ],
+)
+def test_only_manifest_fields_are_replaced(message, expected):
+    assert to_compose_terms(message) == (expected or message)
+
+
+@pytest.mark.parametrize("form", ["cron: %s", "schedule: {cron: %s}", "- %s"])
+@pytest.mark.parametrize("cron", ["*/5 * * * *", "* * * * *", "@daily"])
+def test_an_unquoted_schedule_gets_the_advice_to_add_quotes(tmp_path, form, cron):
+    with pytest.raises(InvalidSpec, match="put the value in quotes") as raised:
+        convert_web(tmp_path, "x-cloudless:", "  " + form % cron)
+    assert cron == "@daily" or f'"{cron}"' in raised.value.message
+
+
+def test_more_services_cause_no_more_warnings(tmp_path):
+    def list_messages(count):
+        services = "".join(
+            f"  s{n}:\n    image: postgres\n    environment: {{A: '${{UNSET_{n}}}', B: 1.10}}\n"
+            f"    volumes: ['/srv/{n}:/a:ro', './missing{n}:/b:ro']\n"
+            for n in range(count)
+        )
+        conversion = Converted(tmp_path, "services:\n" + services).conversion
+        return [*list_conversion_notes(conversion), *conversion.warnings]
+
+    assert len(list_messages(7)) == len(list_messages(1))
+    assert "UNSET_5, UNSET_6 are not set" in " ".join(list_messages(7))
+
+
+TRAEFIK = """
+services:
+  web: {image: x, expose: [80], labels: ["traefik.http.routers.web.rule=Host(`a.example.com`)"]}
+  proxy: {image: traefik, environment: [TRAEFIK_PROVIDERS_DOCKER=true], %s}
+configs: {static: {content: x}}
+"""
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        "ports: ['80:80'], volumes: ['./a.yml:/traefik.yml']",
+        "ports: ['80:80'], volumes: ['/srv/conf:/etc/traefik/']",
+        "ports: ['80:80'], configs: [{source: static, target: /etc/traefik/traefik.toml}]",
+        "ports: ['80:80'], command: --configFile /a.yml",
+        "ports: ['80:80'], command: --providers.file.directory=/rules",
+        "ports: []",
+    ],
+)
+def test_unknown_restrictions_stop_only_the_first_deployment(tmp_path, settings):
+    (message,) = Converted(tmp_path, TRAEFIK % settings, nodes={}).said("refused").values()
+    accepted = Converted(tmp_path, TRAEFIK % f"{settings}, x-cloudless-keep: false", nodes={})
+    assert message not in accepted.conversion.warnings
+    for facts in ({}, {"nodes": {}, "deployed": {"web": DeployedService()}}):
+        converted = Converted(tmp_path, TRAEFIK % settings, **facts)
+        assert converted["web"] == accepted["web"]
+        assert message in converted.conversion.warnings
+
+
+def test_a_certificate_store_is_not_a_restriction(tmp_path):
+    settings = "ports: ['80:80'], volumes: ['./acme:/etc/traefik/acme']"
+    assert Converted(tmp_path, TRAEFIK % settings, nodes={})["web"]["ingress"]
