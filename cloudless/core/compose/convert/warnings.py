@@ -11,7 +11,8 @@ from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 _DATABASE = re.compile(r"(.*/)?(postgres|postgis|mysql|mariadb|mongo|influxdb|couchdb|neo4j|cassandra)([:@].*)?")
 """Database images that declare a data volume, which Compose preserves across updates even if the file omits it."""
 COPY_ADVICE = (
-    "run `compose up` again to upload local changes, or `compose up --bind-mounts` on a node to mount the paths"
+    "run `compose up` again to upload local changes, or `compose up --bind-mounts` on a node to mount the paths. "
+    "`compose run` also uploads a copy, which the service gets from `compose up`, or from `compose stop` and `start`"
 )
 _TASKS = re.compile(r"(?<![\w.])tasks\.([\w-]+)")
 

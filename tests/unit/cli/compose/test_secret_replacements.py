@@ -91,9 +91,3 @@ def test_keep_secrets_stores_only_new_secrets(compose, cluster, folder):
         write_project(folder, "secrets", value)
         compose("up", "-d", "--keep-secrets", "--yes")
     assert cluster.secrets[KEY] == [b"production"]
-
-
-def test_update_secrets_does_not_confirm_an_empty_volume(compose, cluster):
-    for name, code in (("old", 0), ("new", 5)):
-        write({"db": {"image": "x", "volumes": [f"{name}:/data"]}}, volumes={name: {}})
-        compose("up", "-d", "--update-secrets", code=code)

@@ -109,7 +109,7 @@ def test_problems_with_a_workload_are_mapped_to_lines_without_more_requests(coor
     write({"a": {"image": "x", "ports": ["81:1", "8080:2"]}, "b": {"image": "x", "pid": "host"}})
     done = run(coordinator, "compose", "up")
     assert (done.exit_code, has_written(coordinator)) == (5, False)
-    assert [line.strip() for line in done.stderr.splitlines() if ": spec." in line] == [
+    assert [line.strip() for line in done.stderr.splitlines() if ": is " in line] == [
         "error: compose.yaml:6: services.a.ports[1]: is taken",
         "compose.yaml:9: services.b.pid: is denied",
     ]

@@ -142,6 +142,7 @@ def test_a_renamed_key_whose_name_was_never_recorded_is_refused(compose, cluster
     write_db("pgdata", "app_db")
     assert "your data may be in the unused volume db" in compose("plan").stderr
     assert "run `cloudless compose up` once with the old entry name" in compose(*UP, code=5).stderr
+    compose(*UP, "--update-secrets", code=5)
     compose(*UP, "--yes")
     assert cluster.volume_names() == ["app-db", "db"]
 
