@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.disaster_recovery import state_backups
-from cloudless.core.disaster_recovery.drill import is_drill
+from cloudless.core.drill_isolation import is_drill
 from cloudless.core.model import BackupTargetRecord, StateBackupStatus
 from cloudless.core.problems.catalog import build_problem
 from cloudless.core.state.cluster_view import View

@@ -10,7 +10,7 @@ from enum import Enum
 from typing import NamedTuple
 
 from cloudless.core import keys
-from cloudless.core.disaster_recovery.drill import is_drill
+from cloudless.core.drill_isolation import is_drill
 from cloudless.core.model import IssuedCertificate
 from cloudless.core.network.certificates.certificate_catalog import INTERNAL, account_id, find_issued
 from cloudless.core.network.certificates.clock_skew import is_not_yet_valid
