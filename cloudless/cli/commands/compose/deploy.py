@@ -17,6 +17,7 @@ from cloudless.cli.commands.compose.options import (
     wait_option,
     yes_option,
 )
+from cloudless.cli.commands.compose.secrets_option import secrets_option
 from cloudless.cli.options.global_options import current
 from cloudless.cli.options.help import ExpertOption
 
@@ -53,6 +54,7 @@ def _deployment_options(command: Callable[..., Any]) -> Callable[..., Any]:
             "project copies the paths, or prompts on a node.",
         ),
         same_project_option,
+        secrets_option,
         services_argument,
     ):
         command = option(command)
@@ -181,9 +183,6 @@ def _show_results(
     from cloudless.client.compose.status import read_addresses
 
     options = current()
-    for service, result in results.items():
-        for problem in result.exposure.faults:
-            click.echo(f"warning: {service}: {problem}", err=True)
     if options.output in ("json", "yaml"):
         documents = [
             {"service": service, **to_plain(result), **to_document(placements[service])}
@@ -241,6 +240,7 @@ def _show_plan(params: Mapping[str, Any]) -> bool:
     from cloudless.cli.commands.workload.plan import show_plans
     from cloudless.cli.compose.placement_output import format_placements, to_document
     from cloudless.cli.compose.terminal_hooks import DockerTakeoverHook, TerminalHooks
+    from cloudless.client.compose.conversion_notes import warn_about_services
     from cloudless.client.compose.deployment import Deployment
     from cloudless.client.compose.dry_run import preview_deployment
     from cloudless.client.compose.placement.service_nodes import predict_placements
@@ -260,6 +260,10 @@ def _show_plan(params: Mapping[str, Any]) -> bool:
         ):  # The fields would only repeat the Compose file.
             del workload_plan.fields[:]
     manifests = deployment.conversion.manifests
+    if not is_for_programs:
+        warn_about_services({workload_plan.name: workload_plan.warnings for workload_plan in workload_plans})
+        for workload_plan in workload_plans:
+            del workload_plan.warnings[:]
     extra_keys = {manifests[service]["metadata"]["name"]: to_document(placements[service]) for service in manifests}
     has_changes = show_plans(workload_plans, is_all=not steps, extra_keys=extra_keys)
     if port_conflict:
