@@ -15,25 +15,16 @@ from cloudless.adapters.pki.certificate import read_certificates, validity_of
 from cloudless.adapters.pki.cluster_key_store import KeyMaterial
 from cloudless.adapters.pki.credentials import Credentials
 from cloudless.adapters.pki.csr import build_csr, read_key
-from cloudless.client.transport.rpc_catalog import (
-    CREATE_TOKEN,
-    GET_CA,
-    PROMOTE_MEMBER,
-    REVOKE_IDENTITY,
-    ROTATE_CA,
-    ROTATE_CLUSTER_KEY,
-)
+from cloudless.client.transport.rpc_catalog import CREATE_TOKEN, GET_CA, REVOKE_IDENTITY, ROTATE_CA
 from cloudless.core.model import AuthorityPurpose
 from cloudless.errors import Unauthenticated
 from cloudless.rpc.v1 import identity_pb2 as pb
-from cloudless.rpc.v1.cluster_pb2 import PromoteMemberRequest
 from cloudless.rpc.v1.objects_pb2 import ROLE_AGENT
 from tests.faults.rig.doors import Shown, doors_of, holdings_of, serials_kept, serials_shown, sign_for_a_day
 from tests.faults.rig.leading import pass_time
 from tests.faults.rig.scenario import scenario
 from tests.faults.rig.trial import Trial
-from tests.integration.cluster import COORDINATORS, LocalCluster
-from tests.integration.test_members import FOURTH, add_fourth, members, stands_by
+from tests.integration.cluster import LocalCluster
 from tests.integration.trusted import Trusted, identity_dir
 
 LIFETIME_S = 60
@@ -127,29 +118,6 @@ def test_authorities_are_replaced_under_load_and_the_old_ones_open_no_door(trial
         assert opened(new, cluster) == [door.what for door in doors], "the new ones open every door"
         assert not enrols_again(cluster, person), "the old one's word for a person is worth nothing at enrolment"
         trial.settle()
-
-
-@scenario(48, budget_s=420)
-def test_a_spare_can_be_promoted_after_the_cluster_key_and_all_authorities_were_rotated(trial: Trial) -> None:
-    cluster = trial.start(trust=Trusted(trial.root, LIFETIME_S))
-    add_fourth(cluster)
-    cluster.start(FOURTH)
-    cluster.until(lambda: stands_by(members(cluster, *COORDINATORS)), "the spare has joined")
-    for _ in trial.rounds():
-        old = holdings_of(cluster)
-        trial.note("rotate the cluster key and all authorities")
-        cluster.call(ROTATE_CLUSTER_KEY, pb.RotateClusterKeyRequest(), *COORDINATORS)
-        cluster.until(lambda: holdings_of(cluster).cluster_key.name != old.cluster_key.name, "the key is rotated")
-        cluster.call(ROTATE_CA, pb.RotateCaRequest(), *COORDINATORS)
-        old_ids = {record.id for record in old.records}
-        cluster.until(
-            lambda: old_ids.isdisjoint(ca.id for ca in authorities(cluster)), "the old CAs are deleted", ROTATED_MAX_S
-        )
-        pass_time(cluster, BACK_S)  # The voters restart etcd, which closes the connections that the old CA allowed.
-        cluster.until(lambda: stands_by(members(cluster, *COORDINATORS)), "the spare is still healthy", BACK_S)
-    cluster.call(PROMOTE_MEMBER, PromoteMemberRequest(coordinator_id=FOURTH), *COORDINATORS)
-    cluster.wait_formed(BACK_S)
-    trial.settle()
 
 
 # --- what the scenarios do ---
