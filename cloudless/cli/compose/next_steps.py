@@ -16,6 +16,8 @@ def describe_next_steps(deployment: Deployment, addresses: Sequence[str]) -> Ite
     name, program = deployment.project.name, _build_program(deployment)
     urls = [address for address in addresses if "://" in address]
     yield f"Project {name} is deployed" + (f" at {', '.join(dict.fromkeys(urls or addresses))}" if addresses else ".")
+    if not urls and not deployment.selection.services and current().output in ("table", "wide"):
+        yield "For HTTPS, add `x-cloudless: {ingress: [{host: app.example.com, port: 80}]}` to a service."
     yield f"To follow its logs, run `{program} logs -p {name} -f`."
     if _lacks_backups(deployment):
         yield "The project's volumes have no backup yet."

@@ -27,10 +27,12 @@ def cloudless(coordinator, cluster):
 
 
 def test_up_returns_with_the_url_and_the_next_step(cloudless, coordinator, cluster, monkeypatch):
+    assert "For HTTPS" in cloudless("up").stderr
     monkeypatch.setattr(status, "read_addresses", lambda *_: ["10.0.0.1:81", "https://shop.example.com"])
     lines = cloudless("up -n staging").stderr.splitlines()
     assert "Project shop is deployed at https://shop.example.com" in lines
     assert f"--coordinator {coordinator.address} --namespace staging protect shop --backup-to" in lines[-1]
+    assert not any("For HTTPS" in line for line in lines)
     assert asked(coordinator, rpc_catalog.READ_LOGS) == []
     cluster.volumes["staging", "data"].last_backup_at_ms = 1
     assert "protect shop --check" in cloudless("up -d -n staging").stderr
