@@ -53,6 +53,14 @@ def add_target(client: Client, plan: ProjectPlan, settings: Mapping[str, Any]) -
 
 def protect_project(client: Client, plan: ProjectPlan, timeout_s: float) -> None:
     """Return when the standbys are ready, the services have restarted, and the target has the current state."""
+    try:
+        _run_steps(client, plan, timeout_s)
+    except WaitTimeout as error:
+        error.hint = "check `cloudless status`, and run the command again to complete the protection"
+        raise
+
+
+def _run_steps(client: Client, plan: ProjectPlan, timeout_s: float) -> None:
     namespace, standbys = plan.namespace, [other for other in plan.preview.standbys if other.action != "skip"]
     if plan.exclude or plan.preview.obstacle:  # Otherwise, an earlier setting would convert volumes after their backup.
         _store_settings(client, plan, no_standbys=True)
@@ -60,12 +68,13 @@ def protect_project(client: Client, plan: ProjectPlan, timeout_s: float) -> None
     unready = check_protection(client, namespace, skip_hosts=True).unready_workloads
     for standby in (other for other in standbys if other.action == "protect"):
         _protect_group(client, namespace, standby.volumes[0], verified)
-    _store_settings(client, plan, no_standbys=bool(plan.preview.obstacle))
     for standby in standbys:
         with report_step(f"standby of volume {', '.join(standby.volumes)}"):
             wait_protected(client, namespace, standby.volumes[0], timeout_s)
-    _wait_for_upload(client, plan, timeout_s)
     _wait_for_services(client, namespace, unready, min(timeout_s, RESTART_TIMEOUT_S))
+    # This request triggers the upload, so the stored state contains no unfinished conversion.
+    _store_settings(client, plan, no_standbys=bool(plan.preview.obstacle))
+    _wait_for_upload(client, plan, timeout_s)
 
 
 def _store_settings(client: Client, plan: ProjectPlan, *, no_standbys: bool) -> None:
@@ -91,9 +100,6 @@ def _back_up_volumes(client: Client, plan: ProjectPlan, timeout_s: float) -> set
                 "no volume was converted; fix the cause or run "
                 f"`cloudless backup disable {plan.namespace}/{volume.name}`, and then run the command again"
             )
-            raise
-        except WaitTimeout as error:
-            error.hint = "the backup continues in the background; run the command again to complete the protection"
             raise
     return {volume.name for volume in volumes}
 
