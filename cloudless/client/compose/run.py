@@ -180,11 +180,15 @@ def _warn_about_volumes(deployment: Deployment, service: str, manifest: Manifest
     if any("claim" in mount for mount in manifest["spec"].get("volumes", ())):
         manifests = {service: with_unique_name(manifest, "run")}
         for result in apply_manifests(deployment.client, deployment.conversion, manifests, dry_run=True):
-            warn_about_services({service: [text for text in result.warnings if text.startswith("spec.volumes")]})
+            warn_about_services(
+                {service: [warning for warning in result.warnings if warning.startswith("spec.volumes")]}
+            )
 
 
 def _start_dependencies(deployment: Deployment, options: RunOptions, takeover_hook: TakeoverHook) -> None:
-    report_conversion_notes(replace(deployment.conversion, warnings=deployment.project.warnings))
+    report_conversion_notes(
+        replace(deployment.conversion, warnings=deployment.project.warnings, warns_about_copies=False)
+    )
     values = read_values(deployment.conversion.prerequisites)
     takeover_hook.require_decided(deployment)
     require_no_orphan_writer(deployment.desired.exclude(options.service), deployment.observed)

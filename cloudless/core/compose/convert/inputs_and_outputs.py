@@ -201,6 +201,7 @@ class Conversion:
 
     `manifests` maps each service to its manifest as plain data. Do not use the manifests or prerequisites if any
     setting was rejected. `placement_reasons` explains for each service what determines its node.
+    `warns_about_copies` means that a warning replaces the note about copied paths.
     """
 
     namespace: str
@@ -208,6 +209,7 @@ class Conversion:
     prerequisites: Prerequisites
     results: tuple[SettingResult, ...]
     warnings: tuple[str, ...] = ()
+    warns_about_copies: bool = False
     groups: tuple[ServiceGroup, ...] = ()
     placement_reasons: Mapping[str, str] = field(default_factory=dict)
 

@@ -46,7 +46,7 @@ from cloudless.core.compose.convert.start_first.update_order import convert_upda
 from cloudless.core.compose.convert.traefik.own_traefik import pass_labels
 from cloudless.core.compose.convert.traefik.routes import RouterConverter
 from cloudless.core.compose.convert.unsupported_keys import report_unsupported_keys
-from cloudless.core.compose.convert.warnings import list_warnings
+from cloudless.core.compose.convert.warnings import list_warnings, writes_to_folder
 from cloudless.core.compose.names import to_object_name
 from cloudless.core.compose.project import Project
 from cloudless.core.compose_labels import PROJECT_LABEL
@@ -129,6 +129,7 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
         prerequisites=prerequisites,
         results=results,
         warnings=warnings,
+        warns_about_copies=any(map(writes_to_folder, drafts.values())),
         groups=tuple(groups),
         placement_reasons=reasons,
     )

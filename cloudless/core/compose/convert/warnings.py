@@ -10,7 +10,7 @@ from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 
 _DATABASE = re.compile(r"(.*/)?(postgres|postgis|mysql|mariadb|mongo|influxdb|couchdb|neo4j|cassandra)([:@].*)?")
 """Database images that declare a data volume, which Compose preserves across updates even if the file omits it."""
-COPY_ADVICE = (
+_COPY_ADVICE = (
     "run `compose up` again to upload local changes, or `compose up --bind-mounts` on a node to mount the paths. "
     "`compose run` also uploads a copy, which the service gets from `compose up`, or from `compose stop` and `start`"
 )
@@ -43,8 +43,8 @@ def list_warnings(drafts: Mapping[str, ManifestDraft], unused_ignores: Sequence[
         yield (
             f"other services must use the name {', '.join(renamed)}, because names with dots require feature level 0.7"
         )
-    if copied := [service for service, draft in drafts.items() if _writes_to_folder(draft)]:
-        yield f"the bind-mounted files of {', '.join(copied)} are copied one way, to the cluster; {COPY_ADVICE}"
+    if copied := [service for service, draft in drafts.items() if writes_to_folder(draft)]:
+        yield f"the bind-mounted files of {', '.join(copied)} are copied one way, to the cluster; {_COPY_ADVICE}"
     yield from _list_task_lookups(drafts)
     for key in unused_ignores:
         yield f"the option --ignore {key} does not match any setting in the project"
@@ -66,7 +66,7 @@ def _has_container_name(draft: ManifestDraft, name: str) -> bool:
     return isinstance(containers, list) and name in containers
 
 
-def _writes_to_folder(draft: ManifestDraft) -> bool:
+def writes_to_folder(draft: ManifestDraft) -> bool:
     volumes = draft.spec.get("volumes")
     mounts = [mount for mount in volumes if isinstance(mount, dict)] if isinstance(volumes, list) else []
     return any(mount.get("folder") and not mount.get("readOnly") for mount in mounts)

@@ -9,7 +9,6 @@ from cloudless.core.compose.convert.conversion_report import ConversionOutcome, 
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion, DeploymentFacts, Prerequisites
 from cloudless.core.compose.convert.mounts import COPIED_NOTE
 from cloudless.core.compose.convert.project_converter import convert_project
-from cloudless.core.compose.convert.warnings import COPY_ADVICE
 from cloudless.core.compose.names import NAME_ANNOTATION
 from cloudless.core.compose.plan.manifests import Manifest, list_dependencies, list_values
 from cloudless.core.compose.plan.project_workloads import sort_by_dependencies
@@ -77,7 +76,7 @@ def list_conversion_notes(conversion: Conversion) -> Iterator[str]:
     for result in conversion.filter_results(ConversionOutcome.DIFFERS, ConversionOutcome.IGNORED):
         if not result.is_minor:
             by_message.setdefault(result.message.replace(result.subject, "", 1), []).append(result)
-    if any(warning.endswith(COPY_ADVICE) for warning in conversion.warnings):
+    if conversion.warns_about_copies:
         by_message.pop(COPIED_NOTE, None)
     for results in by_message.values():
         repetitions = format_repetitions(result.subject or str(result.place) for result in results)
