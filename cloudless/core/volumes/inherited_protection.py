@@ -36,9 +36,11 @@ def find_initial_protection(view: View, namespace: str, names: Collection[str], 
     settings = find_inherited_protection(view, namespace, names)
     if settings is None or not _has_healthy_pool(node):
         return None
-    others = (other for other in view.nodes.values() if other.id != node.id and not other.spec.taints)
+    others = (other for other in view.nodes.values() if other.id != node.id and _has_healthy_pool(other))
     users = list(list_volume_users(view, namespace, names))
-    return settings if users and all(map(_runs_anywhere, users)) and any(map(_has_healthy_pool, others)) else None
+    return (
+        settings if users and any(all(_may_follow(user, node, other) for user in users) for other in others) else None
+    )
 
 
 def list_project_workloads(view: View, namespace: str) -> list[WorkloadRecord]:
@@ -59,8 +61,20 @@ def _has_healthy_pool(node: Node) -> bool:
     return has_pool and node.reachable and node.schedulable and not node.conditions
 
 
-def _runs_anywhere(record: WorkloadRecord) -> bool:
+def _may_follow(record: WorkloadRecord, primary: Node, node: Node) -> bool:
+    """Return whether a workload is certain to be allowed on the standby node. A weight marks a preference."""
     rules = record.spec.placement
-    selects_nodes = rules.regions or rules.zones or rules.node_selector or rules.node_affinity
-    depends_on_others = rules.group or rules.workload_anti_affinity
-    return record.spec.mode is WorkloadMode.REPLICATED and not selects_nodes and not depends_on_others
+    if rules.group or not all(term.weight for term in (*rules.workload_affinity, *rules.workload_anti_affinity)):
+        return False
+    return (
+        record.spec.mode is WorkloadMode.REPLICATED
+        and node.info is not None
+        and record.spec.executor.value in node.info.executors
+        and (not rules.regions or node.info.region in rules.regions)
+        and (not rules.zones or node.info.zone in rules.zones)
+        and rules.node_selector.items() <= node.labels.items()
+        and all(
+            term.weight or node.labels.get(term.key) == primary.labels.get(term.key) for term in rules.node_affinity
+        )
+        and not node.spec.taints
+    )

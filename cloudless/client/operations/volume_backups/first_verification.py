@@ -30,7 +30,7 @@ def wait_for_first_verification(
         if (verified := _find_verified(repository, method, subject)) is not None:
             return True, verified, ""
         operation = repository.backup if repository.backup.phase else repository.verification
-        action = operation.phase or "waiting for the leader to start the next step"
+        action = operation.phase or "the next step is queued"
         return False, VolumeSnapshot(), report_transfer(action, operation.done_bytes, operation.total_bytes)
 
     with report_step(f"first backup and verification of volume {name}"):

@@ -13,14 +13,17 @@ from cloudless.errors import Conflict, NotFound
 from tests.unit.core.project_protection.project import Project
 from tests.unit.core.what_if.scenario import DATA, FEATURES, HOSTS
 
+COMPOSE_DEFAULT = model.Placement(workload_anti_affinity=(model.WorkloadTerm(labels={"project": "shop"}, weight=100),))
+
 
 def reconcile(project):
     project.commit(list(plan_late_protections(project.machine)))
     return project.volume.protection
 
 
-def test_a_new_volume_is_protected_and_fenced_before_its_first_task_starts():
-    project = Project().inherit().add_database(on=HOSTS)
+@pytest.mark.parametrize("placement", [model.Placement(), COMPOSE_DEFAULT, model.Placement(zones=("a",))])
+def test_a_new_volume_is_protected_and_fenced_before_its_first_task_starts(placement):
+    project = Project().inherit().add_database(on=HOSTS, placement=placement)
     (task,) = project.machine.tasks.values()
     assert (project.volume.protection, task.desired.protected_volume_ids) == (INHERITED_SETTINGS, (project.volume.id,))
     assert task.desired.fence is not None
