@@ -65,7 +65,7 @@ def _require_fast_restart(role: str, fence_s: float) -> None:
             return
     raise Unavailable(
         f"the {role} was not restarted, because that would take about {restart_s:.0f} s on this host, and the fence "
-        f"of a protected volume can stop its task after {allowed_s:.0f} s",
+        f"of a protected volume or `stopAfter` can stop a task after {allowed_s:.0f} s",
         hint="try again when the host is less busy, or add --allow-task-restart",
     )
 

@@ -10,12 +10,13 @@ from dataclasses import dataclass
 from cloudless.cli.install.service_paths import AGENT, COORDINATOR
 from cloudless.cli.machines.cluster_hosts import ClusterHost, list_hosts
 from cloudless.client.operations.cluster.status import get_status
+from cloudless.client.operations.tasks.queries import list_tasks
 from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.diagnosis.member_rules import STANDBY
 from cloudless.core.diagnosis.upgrade_check import VOTERS_MIN
 from cloudless.errors import MethodNotAllowed
-from cloudless.rpc.v1.objects_pb2 import FAILOVER_MODE_AUTO
+from cloudless.rpc.v1.objects_pb2 import FAILOVER_MODE_AUTO, TaskDesired
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 
 
@@ -39,6 +40,7 @@ class ClusterState:
     leader_id: str
     feature_level: str
     volumes: Sequence[PersistentVolume] = ()
+    tasks: Sequence[TaskDesired] = ()
 
     @property
     def voters(self) -> list[Service]:
@@ -51,7 +53,7 @@ class ClusterState:
         def rank(service: Service) -> tuple[bool, ...]:
             member = self.hosts[service.host].member if service.host in self.hosts else None
             if service.role == AGENT or member is None:
-                return True, bool(self.list_fenced_volumes(service))
+                return True, bool(self.list_fences(service))
             return False, member.learner, member.name == self.leader_id, member.raft_leader
 
         return sorted(services, key=lambda service: (rank(service), service.host))
@@ -59,17 +61,26 @@ class ClusterState:
     def pauses_writes(self, service: Service) -> bool:
         return service in self.voters and len(self.voters) < VOTERS_MIN
 
-    def list_fenced_volumes(self, service: Service) -> list[PersistentVolume]:
-        """Return the volumes whose tasks cannot renew their fence's lease while a service restarts."""
-        return [
-            volume
+    def list_fences(self, service: Service) -> list[tuple[str, float]]:
+        """Return the volumes and workloads whose tasks stop if a service is away, and after how many seconds."""
+        fences = [
+            (volume.node_id, f"{volume.namespace}/{volume.name}", volume.protection.stop_after_s)
             for volume in self.volumes
             if volume.task_ids and volume.protection.failover == FAILOVER_MODE_AUTO
-            if service == Service(volume.node_id, AGENT) or self.pauses_writes(service)
+        ]
+        fences += [
+            (task.node_id, f"{task.namespace}/{task.workload}", task.spec.stop_after_s)
+            for task in self.tasks
+            if task.spec.stop_after_s
+        ]
+        return [
+            (name, duration_s)
+            for node_id, name, duration_s in fences
+            if service == Service(node_id, AGENT) or self.pauses_writes(service)
         ]
 
     def get_fence_s(self, service: Service) -> float:
-        return min((volume.protection.stop_after_s for volume in self.list_fenced_volumes(service)), default=math.inf)
+        return min((duration_s for _, duration_s in self.list_fences(service)), default=math.inf)
 
     def list_blockers(self, selected: Collection[str]) -> Iterator[str]:
         """Yield the reasons to postpone a restart. Every voter and every service of the selected hosts must work."""
@@ -102,4 +113,5 @@ def observe_cluster(client: Client) -> ClusterState:
         leader_id=status.header.leader_id,
         feature_level=status.feature_level,
         volumes=volumes,
+        tasks=[task.desired for task in list_tasks(client)],
     )

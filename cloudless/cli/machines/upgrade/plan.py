@@ -63,6 +63,6 @@ def _describe_restart(state: ClusterState, service: Service) -> Iterator[str]:
     yield f"Restart {service} ({detail})."
     if state.pauses_writes(service):
         yield "The cluster accepts no changes for a few seconds."
-    if volumes := state.list_fenced_volumes(service):
-        names = ", ".join(f"{volume.namespace}/{volume.name}" for volume in volumes)
+    if fences := state.list_fences(service):
+        names = ", ".join(sorted({name for name, _ in fences}))
         yield f"The restart must fit within the {state.get_fence_s(service):g} s fence of {names}."

@@ -48,6 +48,7 @@ class RollingUpgrade:
         while pending:
             service, *pending = state.sort(pending)  # The leaders may have changed.
             machine = self.machines[service.host]
+            machine.ssh.open()
             machine.report(f"restarting the {service.role}")
             fence_s = math.inf if self.allow_task_restart else state.get_fence_s(service)
             switch_service(machine, self.bundle, service.role, fence_s)
@@ -60,6 +61,8 @@ class RollingUpgrade:
             except CloudlessError as error:
                 machine.fail(error)
 
+        for machine in machines:
+            machine.ssh.open()  # An idle connection closes, and a new one may prompt for a password.
         with ThreadPoolExecutor(CONCURRENT_HOSTS_MAX) as pool:
             list(pool.map(upload, machines))
         if failed := [machine.ssh.target for machine in machines if machine.error]:

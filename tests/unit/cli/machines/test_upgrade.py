@@ -23,6 +23,7 @@ from cloudless.errors import StartupError
 from cloudless.rpc.v1.backup_pb2 import StoreBackupResponse
 from cloudless.rpc.v1.cluster_pb2 import Member
 from cloudless.rpc.v1.node_pb2 import Node
+from cloudless.rpc.v1.objects_pb2 import TaskDesired
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 
 ORDER = ["coordinator c", "coordinator b", "coordinator a", "agent a", "agent c", "agent b"]
@@ -32,6 +33,7 @@ class Cluster:
     """Host a is the leader. Host b is the etcd leader and has a fenced volume."""
 
     def __init__(self):
+        self.tasks, self.connected = [], set()
         self.members = {name: Member(name=name, health="healthy", raft_leader=name == "b") for name in "abc"}
         self.versions = {Service(name, role): "0.11.0" for name in "abc" for role in ("coordinator", "agent")}
         self.feature_level, self.events, self.fences, self.failing, self.damaging = "0.11", [], {}, "", ""
@@ -48,14 +50,19 @@ class Cluster:
         return [self.hosts[name] for name in names]
 
     def connect(self, host):
-        return Machine(SimpleNamespace(target=host.name), id=host.name)
+        return Machine(SimpleNamespace(target=host.name, open=lambda: self.connected.add(host.name)), id=host.name)
 
     def observe_cluster(self, client):
         protection = {"failover": "FAILOVER_MODE_AUTO", "stop_after_s": 15}
         volumes = [PersistentVolume(namespace="shop", name="db", node_id="b", task_ids=["t"], protection=protection)]
         level = self.feature_level
         return ClusterState(
-            hosts=self.hosts, versions=self.versions, leader_id="a", feature_level=level, volumes=volumes
+            hosts=self.hosts,
+            versions=self.versions,
+            leader_id="a",
+            feature_level=level,
+            volumes=volumes,
+            tasks=self.tasks,
         )
 
     def list_current_roles(self, machine, bundle):
@@ -70,9 +77,11 @@ class Cluster:
 
     def upload_bundle(self, machine, bundle, activate):
         assert not activate
+        self.connected.remove(machine.id)  # Every step outlasts the idle timeout of the connection.
         self.record(f"upload {machine.id}")
 
     def switch_service(self, machine, bundle, role, fence_s):
+        self.connected.remove(machine.id)
         self.record(event := f"{role} {machine.id}")
         self.versions[Service(machine.id, role)] = __version__
         if fence_s < math.inf:
@@ -164,3 +173,12 @@ def test_an_older_cli_does_not_downgrade(cluster):
     cluster.versions[Service("c", "coordinator")] = "99.0.0"
     assert "newer than this CLI" in str(run("-y").exception)
     assert not cluster.events
+
+
+def test_a_restart_must_also_fit_within_the_stop_after_of_a_task(cluster):
+    cluster.tasks = [
+        TaskDesired(namespace="shop", workload="queue", node_id="a", spec={"stop_after_s": 20}),
+        TaskDesired(namespace="shop", workload="web", node_id="c"),
+    ]
+    assert "20 s fence of shop/queue" in run("-y").stderr
+    assert cluster.fences == {"agent a": 20, "agent b": 15}
