@@ -39,6 +39,7 @@ def move_backups(client: Client, hosts: ClusterHosts, source: Machine, timeout_s
         return bool(idle) or not stored, next(iter(idle), None), f"the backups on node {source.id} are in use"
 
     while repository := wait_for(poll, timeout_s, f"idle: the backups on node {source.id}"):
+        source.ssh.open()
         _move_repository(client, hosts, source, repository)
 
 

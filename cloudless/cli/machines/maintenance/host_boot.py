@@ -29,6 +29,8 @@ class RebootRecord:
     boot: str
     incarnation: int
     baseline: Baseline
+    selection: list[str]
+    """The sorted names of all hosts of the run. Only a run with the same hosts skips this one."""
 
 
 def read_boot(machine: Machine) -> str:

@@ -22,6 +22,7 @@ from cloudless.cli.machines.maintenance import host_cleanup
 from cloudless.cli.machines.maintenance import retirement_plan as checks
 from cloudless.cli.machines.maintenance.backup_transfer import move_backups
 from cloudless.cli.machines.maintenance.plan import HostPlan, explain_failure, format_names
+from cloudless.cli.machines.maintenance.retirement_baseline import restrict_to_saved, save_baseline
 from cloudless.cli.machines.preparation.firewall import remove_peer_rules
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.options.client_options import Options
@@ -57,6 +58,7 @@ class HostRetirement:
         self._machine: Machine | None = None
         self._services = self._host.ids
         self._directories: list[str] = []
+        self._baseline: health.Baseline = {}
 
     def plan(self) -> HostPlan:
         """Check the host and the cluster without changing anything. Raises Conflict if the host cannot be retired."""
@@ -67,6 +69,9 @@ class HostRetirement:
             self._client, self._host, contents, has_ssh=has_ssh, abandon_data=self._request.abandon_data
         )
         plan.warnings.extend(ssh_warnings)
+        self._require_other_access()
+        if self._machine and checks.is_agent_online(self._host):
+            self._plan_baseline(plan, self._machine, contents)
         if self._host.ids:
             plan.steps.append("Remove the host from the cluster and from the firewall rules of the other hosts")
         plan.steps.append("Revoke the host's certificates")
@@ -82,6 +87,7 @@ class HostRetirement:
         with explain_failure("repeat the command to continue"):
             self._remove_from_cluster()
             if self._machine:
+                self._machine.ssh.open()
                 host_cleanup.remove_program(self._machine, self._directories)
                 if self._request.delete_data:
                     host_cleanup.delete_data(self._machine, self._services, self._directories)
@@ -125,6 +131,21 @@ class HostRetirement:
             self._host = replace(self._host, address=split_address(address)[0])
         return []
 
+    def _require_other_access(self) -> None:
+        member = self._host.member
+        if member and set(retirement.probe_coordinators(self._options, self._client)) == {member.name}:
+            raise Conflict(
+                f"cannot retire host {self._host.name}, because it runs the only coordinator that this machine reaches",
+                hint="open the API port of another coordinator to this machine, and select it with -c HOST:PORT",
+            )
+
+    def _plan_baseline(self, plan: HostPlan, machine: Machine, contents: NodeContents) -> None:
+        node, defects = self._host.node, health.list_defects(self._client)
+        self._baseline = health.build_baseline(defects)
+        if (node and node.spec.cordoned) or any(volume.state == "MOVING" for volume in contents.volumes):
+            self._baseline = restrict_to_saved(machine, self._baseline)
+        plan.warnings.extend(health.describe_tolerated(defects, self._baseline))
+
     def _plan_cleanup(self, plan: HostPlan, machine: Machine, contents: NodeContents) -> None:
         plan.steps.append(f"Uninstall cloudless on {machine.ssh.target}")
         if self._request.delete_data:
@@ -136,9 +157,10 @@ class HostRetirement:
 
     def _empty_node(self) -> None:
         client, name, timeout_s = self._client, self._host.name, self._request.timeout_s
-        if not checks.is_agent_online(self._host):
+        if self._machine is None or not checks.is_agent_online(self._host):
             return self._move_backups()
-        baseline = health.build_baseline(health.list_defects(client))
+        self._machine.ssh.open()
+        save_baseline(self._machine, self._baseline)
         # These moves precede the cordon, so that a task can start again here if its move fails. The backups precede
         # the drain, which would start new repositories instead of continuing the existing ones.
         retirement.move_unprotected_volumes(client, name, timeout_s)
@@ -148,7 +170,7 @@ class HostRetirement:
         report(f"draining node {name}")
         drain_node(client, name)
         wait_drained(client, name, timeout_s)
-        retirement.wait_redundant(client, name, baseline, timeout_s)
+        retirement.wait_redundant(client, name, self._baseline, timeout_s)
         self._move_backups()
 
     def _move_backups(self) -> None:

@@ -11,6 +11,7 @@ from cloudless.client.operations.cluster.what_if import predict_drain
 from cloudless.client.operations.maintenance.evacuation import name_workloads
 from cloudless.client.operations.maintenance.node_contents import NodeContents
 from cloudless.client.operations.maintenance.retirement import rank_destinations
+from cloudless.client.operations.routes import list_routes
 from cloudless.client.operations.volumes.backup_locations import has_backup_elsewhere
 from cloudless.client.operations.workloads.queries import list_workloads
 from cloudless.client.transport.sync_client import Client
@@ -43,6 +44,8 @@ def plan_departure(
         if obstacles := list(_list_obstacles(client, host, contents)):
             raise _refuse(host, obstacles, "add a node, or change these workloads")
         plan.steps.extend(_describe_moves(contents))
+        warning = "this host stops serving routes, so first remove its address from the DNS records of {}"
+        plan.warnings.extend(format_names(warning, (route.host for route in list_routes(client))))
     else:
         require_no_volumes(host, contents)
     if has_ssh:

@@ -54,12 +54,14 @@ class RollingReboot:
         self._hosts = hosts
         self._timeout_s = timeout_s
         self._targets: list[_Target] = []
+        self._selection: list[str] = []
         self._baseline: health.Baseline = {}
 
     def plan(self, selected: Sequence[ClusterHost]) -> list[HostPlan]:
         """Connect to all hosts and check them, without changing anything."""
         health.require_maintenance_support(self._client, "node reboot")
-        self._require_no_other_reboot([host.name for host in selected])
+        self._selection = sorted(host.name for host in selected)
+        self._require_no_other_reboot(self._selection)
         leader = get_status(self._client).header.leader_id
         self._targets = sorted(
             map(self._connect, selected),
@@ -70,11 +72,7 @@ class RollingReboot:
         self._baseline = records[0].baseline if records else health.build_baseline(defects)
         is_resumed = any(target.is_requested for target in self._targets)
         plans = [self._plan_host(target, is_resumed=is_resumed) for target in self._targets]
-        plans[0].warnings.extend(
-            f"{defect.subject} is already unhealthy, so the command does not wait for it: {defect.message}"
-            for defect in defects
-            if defect.subject in self._baseline
-        )
+        plans[0].warnings.extend(health.describe_tolerated(defects, self._baseline))
         return plans
 
     def run(self) -> None:
@@ -83,6 +81,7 @@ class RollingReboot:
                 record = target.record if target.record and target.is_requested else self._start_reboot(target)
                 self._finish_reboot(target, record)
         for target in self._targets:
+            target.machine.ssh.open()
             host_boot.delete_record(target.machine)
 
     def _connect(self, host: ClusterHost) -> _Target:
@@ -99,6 +98,8 @@ class RollingReboot:
         else:
             machine = self._hosts.connect(host)
         record = host_boot.find_record(machine)
+        if record and record.selection != self._selection and not reboot.is_marked(host.node):
+            record = None
         is_requested = record is not None and (
             host_boot.read_boot(machine) != record.boot or host_boot.is_shutting_down(machine)
         )
@@ -159,7 +160,12 @@ class RollingReboot:
         self._check_quorum(target)
         machine.ssh.open()
         incarnation = get_node(self._client, host.name).info.incarnation if host.node else 0
-        record = RebootRecord(boot=host_boot.read_boot(machine), incarnation=incarnation, baseline=self._baseline)
+        record = RebootRecord(
+            boot=host_boot.read_boot(machine),
+            incarnation=incarnation,
+            baseline=self._baseline,
+            selection=self._selection,
+        )
         host_boot.save_record(machine, record)
         try:
             self._evacuate_and_reboot(target)

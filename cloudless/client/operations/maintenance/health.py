@@ -78,6 +78,14 @@ def build_baseline(defects: Iterable[Defect]) -> dict[str, int]:
     return {defect.subject: defect.severity for defect in defects if not defect.is_transient}
 
 
+def describe_tolerated(defects: Iterable[Defect], baseline: Baseline) -> list[str]:
+    return [
+        f"{defect.subject} is already unhealthy, so the command does not wait for it: {defect.message}"
+        for defect in defects
+        if defect.subject in baseline
+    ]
+
+
 def select_new(defects: Iterable[Defect], baseline: Baseline) -> dict[str, str]:
     """Return the message of each defect that the baseline does not tolerate, by subject."""
     return {

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from dataclasses import replace
 
 from cloudless.client.connection import ConnectionSettings
 from cloudless.client.operations.cluster.members import leave_cluster, list_members, plan_leave, remove_member
+from cloudless.client.operations.cluster.status import get_status, transfer_leadership
 from cloudless.client.operations.maintenance.evacuation import move_volume_away
 from cloudless.client.operations.maintenance.health import (
     Baseline,
@@ -22,7 +25,7 @@ from cloudless.client.operations.volumes.volume_lookup import list_volumes, list
 from cloudless.client.transport.rpc_catalog import RELOCATE_REPOSITORY
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.volume_backups.storage_nodes import LOCATION_PREFIX
-from cloudless.errors import Conflict, NotFound
+from cloudless.errors import CloudlessError, Conflict, NotFound
 from cloudless.rpc.v1.node_pb2 import Node
 from cloudless.rpc.v1.node_storage_pb2 import RelocateRepositoryRequest
 from cloudless.rpc.v1.objects_pb2 import BackupRepository
@@ -86,6 +89,20 @@ def _list_standbys_to_replace(client: Client, node_id: str) -> dict[str, str]:
     }
 
 
+def probe_coordinators(settings: ConnectionSettings, client: Client) -> dict[str, str]:
+    """Return the address at which this machine reaches each coordinator. The advertised address may be private."""
+    credentials = settings.credentials()
+
+    def identify(address: str) -> str:
+        with suppress(CloudlessError), Client((address,), settings.timeout_s, credentials) as direct:
+            return get_status(direct).header.coordinator_id
+        return ""
+
+    with ThreadPoolExecutor(len(client.addresses)) as pool:
+        names = pool.map(identify, client.addresses)
+        return {name: address for name, address in zip(names, client.addresses, strict=True) if name}
+
+
 def remove_coordinator(settings: ConnectionSettings, name: str) -> None:
     """Remove a coordinator's member. A running voter first transfers its leadership."""
     with settings.client() as client, suppress(NotFound):
@@ -94,9 +111,14 @@ def remove_coordinator(settings: ConnectionSettings, name: str) -> None:
         try:
             plan = plan_leave(client, name)
         except NotFound:  # The coordinator is dead or is a spare.
-            remove_member(client, name)
-        else:
-            leave_cluster(settings, plan)
+            return remove_member(client, name)
+        addresses = probe_coordinators(settings, client)
+        if address := addresses.pop(name, ""):
+            others = (*addresses.values(), *plan.other_addresses)
+            return leave_cluster(settings, replace(plan, address=address, other_addresses=others))
+        if get_status(client).header.leader_id == name:
+            transfer_leadership(client)
+        remove_member(client, name)
 
 
 def remove_stopped_node(client: Client, node_id: str, timeout_s: float) -> None:

@@ -12,11 +12,12 @@ from cryptography.hazmat.primitives import hashes
 
 from cloudless.adapters.pki.certificate import pin_of, to_pem
 from cloudless.adapters.pki.csr import new_key
-from cloudless.cli.machines.maintenance import host_boot, retirement
+from cloudless.cli.machines.maintenance import host_boot, retirement, retirement_baseline
 from cloudless.cli.machines.ssh import CommandResult, Ssh
 from cloudless.cli.main import cli
+from cloudless.client.connection import DEFAULT_COORDINATORS
 from cloudless.client.transport.sync_client import Client
-from cloudless.errors import Conflict
+from cloudless.errors import Conflict, Unavailable
 from cloudless.rpc.v1.cluster_pb2 import Member
 from cloudless.rpc.v1.node_pb2 import Node
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
@@ -36,6 +37,7 @@ class Host:
     installed: set = field(default_factory=lambda: set(ROLES))
     reboots: int = 0
     record: str = ""
+    baseline: str = ""
     is_up: bool = True
     has_data: bool = True
     on_reboot: str = "return"
@@ -54,10 +56,11 @@ class World:
         self.volumes, self.repositories, self.artifacts, self.tasks, self.workloads = {}, [], [], [], []
         self.leader, self.copies_correctly, self.replicates = "h1", True, True
         self.changes, self.interrupt_after = [], None
+        self.routes, self.api_addresses = [], dict(zip(self.hosts, DEFAULT_COORDINATORS, strict=False))
         monkeypatch.setattr("shutil.which", lambda name: f"/bin/{name}")
         monkeypatch.setattr(host_boot, "RECONNECT_INTERVAL_S", 0)
         monkeypatch.setattr(retirement, "remove_peer_rules", lambda host, ip: self._change(f"close {ip} on {host.id}"))
-        monkeypatch.setattr(Client, "call", lambda _, method, request, **__: self._call(method, request))
+        monkeypatch.setattr(Client, "call", lambda client, method, request, **_: self._call(client, method, request))
         monkeypatch.setattr(Ssh, "run", lambda ssh, command, *_, **__: self._run_ssh(ssh.target, command))
         monkeypatch.setattr(Ssh, "pipe", lambda *_: self._change("copy backups") or CommandResult(0, "", ""))
         monkeypatch.setattr(Ssh, "close", lambda _: None)
@@ -85,10 +88,14 @@ class World:
 
     # --- the cluster ---
 
-    def _call(self, method, request):
+    def _call(self, client, method, request):
+        responders = [name for name, address in self.api_addresses.items() if address in client.addresses]
+        if not responders:  # The advertised addresses are private.
+            raise Unavailable("no coordinator responds")
         name = method.path.rpartition("/")[2]
         queries = {
-            "GetStatus": self._get_status,
+            "GetStatus": lambda: self._get_status(responders[0]),
+            "ListRoutes": lambda: {"routes": self.routes},
             "ListNodes": lambda: {"nodes": self.nodes.values()},
             "GetNode": lambda: {"node": self.nodes[request.node_id]},
             "ListMembers": lambda: {"members": self.members.values()},
@@ -106,9 +113,10 @@ class World:
         }
         return method.response(**(queries[name]() if name in queries else self._write(name, request) or {}))
 
-    def _get_status(self):
+    def _get_status(self, responder):
+        header = {"leader_id": self.leader, "coordinator_id": responder}
         running = [{"record": {"id": n, "api_address": f"{n}.invalid:1"}} for n in self.members if self.hosts[n].is_up]
-        return {"feature_level": "0.12", "header": {"leader_id": self.leader}, "coordinators": running}
+        return {"feature_level": "0.12", "header": header, "coordinators": running}
 
     def _predict_loss(self, lost):
         remaining = sum(member.health == "healthy" for name, member in self.members.items() if name not in lost)
@@ -169,6 +177,7 @@ class World:
             "BEGIN CERTIFICATE": to_pem([host.certificate]),
             "boot_id": str(host.reboots),
             "-mmin": host.record,
+            f"cat {retirement_baseline.BASELINE_FILE}": host.baseline,
             "du -sk|df -Pk": "1 0 0 9999999",
             "sha256sum": "same" if self.copies_correctly else name,
             "^true$|sed -En|is-system-running": "",
@@ -201,6 +210,8 @@ class World:
             if host.on_reboot == "lose a task":
                 self.workloads[0]["summary"]["ready"] -= 1
             return "reboot"
+        if retirement_baseline.BASELINE_FILE in script:
+            host.baseline = shlex.split(script)[1]
         if host_boot.RECORD_FILE in script:
             host.record = shlex.split(script)[1] if script.startswith("echo") else ""
             return "record"

@@ -84,3 +84,10 @@ def test_a_repeated_run_tolerates_only_the_defects_from_before_the_first_run(wor
     for _ in range(2):
         assert world.run("reboot --all -y").exit_code
         assert list_reboots(world) == ["h2", "h3"]
+
+
+def test_an_abandoned_run_does_not_make_another_command_skip_its_host(world):
+    world.hosts["h3"].on_reboot = "refuse"
+    assert world.run("reboot --all -y").exit_code
+    assert world.run("reboot h2 -y").exit_code == 0
+    assert list_reboots(world) == ["h2", "h2"]

@@ -126,3 +126,27 @@ def test_a_machine_at_the_address_of_a_dead_host_is_left_alone(world, is_restore
 def test_a_data_directory_that_may_be_shared_is_not_deleted(path):
     with pytest.raises(Conflict):
         host_cleanup.require_deletable([path])
+
+
+def test_the_only_reachable_coordinator_is_kept_and_can_remove_the_others(world):
+    del world.api_addresses["h1"], world.api_addresses["h3"]
+    assert "only coordinator that this machine reaches" in world.run("retire h2 -y").stderr
+    assert not world.changes
+    assert world.run("retire h1 -y").exit_code == 0
+    assert (list(world.members), world.leader) == (["h2", "h3"], "h2")
+
+
+def test_a_repeated_run_does_not_tolerate_a_workload_that_the_first_run_broke(world):
+    world.interrupt_after = 3
+    assert world.run("retire h1 -y --delete-data").exit_code
+    world.workloads = [{"record": {"namespace": "shop", "name": "db"}, "summary": {"desired": 1}}]
+    assert "0 of 1 tasks are ready" in world.run("retire h1 -y --delete-data").stderr
+    assert (len(world.hosts["h1"].installed), world.hosts["h1"].has_data) == (2, True)
+    world.nodes["h1"].spec.Clear()
+    assert "shop/db is already unhealthy" in world.run("retire h1 -y").stderr
+    assert "h1" not in world.nodes
+
+
+def test_the_plan_names_the_dns_records_to_change(world):
+    world.routes = [{"host": "shop.example.com"}]
+    assert "DNS records of shop.example.com" in world.run("retire h1 --dry-run").stdout
