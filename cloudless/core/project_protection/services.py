@@ -24,11 +24,12 @@ def list_unready(view: View, namespace: str) -> list[str]:
 
 
 def is_settled(view: View, namespace: str) -> bool:
-    """Return whether all services are ready and up to date, and no run is in progress."""
+    """Return whether all services are ready and up to date, and no run or one-off command is in progress."""
+    generations = {record.name: record.task_generation for record in list_project_workloads(view, namespace)}
     return not list_unready(view, namespace) and all(
-        _is_ready(view, task) and task.desired.task_generation == record.task_generation
-        for record in list_project_workloads(view, namespace)
-        for task in tasks_of(view, namespace, record.name)
+        _is_ready(view, task) and task.desired.task_generation == generations.get(name)
+        for name in sorted(ref[1] for ref in view.workloads if ref[0] == namespace)
+        for task in tasks_of(view, namespace, name)
         if task.active
     )
 

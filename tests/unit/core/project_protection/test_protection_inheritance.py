@@ -5,11 +5,13 @@ from dataclasses import replace
 import pytest
 
 from cloudless.core import keys, model
+from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.core.identity.privileges import get_namespace_settings
 from cloudless.core.project_protection.inheritance import plan_late_protections
 from cloudless.core.project_protection.standby_plan import INHERITED_SETTINGS, merge_exclusions, plan_standbys
 from cloudless.core.standbys.protection_requests import plan_protection, plan_protection_removal
 from cloudless.errors import Conflict, NotFound
+from tests.harness.builders import build_workload
 from tests.unit.core.project_protection.project import Project
 from tests.unit.core.what_if.scenario import DATA, FEATURES, HOSTS
 
@@ -55,6 +57,15 @@ def test_a_conversion_does_not_interrupt_a_deployment():
     project.deploy("web", on=())
     assert reconcile(project) is None
     project.settle()
+    assert reconcile(project) == INHERITED_SETTINGS
+
+
+def test_a_conversion_does_not_interrupt_a_one_off_command():
+    project = Project().inherit().add_database().back_up()
+    project.add_workload(replace(build_workload("import"), annotations={ONE_OFF_ANNOTATION: "true"}))
+    project.settle()
+    assert reconcile(project) is None
+    project.report(*project.machine.tasks_of("default", "import"), model.TaskState.COMPLETED)
     assert reconcile(project) == INHERITED_SETTINGS
 
 
