@@ -129,6 +129,15 @@ def test_a_repeated_command_keeps_the_target_and_accepts_its_own_key_file(cluste
     assert cluster.written["ENABLE_VOLUME_BACKUPS"].target == "offsite"
 
 
+@pytest.mark.parametrize(("path", "warnings"), [("key", 2), ("../key", 0)])
+def test_the_plan_and_the_result_warn_about_a_key_in_the_project(cluster, tmp_path, monkeypatch, path, warnings):
+    (tmp_path / "shop").mkdir()
+    (tmp_path / "shop/compose.yaml").touch()
+    monkeypatch.chdir(tmp_path / "shop")
+    result = protect(cluster, "-y", "--key-file", path)
+    assert (result.exit_code, result.stderr.count(f"move {path} out of {tmp_path}")) == (0, warnings)
+
+
 def test_another_url_does_not_relocate_an_existing_target(cluster):
     cluster.responses["LIST_BACKUP_TARGETS"].targets.add(name="shop", url="s3://old/shop")
     protect(cluster, "-y")
@@ -153,6 +162,13 @@ def test_a_cleanup_waits_for_the_old_host_and_the_new_standby(cluster, phase, st
     assert (run(cluster.fake, "volume", "cleanup", "shop", "-y").exit_code, cluster.written) == (5, {})
     run(cluster.fake, "volume", "cleanup", "shop", "-y", "--keep-copies")
     assert list(cluster.written) == ["ACKNOWLEDGE_FAILOVER"]
+
+
+def test_a_cleanup_keeps_the_old_copy_if_a_service_does_not_start_on_the_new_one(cluster):
+    cluster.responses["CHECK_PROTECTION"].unready_workloads.append("pg")
+    result = run(cluster.fake, "volume", "cleanup", "shop", "-y")
+    assert (result.exit_code, cluster.written) == (5, {})
+    assert "not ready: pg" in result.stdout
 
 
 def test_a_cleanup_stops_if_the_primary_fails_during_the_confirmation(cluster, monkeypatch):

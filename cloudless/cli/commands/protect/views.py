@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from cloudless.cli.options.confirmation import describe_cluster
 from cloudless.cli.output.formats import show_plain, show_result
 from cloudless.cli.output.serialization import to_plain
 from cloudless.client.operations.protection.planning import ProjectPlan
+from cloudless.core.compose.resolve.project_discovery import DEFAULT_FILES
 from cloudless.rpc.v1.project_protection_pb2 import CheckProtectionResponse, ProtectProjectResponse
 
 
@@ -21,7 +23,7 @@ def show_plan(options: Options, plan: ProjectPlan, key_file: Path | None, *, is_
         return show_plain(options, to_plain(plan.preview) | names | {"newTargetUrl": plan.new_target_url})
     sections = {
         "Backups": _describe_backups(plan),
-        "Recovery key": [_describe_key(plan, key_file)],
+        "Recovery key": _describe_key(plan, key_file),
         "Notifications": _describe_notifications(plan),
         "Standbys": _describe_standbys(plan.preview),
         "Costs": _describe_costs(plan.preview),
@@ -47,7 +49,8 @@ def describe_next_step(plan: ProjectPlan, key_file: Path | None) -> str:
     if plan.preview.recovery_key_saved:
         return f"Next: {check} after you change the project or the cluster."
     key = key_file or "the recovery key above"
-    return f"Next: store {key} and the target's URL and credentials in a password manager. To check again, {check}."
+    step = f"Next: store {key} and the target's URL and credentials in a password manager. To check again, {check}."
+    return "\n".join([*_warn_about_key_location(key_file), step]) if key_file else step
 
 
 def _describe_backups(plan: ProjectPlan) -> Iterator[str]:
@@ -60,12 +63,24 @@ def _describe_backups(plan: ProjectPlan) -> Iterator[str]:
     yield "Store the cluster's settings, secrets, and pushed images and folders."
 
 
-def _describe_key(plan: ProjectPlan, key_file: Path | None) -> str:
+def _describe_key(plan: ProjectPlan, key_file: Path | None) -> Iterator[str]:
     if plan.preview.recovery_key_saved:
-        return "The key that an admin has already received stays valid." + f" {key_file} is not written." * bool(
-            key_file
-        )
-    return f"Write it to {key_file}." if key_file else "Print it once. To write it to a file, add --key-file FILE."
+        yield "The key that an admin has already received stays valid."
+        if key_file:
+            yield f"{key_file} is not written."
+    elif key_file:
+        yield f"Write it to {key_file}."
+        yield from _warn_about_key_location(key_file)
+    else:
+        yield "Print it once. To write it to a file, add --key-file FILE."
+
+
+def _warn_about_key_location(key_file: Path) -> Iterator[str]:
+    """`protect` usually runs in a build context, where `COPY . .` would add the key to the next image."""
+    for directory in Path(os.path.realpath(key_file)).parents:
+        if any(os.path.exists(directory / name) for name in (*DEFAULT_FILES, "Dockerfile", ".git")):
+            yield f"Warning: move {key_file} out of {directory}, or your next build or commit may include the key."
+            return
 
 
 def _describe_notifications(plan: ProjectPlan) -> Iterator[str]:

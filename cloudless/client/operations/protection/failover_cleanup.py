@@ -1,15 +1,18 @@
 """Delete the copies that failovers have left on former primaries, and acknowledge those failovers.
 
 A copy is deleted only while its node is online and the volume has a ready standby, so two other copies remain. The
-failover records identify the copies, so they are acknowledged last, and an interrupted cleanup can be repeated.
+services must be ready too, because otherwise the old copy may be the only usable one. The failover records identify the
+copies, so they are acknowledged last, and an interrupted cleanup can be repeated.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from cloudless.client.operations.nodes import list_nodes
+from cloudless.client.operations.protection.planning import check_protection
 from cloudless.client.operations.volumes.volume_lifecycle import delete_volume, describe_deletion
 from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.operations.volumes.volume_protection import acknowledge_failover
@@ -35,10 +38,11 @@ def plan_cleanup(client: Client, namespace: str, *, keep_copies: bool = False) -
     offline = {node.id for node in list_nodes(client) if node.phase == "OFFLINE"}
     copies = [volume for volume in listed if volume.state == "COPY" and not keep_copies]
     failed_over = [volume for volume in listed if volume.failovers]
+    unready = _list_unready(client, namespace) if copies and failed_over else ()
     for volume in failed_over:
         # An acknowledgment also applies to the volumes that failed over together with this one.
         group = (other for other in failed_over if _list_failovers(other) & _list_failovers(volume))
-        obstacles = (_find_obstacle(other, _select_displaced(other, copies), offline) for other in group)
+        obstacles = (_find_obstacle(other, _select_displaced(other, copies), offline, unready) for other in group)
         if obstacle := next(filter(None, obstacles), ""):
             plan.postponed[volume.name] = obstacle
         else:
@@ -60,6 +64,12 @@ def clean_up(client: Client, plan: CleanupPlan) -> None:
         acknowledge_failover(client, plan.namespace, volume.name)
 
 
+def _list_unready(client: Client, namespace: str) -> Sequence[str]:
+    with suppress(Conflict):  # Coordinators before 0.12 do not report this.
+        return check_protection(client, namespace, skip_hosts=True).unready_workloads
+    return ()
+
+
 def _identify(plan: CleanupPlan) -> set[tuple[str, str, bool]]:
     return {(volume.id, volume.node_id, volume.state == "COPY") for volume in (*plan.volumes, *plan.copies)}
 
@@ -73,8 +83,12 @@ def _select_displaced(volume: PersistentVolume, copies: Sequence[PersistentVolum
     return [copy for copy in copies if (copy.id, copy.node_id) in displaced]
 
 
-def _find_obstacle(volume: PersistentVolume, copies: Sequence[PersistentVolume], offline: Collection[str]) -> str:
+def _find_obstacle(
+    volume: PersistentVolume, copies: Sequence[PersistentVolume], offline: Collection[str], unready: Sequence[str]
+) -> str:
     for copy in copies:
         if copy.node_id in offline:
             return f"node {copy.node_id}, which has the old copy, is offline"
+    if copies and unready:
+        return f"the old copy may still be needed, because these services are not ready: {', '.join(unready)}"
     return f"volume {volume.name} has no ready standby" if copies and volume.standby.state != "READY" else ""

@@ -20,7 +20,7 @@ from cloudless.errors import NotFound
 
 NAME_VARIABLE = "COMPOSE_PROJECT_NAME"
 REMOTE_FILE_UNSUPPORTED = "remote Compose files are not supported; download the file and use the local copy"
-_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 _OVERRIDES = tuple(f"{stem}.override.{end}" for stem in ("compose", "docker-compose") for end in ("yml", "yaml"))
 
 
@@ -129,7 +129,7 @@ def _find_directory(request: ProjectOptions, files: Sequence[str], sources: File
 
 def _search_compose_files(start: str, sources: FileLoader) -> list[str]:
     for directory in _list_ancestors(start):
-        if main := _pick_first_existing(directory, _FILES, sources):
+        if main := _pick_first_existing(directory, DEFAULT_FILES, sources):
             return main + _pick_first_existing(directory, _OVERRIDES, sources)
     raise NotFound(
         f"no compose.yaml or docker-compose.yml found in {start} or its parent directories",
