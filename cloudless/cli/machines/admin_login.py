@@ -79,7 +79,7 @@ def _enroll(
     machine: Machine, person: str, remote_context: Mapping[str, Any], file: ContextFile, context_name: str = ""
 ) -> Context:
     users = machine.run(["identity", "list", "--kind", "person", "-o", "name"]).out.split()
-    person = choose_user_name(person, socket.gethostname(), users)
+    person = choose_user_name(person, socket.gethostname(), [*users, "root"])
     token = machine.run(["token", "create", "--role", "admin", "--ttl", "5m", "--name", person])
     match = _TOKEN.search(token.out)
     if token.code or not match:
