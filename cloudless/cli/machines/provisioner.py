@@ -255,7 +255,9 @@ class Provisioner:
             self._install_first_host(machine, replace(request, with_agent=False, settings=settings))
             with self.options.client() as client:
                 configure_network(client, NetworkChanges(service_range=self.service_range))
-        self._install_first_host(machine, request)
+            install(machine, request.role, request.to_arguments())
+        else:
+            self._install_first_host(machine, request)
         self.membership = query_membership(self.options)
 
     def _install_first_host(self, machine: Machine, request: ProvisionRequest) -> None:

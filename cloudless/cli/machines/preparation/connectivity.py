@@ -66,7 +66,7 @@ def list_required_rules(plan: Plan) -> Iterator[str]:
             rules += [f"TCP and UDP {TASK_PORTS[0]}-{TASK_PORTS[-1]} from {peers}"] * bool(ports.agent)
         for rule in rules:
             names_by_rule[rule].append(host.name)
-    return (f"on {', '.join(names)}: {rule}" for rule, names in names_by_rule.items())
+    yield from sorted(f"on {', '.join(sorted(names))}: {rule}" for rule, names in names_by_rule.items())
 
 
 def format_ports(ports: Iterable[int]) -> str:

@@ -78,6 +78,7 @@ class Plan:
 
     hosts: list[HostPlan]
     creates_cluster: bool = False
+    restores: bool = False
     service_range: str = ""
     warnings: list[str] = field(default_factory=list)
 

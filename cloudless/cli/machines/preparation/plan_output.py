@@ -67,6 +67,8 @@ def _describe_changes(host: HostPlan) -> Iterator[str]:
 
 
 def _describe_cluster(plan: Plan) -> Iterator[str]:
+    if plan.restores:
+        yield "The cluster state and the volumes are restored from their newest backups, and the workloads start."
     if plan.service_range:
         yield f"Service addresses use {plan.service_range}, because the default range overlaps a route of a host."
     if any(COORDINATOR in host.new_roles for host in plan.hosts) and len(plan.coordinators) >= 3:

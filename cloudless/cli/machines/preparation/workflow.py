@@ -104,9 +104,9 @@ class Preparation:
         hosts = [HostPlan(name=machine.id, machine=machine, request=request) for machine in machines]
         if self.is_optional and not any(host.new_roles for host in hosts):
             return None
-        plan = Plan(hosts=hosts, creates_cluster=membership is None)
+        plan = Plan(hosts=hosts, creates_cluster=membership is None, restores=provisioner.restores)
         if membership is None:
-            self._plan_new_cluster(plan, request, restores=provisioner.restores)
+            self._plan_new_cluster(plan, request)
         else:
             self._add_members(plan, membership)
             if self.selects_roles:
@@ -119,7 +119,7 @@ class Preparation:
             select_ranges(plan, self._get_service_range())
         elif AGENT not in hosts[0].installed_roles:
             select_ranges(plan, "")
-        if provisioner.restores and plan.service_range:
+        if plan.restores and plan.service_range:
             plan.warnings.append(
                 "the default service range overlaps a route of a host. If the restored cluster uses that range, run "
                 f"`cloudless network set --service-range {plan.service_range}`"
@@ -127,12 +127,12 @@ class Preparation:
             plan.service_range = ""
         return plan
 
-    def _plan_new_cluster(self, plan: Plan, request: ProvisionRequest, *, restores: bool) -> None:
+    def _plan_new_cluster(self, plan: Plan, request: ProvisionRequest) -> None:
         first, *others = plan.hosts
         first.request = replace(request, free_ports=True)
         for host in others:
             host.request = replace(request, address="")
-        if not restores:
+        if not plan.restores:
             _require_no_other_cluster(plan)
         if self.selects_roles:
             assign_initial_roles(plan)
@@ -210,8 +210,10 @@ def _require_no_other_cluster(plan: Plan) -> None:
     assert first.machine is not None
     hint = "to add hosts to that cluster, run `cloudless node add --prepare HOST…`"
     if COORDINATOR in first.installed_roles:
-        listed = first.machine.run(["node", "list", "-o", "name"]).out.split()
-        names = {entry.removeprefix("node/") for entry in listed if entry.startswith("node/")}
+        listed = first.machine.run(["node", "list", "-o", "name"])
+        if listed.code:  # The interrupted command may not have started the coordinator.
+            plan.warnings.append(f"cannot check whether the cluster of {first.name} has other hosts; {hint}")
+        names = {entry.removeprefix("node/") for entry in listed.out.split() if entry.startswith("node/")}
         if others := sorted(names - {host.name for host in plan.hosts}):
             raise AlreadyExists(f"host {first.name} already belongs to a cluster with {', '.join(others)}", hint=hint)
     elif installed := [host.name for host in plan.hosts if host.installed_roles]:

@@ -36,6 +36,8 @@ class Servers:
             output = "".join(f"cloudless-host:{key}={value}\n" for key, value in (facts | self.facts[name]).items())
         elif "python3" in words:
             output = probe.RESULT_MARK + json.dumps(self.probe(name, words[-2], *json.loads(words[-1])))
+        elif "node list" in command:
+            output = "".join(f"node/{member}\n" for member in self.members)
         elif words[0] == "sudo":
             self.changes[name] += command
         return CommandResult(0, output, "")
@@ -126,6 +128,14 @@ def test_nothing_changes_if_one_host_is_unsuitable(servers, facts, survey):
     servers.facts["h3"], servers.surveys["h3"] = facts, survey
     assert "no host was changed" in run("cluster create -y h1 h2 h3", fails=True).stderr
     assert (servers.changes, servers.installation) == ({}, None)
+
+
+def test_a_repeated_command_must_list_all_hosts(servers):
+    servers.add_member("h1", coordinator=True)
+    servers.add_member("h2")
+    assert "already belongs to a cluster with h2" in run("cluster create -y h1 h3", fails=True).stderr
+    assert not servers.changes
+    run("cluster create -y h1 h2")
 
 
 def test_another_firewall_leads_to_one_list_of_all_rules(servers):

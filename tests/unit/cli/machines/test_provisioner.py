@@ -286,3 +286,10 @@ def test_a_host_that_got_no_etcd_gets_the_programs_again_with_one_and_no_other_h
     assert with_one.is_installed(f"1{WITH_ETCD}")
     assert not with_one.is_installed("1")
     assert not without.is_installed("2")
+
+
+def test_a_new_coordinator_inherits_the_timing_profile(rig, tmp_path):
+    home, cluster = rig("10.0.0.7", "box"), Cluster()
+    object.__setattr__(cluster, "profile", "wan")
+    assert add(tmp_path, cluster, "10.0.0.7", role="coordinator") == [None]
+    assert "PROFILE=wan" in (home / "words").read_text().split()
