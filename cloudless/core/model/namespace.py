@@ -19,6 +19,7 @@ class NamespaceRecord(Evolving):
     too high, their tasks take precedence over tasks in other namespaces.
 
     `cloudless protect` sets `protected_at_ms`. All volumes except `excluded_volumes` inherit `volume_protection`.
+    `standbys_declined` remembers `--no-standbys` for later runs.
     """
 
     name: str
@@ -28,3 +29,4 @@ class NamespaceRecord(Evolving):
     protected_at_ms: int = 0
     volume_protection: VolumeProtection | None = None
     excluded_volumes: tuple[str, ...] = ()
+    standbys_declined: bool = False

@@ -4229,6 +4229,7 @@ class NamespaceRecord(_message.Message):
     PROTECTED_AT_MS_FIELD_NUMBER: _builtins.int
     VOLUME_PROTECTION_FIELD_NUMBER: _builtins.int
     EXCLUDED_VOLUMES_FIELD_NUMBER: _builtins.int
+    STANDBYS_DECLINED_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     privileged: _builtins.bool
     """Whether users who are restricted to this namespace may request root, host paths and other privileges."""
@@ -4237,6 +4238,8 @@ class NamespaceRecord(_message.Message):
     """The highest workload priority that users who are restricted to this namespace may set."""
     protected_at_ms: _builtins.int
     """The time of the last `cloudless protect`, or 0. Since 0.12, like the following fields."""
+    standbys_declined: _builtins.bool
+    """Set by `protect --no-standbys`, and cleared by `protect --standbys`. Since 0.12."""
     @_builtins.property
     def volume_protection(self) -> Global___VolumeProtection:
         """The standby settings that the volumes of the namespace inherit."""
@@ -4255,10 +4258,11 @@ class NamespaceRecord(_message.Message):
         protected_at_ms: _builtins.int = ...,
         volume_protection: Global___VolumeProtection | None = ...,
         excluded_volumes: _abc.Iterable[_builtins.str] | None = ...,
+        standbys_declined: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["volume_protection", b"volume_protection"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["excluded_volumes", b"excluded_volumes", "name", b"name", "priority_max", b"priority_max", "privileged", b"privileged", "protected_at_ms", b"protected_at_ms", "updated_at_ms", b"updated_at_ms", "volume_protection", b"volume_protection"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["excluded_volumes", b"excluded_volumes", "name", b"name", "priority_max", b"priority_max", "privileged", b"privileged", "protected_at_ms", b"protected_at_ms", "standbys_declined", b"standbys_declined", "updated_at_ms", b"updated_at_ms", "volume_protection", b"volume_protection"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
