@@ -162,12 +162,16 @@ async def run_recovery(prospect: RecoveryPlan, binary: EtcdBinary) -> RecoveryOu
         datadir.unlock()
 
 
+def is_interrupted(data_dir: Path) -> bool:
+    return data_dir.is_dir() and find_ready(DataDir(data_dir)) is not None
+
+
 def finish_interrupted(data_dir: Path) -> bool:
     """Resume a cluster recovery that was interrupted after the new etcd member was created.
 
     Return whether such a recovery existed.
     """
-    if not data_dir.is_dir() or find_ready(DataDir(data_dir)) is None:
+    if not is_interrupted(data_dir):
         return False
     datadir = DataDir(data_dir)
     datadir.lock()
