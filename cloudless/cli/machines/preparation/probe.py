@@ -27,6 +27,8 @@ CONNECT_TIMEOUT_S = 4.0
 FSYNC_SAMPLES = 15
 _PATH = f"{os.environ.get('PATH', os.defpath)}:/usr/local/sbin:/usr/local/bin:/usr/sbin:/sbin:/snap/bin"
 _LISTEN_STATE = "0A"
+_RECVERR_OPTIONS = {socket.AF_INET: (socket.IPPROTO_IP, 11), socket.AF_INET6: (socket.IPPROTO_IPV6, 25)}
+"""Linux's IP_RECVERR and IPV6_RECVERR, which the socket module defines only in recent Python versions."""
 
 
 def observe_host(programs: list[str]) -> dict[str, Any]:
@@ -71,7 +73,7 @@ def find_route(destination: str) -> list[str]:
 def measure_round_trips(endpoints: list[tuple[str, int]]) -> list[float | None]:
     """Return the round-trip time to each TCP port in milliseconds, or None if the port is blocked.
 
-    A refused connection has reached the host, so the ports can be tested before a service listens on them.
+    A TCP reset counts as a response from the host, so the ports can be tested before a service listens on them.
     """
     with ThreadPoolExecutor(32) as pool:
         return list(pool.map(_measure_round_trip, endpoints))
@@ -90,13 +92,30 @@ def measure_fsync(directory: str) -> float:
 
 
 def _measure_round_trip(endpoint: tuple[str, int]) -> float | None:
-    started_s = time.monotonic()
+    with suppress(OSError, UnicodeError):
+        for family, kind, _, _, address in socket.getaddrinfo(*endpoint, type=socket.SOCK_STREAM):
+            with suppress(OSError), socket.socket(family, kind) as connection:
+                started_s = time.monotonic()
+                if _reaches_host(connection, address):
+                    return (time.monotonic() - started_s) * 1000
+    return None
+
+
+def _reaches_host(connection: socket.socket, address: tuple[Any, ...]) -> bool:
+    """A firewall's ICMP rejection has the same error code as a TCP reset, but Linux also adds it to an error queue."""
+    has_error_queue = sys.platform == "linux"
+    if has_error_queue:
+        connection.setsockopt(*_RECVERR_OPTIONS[connection.family], 1)
+    connection.settimeout(CONNECT_TIMEOUT_S)
     try:
-        with suppress(ConnectionRefusedError):
-            socket.create_connection((endpoint[0], endpoint[1]), CONNECT_TIMEOUT_S).close()
-    except (OSError, UnicodeError):
-        return None
-    return (time.monotonic() - started_s) * 1000
+        connection.connect(address)
+    except ConnectionRefusedError:
+        if has_error_queue:
+            connection.setblocking(False)
+            with suppress(BlockingIOError):
+                connection.recvmsg(1, 0, socket.MSG_ERRQUEUE)
+                return False
+    return True
 
 
 def _list_listening_ports() -> list[int]:
