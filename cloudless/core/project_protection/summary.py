@@ -70,11 +70,13 @@ def _list_standby_gaps(view: View, namespace: str, voter_count: int) -> Iterator
     if obstacle := check_cluster_size(voter_count):
         yield obstacle
         return
-    if (settings := get_namespace_settings(view, namespace)).volume_protection is None:
-        yield f"later volumes get no standby; run `cloudless protect {namespace}`"
+    settings = get_namespace_settings(view, namespace)
+    advice = f"run `cloudless protect {namespace}{' --standbys' if settings.standbys_declined else ''}`"
+    if settings.volume_protection is None:
+        yield f"later volumes get no standby; {advice}"
     for standby in plan_standbys(view, namespace, settings.excluded_volumes):
         if standby.action != KEEP:
-            reason = standby.reason or f"run `cloudless protect {namespace}`"
+            reason = standby.reason or advice
             yield f"volume {', '.join(standby.volumes)} has no automatic failover: {reason}"
 
 

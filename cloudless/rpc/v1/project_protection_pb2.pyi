@@ -28,10 +28,13 @@ class ProtectProjectRequest(_message.Message):
     EXCLUDE_FIELD_NUMBER: _builtins.int
     NO_STANDBYS_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
+    STANDBYS_DECLINED_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     no_standbys: _builtins.bool
-    """Add no standbys, now or later. Existing standbys are kept."""
+    """Add no standbys until the next request. Existing standbys are kept."""
     dry_run: _builtins.bool
+    standbys_declined: _builtins.bool
+    """Like `no_standbys`, but it also applies to later requests, until one sets it to false."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     @_builtins.property
@@ -46,12 +49,15 @@ class ProtectProjectRequest(_message.Message):
         exclude: _abc.Iterable[_builtins.str] | None = ...,
         no_standbys: _builtins.bool = ...,
         dry_run: _builtins.bool = ...,
+        standbys_declined: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_standbys_declined", b"_standbys_declined", "options", b"options", "standbys_declined", b"standbys_declined"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "exclude", b"exclude", "namespace", b"namespace", "no_standbys", b"no_standbys", "options", b"options"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_standbys_declined", b"_standbys_declined", "dry_run", b"dry_run", "exclude", b"exclude", "namespace", b"namespace", "no_standbys", b"no_standbys", "options", b"options", "standbys_declined", b"standbys_declined"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__standbys_declined: _TypeAlias = _typing.Literal["standbys_declined"]  # noqa: Y015
+    _WhichOneofArgType__standbys_declined: _TypeAlias = _typing.Literal["_standbys_declined", b"_standbys_declined"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__standbys_declined) -> _WhichOneofReturnType__standbys_declined | None: ...
 
 Global___ProtectProjectRequest: _TypeAlias = ProtectProjectRequest  # noqa: Y015
 

@@ -102,6 +102,13 @@ def test_the_plan_names_the_costs_and_changes_nothing(cluster, flags, exit_code)
         assert cost in result.stdout + result.stderr
 
 
+@pytest.mark.parametrize(("flags", "declined"), [((), None), (("--no-standbys",), True), (("--standbys",), False)])
+def test_only_a_flag_changes_the_choice_of_standbys(cluster, flags, declined):
+    protect(cluster, "-y", *flags)
+    request = cluster.written["PROTECT_PROJECT"]
+    assert (request.standbys_declined if request.HasField("standbys_declined") else None) is declined
+
+
 def test_a_failed_verification_converts_nothing(cluster):
     cluster.responses["LIST_VOLUME_BACKUPS"].repositories[0].repository.verification.error = "corrupt"
     assert protect(cluster, "-y").exit_code == 9

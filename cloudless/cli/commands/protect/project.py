@@ -12,7 +12,7 @@ from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.target_credentials import read_target_settings, target_options
 from cloudless.cli.options.unsupported_options import is_given, no_names
 
-_SETUP_OPTIONS = ("backup_to", "notify", "key_file", "exclude", "no_standbys", "dry_run")
+_SETUP_OPTIONS = ("backup_to", "notify", "key_file", "exclude", "standbys", "dry_run")
 
 
 @click.command(cls=Command)
@@ -31,7 +31,11 @@ _SETUP_OPTIONS = ("backup_to", "notify", "key_file", "exclude", "no_standbys", "
     help="Write the recovery key to this new file instead of printing it.",
 )
 @click.option("--exclude", multiple=True, metavar="VOLUME", help="Back up VOLUME, but add no standby. Can be repeated.")
-@click.option("--no-standbys", is_flag=True, help="Set up only backups and notifications, which restarts nothing.")
+@click.option(
+    "--standbys/--no-standbys",
+    default=None,
+    help="Add standbys (the initial default), or skip them, which restarts nothing. The project remembers the choice.",
+)
 @click.option("--check", is_flag=True, help="Only show what the project survives now.")
 @click.option("--dry-run", is_flag=True, help="Show the plan without changing anything.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
@@ -54,7 +58,8 @@ def protect(project: str | None, check: bool, **flags: Any) -> None:
     if not check:
         return _set_up(select_namespace(project), flags)
     for name in filter(is_given, _SETUP_OPTIONS):
-        raise click.UsageError(f"--check changes nothing, so it cannot be combined with --{name.replace('_', '-')}")
+        flag = "no-" * (flags[name] is False) + name.replace("_", "-")
+        raise click.UsageError(f"--check changes nothing, so it cannot be combined with --{flag}")
     options, namespace = current(), select_namespace(project)
     with options.client() as client:
         show_summary(options, namespace, check_protection(client, namespace, read=options.read()))
@@ -75,7 +80,7 @@ def _set_up(namespace: str, flags: dict[str, Any]) -> None:
             s3_endpoint=flags["endpoint"] or "",
             notify_url=flags["notify"],
             exclude=flags["exclude"],
-            no_standbys=flags["no_standbys"],
+            standbys=flags["standbys"],
         )
         if flags["dry_run"]:
             return show_plan(options, plan, key_file, is_result=True)

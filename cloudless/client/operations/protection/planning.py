@@ -28,6 +28,7 @@ class ProjectPlan:
 
     namespace: str
     exclude: tuple[str, ...]
+    standbys_declined: bool | None
     preview: pb.ProtectProjectResponse
     target: str
     new_target_url: str
@@ -43,11 +44,12 @@ def plan_project(
     s3_endpoint: str = "",
     notify_url: str = "",
     exclude: Sequence[str] = (),
-    no_standbys: bool = False,
+    standbys: bool | None = None,
 ) -> ProjectPlan:
-    """`exclude` accepts the names from `volume list` and from the Compose file."""
+    """`exclude` accepts the names from `volume list` and from the Compose file. `standbys` is remembered."""
     names = tuple(name.removeprefix(f"{namespace}/").lower().replace("_", "-") for name in exclude)
-    request = pb.ProtectProjectRequest(namespace=namespace, exclude=names, no_standbys=no_standbys, dry_run=True)
+    declined = None if standbys is None else not standbys
+    request = pb.ProtectProjectRequest(namespace=namespace, exclude=names, standbys_declined=declined, dry_run=True)
     with _explain_old_coordinator():
         preview = client.call(rpc.PROTECT_PROJECT, request)
     name = to_object_name(namespace, NAME_LENGTH_MAX)
@@ -64,6 +66,7 @@ def plan_project(
     return ProjectPlan(
         namespace=namespace,
         exclude=names,
+        standbys_declined=declined,
         preview=preview,
         target=target,
         new_target_url=url,

@@ -78,7 +78,12 @@ def _run_steps(client: Client, plan: ProjectPlan, timeout_s: float) -> None:
 
 
 def _store_settings(client: Client, plan: ProjectPlan, *, no_standbys: bool) -> None:
-    request = ProtectProjectRequest(namespace=plan.namespace, exclude=plan.exclude, no_standbys=no_standbys)
+    request = ProtectProjectRequest(
+        namespace=plan.namespace,
+        exclude=plan.exclude,
+        no_standbys=no_standbys,
+        standbys_declined=plan.standbys_declined,
+    )
     client.call(rpc.PROTECT_PROJECT, request)
 
 

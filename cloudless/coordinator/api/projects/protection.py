@@ -71,9 +71,11 @@ class ProjectProtectionHandlers:
         require_level(view, "protected projects", standby_plan.LEVEL)
         require_not_paused(view, f"protect project {namespace}")
         obstacle = standby_plan.check_cluster_size(self._count_voters())
-        if request.no_standbys:
-            obstacle = "you have turned off new standbys, and any existing standbys are kept"
         existing = get_namespace_settings(view, namespace)
+        if request.HasField("standbys_declined"):
+            existing = replace(existing, standbys_declined=request.standbys_declined)
+        if request.no_standbys or existing.standbys_declined:
+            obstacle = "new standbys are turned off until you pass --standbys, and any existing standbys are kept"
         excluded = standby_plan.merge_exclusions(view, namespace, existing.excluded_volumes, request.exclude)
         settings = None if obstacle else standby_plan.INHERITED_SETTINGS
         record = replace(existing, protected_at_ms=now_ms, volume_protection=settings, excluded_volumes=excluded)

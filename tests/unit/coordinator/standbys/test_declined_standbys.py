@@ -1,0 +1,32 @@
+"""A project remembers `protect --no-standbys`."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from cloudless.coordinator.api.projects.protection import ProjectProtectionHandlers
+from cloudless.core import keys
+from cloudless.rpc.v1.project_protection_pb2 import CheckProtectionRequest, ProtectProjectRequest
+from tests.harness.virtual_time import virtually
+from tests.unit.coordinator.standbys.test_protection_api import serving
+from tests.unit.core.project_protection.project import build_members
+
+
+@pytest.mark.parametrize(("field", "is_remembered"), [("standbys_declined", True), ("no_standbys", False)])
+@virtually
+async def test_declined_standbys_stay_off_until_they_are_requested(field, is_remembered):
+    async with serving() as (cluster, api):
+        members = SimpleNamespace(views=lambda: build_members(("n1", "n2", "n3")))
+        handlers = ProjectProtectionHandlers(SimpleNamespace(access=api.access, members=members, planner=None))
+        await cluster.cluster.put(keys.CLUSTER, replace(cluster.view.cluster, feature_level="0.12"))
+
+        async def adds_standbys(**fields):
+            return bool((await handlers.ProtectProject(ProtectProjectRequest(**fields), None)).standbys)
+
+        assert not await adds_standbys(**{field: True})
+        assert await adds_standbys() != is_remembered
+        summary = await handlers.CheckProtection(CheckProtectionRequest(skip_hosts=True), None)
+        assert ("--standbys" in summary.unprotected[0]) == is_remembered
+        assert await adds_standbys(standbys_declined=False)
+        assert await adds_standbys()
