@@ -66,11 +66,10 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
     """
     report, prerequisites = ConversionReport(project, facts.ignored), Prerequisites()
     root, namespace = report.root, facts.namespace or to_object_name(project.name)
+    # The file's `safeReleases` setting must not turn off the review of access restrictions.
+    routers = RouterConverter(root["services"], facts, prerequisites)
     facts = apply_safe_releases(root, facts)
-    routers, mounts = (
-        RouterConverter(root["services"], facts, prerequisites),
-        MountConverter(root, facts, prerequisites),
-    )
+    mounts = MountConverter(root, facts, prerequisites)
     jobs, services = read_jobs(_omit_traefik(root["services"], routers.replaced), facts)
     drafts = _create_drafts(services)
     stack = is_stack(project.document)

@@ -102,15 +102,17 @@ configs: {static: {content: x}}
     ],
 )
 def test_unknown_restrictions_stop_only_the_first_deployment(tmp_path, settings):
-    (message,) = Converted(tmp_path, TRAEFIK % settings, nodes={}).said("refused").values()
-    accepted = Converted(tmp_path, TRAEFIK % f"{settings}, x-cloudless-keep: false", nodes={})
+    new, earlier = {"nodes": {}, "safe_releases": True}, {"nodes": {}}
+    text = TRAEFIK + "x-cloudless: {safeReleases: false}"
+    (message,) = Converted(tmp_path, text % settings, **new).said("refused").values()
+    accepted = Converted(tmp_path, text % f"{settings}, x-cloudless-keep: false", **new)
     assert message not in accepted.conversion.warnings
-    for facts in ({}, {"nodes": {}, "deployed": {"web": DeployedService()}}):
-        converted = Converted(tmp_path, TRAEFIK % settings, **facts)
+    for facts in ({}, earlier, new | {"deployed": {"web": DeployedService()}}):
+        converted = Converted(tmp_path, text % settings, **facts)
         assert converted["web"] == accepted["web"]
         assert message in converted.conversion.warnings
 
 
 def test_a_certificate_store_is_not_a_restriction(tmp_path):
     settings = "ports: ['80:80'], volumes: ['./acme:/etc/traefik/acme']"
-    assert Converted(tmp_path, TRAEFIK % settings, nodes={})["web"]["ingress"]
+    assert Converted(tmp_path, TRAEFIK % settings, nodes={}, safe_releases=True)["web"]["ingress"]
