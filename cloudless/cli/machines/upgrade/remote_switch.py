@@ -7,6 +7,7 @@ from collections.abc import Collection
 
 from cloudless.cli.machines.install_bundle import ACTIVE_DIR, PROGRAMS_DIR, STAGED_DIR, TAKE_LOCK, Bundle
 from cloudless.cli.machines.remote_host import Machine
+from cloudless.cli.machines.remote_install import upload_bundle
 from cloudless.errors import StartupError, Unavailable
 
 LOG_FILE = f"{PROGRAMS_DIR}/upgrade.log"
@@ -20,8 +21,9 @@ if grep -qs "^$1" {STAGED_DIR}/build; then new=$(readlink {STAGED_DIR})
 elif grep -qs "^$1" {PROGRAMS_DIR}/build; then new={ACTIVE_DIR}
 else echo "error: another command has replaced the uploaded build"; exit 1
 fi
-# A scope survives the end of the login session. It has the weights of the services, so it measures their load time.
-scope="systemd-run --scope --quiet --collect --property CPUWeight=5000 --property IOWeight=1000"
+scope="systemd-run --scope --quiet --collect"  # A scope survives the end of the login session.
+# The speed check needs some of the service's priority. The full weight would starve tasks and older services.
+[ "$3" = inf ] || scope="$scope --property CPUWeight=300"
 $scope true >/dev/null 2>&1 || scope=
 $scope "$new/bin/python" -I -m {_MODULE} switch "$2" "$3" </dev/null >{LOG_FILE} 2>&1
 code=$?
@@ -35,6 +37,13 @@ def list_current_roles(machine: Machine, bundle: Bundle) -> Collection[str]:
     query = f"grep -qs '^{bundle.build}' {PROGRAMS_DIR}/build && {ACTIVE_DIR}/bin/python -I -m {_MODULE} current"
     roles = machine.run_script(f"{TAKE_LOCK}; {query} || true", "read the installed version").splitlines()
     return () if machine.host and machine.host.has_outdated_python else roles
+
+
+def stage_bundle(machine: Machine, bundle: Bundle) -> None:
+    """Install a build without activating it, unless an interrupted run has already done so."""
+    check = f"grep -qs '^{bundle.build}' {STAGED_DIR}/build && {STAGED_DIR}/bin/cloudless --version"
+    if (machine.host and machine.host.has_outdated_python) or machine.ssh.run(check).code:
+        upload_bundle(machine, bundle, activate=False)
 
 
 def switch_service(machine: Machine, bundle: Bundle, role: str, fence_s: float = math.inf) -> None:

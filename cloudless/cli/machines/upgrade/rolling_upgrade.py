@@ -14,10 +14,9 @@ from dataclasses import dataclass
 from cloudless import __version__
 from cloudless.cli.machines.install_bundle import Bundle
 from cloudless.cli.machines.remote_host import Machine
-from cloudless.cli.machines.remote_install import upload_bundle
 from cloudless.cli.machines.upgrade.cluster_state import ClusterState, Service, observe_cluster
 from cloudless.cli.machines.upgrade.plan import UpgradePlan, plan_upgrade, require_no_downgrade
-from cloudless.cli.machines.upgrade.remote_switch import list_current_roles, switch_service
+from cloudless.cli.machines.upgrade.remote_switch import list_current_roles, stage_bundle, switch_service
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import CloudlessError, StartupError, WaitTimeout
@@ -57,7 +56,7 @@ class RollingUpgrade:
     def _upload(self, machines: list[Machine]) -> None:
         def upload(machine: Machine) -> None:
             try:
-                upload_bundle(machine, self.bundle, activate=False)
+                stage_bundle(machine, self.bundle)
             except CloudlessError as error:
                 machine.fail(error)
 

@@ -75,8 +75,7 @@ class Cluster:
             self.members["c"].health = "dead"
         self.events.append(event)
 
-    def upload_bundle(self, machine, bundle, activate):
-        assert not activate
+    def stage_bundle(self, machine, bundle):
         self.connected.remove(machine.id)  # Every step outlasts the idle timeout of the connection.
         self.record(f"upload {machine.id}")
 
@@ -100,7 +99,7 @@ class Cluster:
 @pytest.fixture
 def cluster(monkeypatch):
     cluster = Cluster()
-    for name in ("observe_cluster", "list_current_roles", "upload_bundle", "switch_service"):
+    for name in ("observe_cluster", "list_current_roles", "stage_bundle", "switch_service"):
         monkeypatch.setattr(rolling_upgrade, name, getattr(cluster, name))
     monkeypatch.setattr(backups, "store_backup", cluster.store_backup)
     monkeypatch.setattr(upgrade, "finish_upgrade", cluster.finish_upgrade)
