@@ -47,9 +47,7 @@ _COMMON_OPTIONS: tuple[Callable[[Any], Any], ...] = (
         metavar="NAME=VALUE",
         help="Override a setting (see docs/reference/settings.md). The CLOUDLESS_ prefix is optional.",
     ),
-    click.option(
-        "--check", "--dry-run", is_flag=True, help="Only check this host and the settings. Do not install the service."
-    ),
+    click.option("--check", is_flag=True, help="Only check this host and the settings. Do not install the service."),
 )
 
 

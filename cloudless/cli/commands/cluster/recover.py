@@ -71,9 +71,12 @@ def recover(
     import asyncio
 
     from cloudless.cli.local_admin.etcd_binary import find_etcd
-    from cloudless.cli.local_admin.recovery import finish_interrupted, plan_recovery, run_recovery
+    from cloudless.cli.local_admin.recovery import finish_interrupted, is_interrupted, plan_recovery, run_recovery
     from cloudless.errors import RecoveryRefused
 
+    if only_plan and is_interrupted(data_dir):
+        click.echo("An earlier recovery was interrupted. To complete it, run the command without --plan or --dry-run.")
+        return
     if finish_interrupted(data_dir):
         click.echo("The interrupted recovery is now complete. Start the coordinator.")
         return
