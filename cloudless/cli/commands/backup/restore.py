@@ -74,8 +74,8 @@ def _parse_selection(namespace: str, flags: dict[str, Any], request_id: str) -> 
     new_name = (new_name or "").removeprefix(f"{namespace}/")
     if "/" in new_name:
         raise click.UsageError(
-            f"--as cannot restore the backup outside namespace {namespace}. To copy it there, run `cloudless backup "
-            f"download VOLUME --file copy.tar`, and then `cloudless volume import {new_name} -f copy.tar`"
+            f"--as cannot restore the backup outside namespace {namespace}. Restore it under a new name, and then "
+            "transfer that volume with `cloudless volume export` and `cloudless volume import`"
         )
     return flags | parse_selection(at, flags["id"]) | {"new_name": new_name}
 
