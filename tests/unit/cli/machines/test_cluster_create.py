@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from cloudless import __version__
-from cloudless.cli.machines import provisioner
+from cloudless.cli.machines import provisioner, replacement
 from cloudless.cli.machines.cluster_hosts import ClusterHost
 from cloudless.cli.machines.membership import Membership
 from cloudless.cli.machines.preparation import connectivity, probe, workflow
@@ -183,3 +183,23 @@ def test_node_add_prepares_only_if_the_offer_is_accepted(servers, monkeypatch, a
     servers.add_member("h1", coordinator=True)
     run("node add h2 h3", answer)
     assert bool(servers.changes) == bool(servers.list_new_coordinators()) == prepares
+
+
+@pytest.mark.parametrize(("new", "closed"), [("h3", []), ("h2", ["h1", "h2"])])
+def test_a_replacement_is_prepared_and_an_unused_address_is_closed(servers, monkeypatch, new, closed):
+    servers.add_member("h1", coordinator=True)
+    servers.add_member("h3", coordinator=True)
+    del servers.facts["h3"]
+    roles = ("coordinator", "agent")
+    plan = replacement.ReplacementPlan(old_name="h3", new_name=new, roles=roles, node=None, member=None, volumes=())
+    monkeypatch.setattr(workflow.Options, "client", lambda options: nullcontext())
+    monkeypatch.setattr(workflow, "remove_peer_rules", remove := Mock())
+    monkeypatch.setattr(replacement, "query_membership", servers.query_membership)
+    for step in ("_plan", "_check_new_host", "_replace"):
+        monkeypatch.setattr(replacement.HostReplacement, step, lambda *_: plan)
+    run(f"node add --replace --old-name h3 --dry-run {new}")
+    assert not servers.changes
+    run(f"node add --replace --old-name h3 --prepare -y {new}")
+    assert "docker.io" in servers.changes[new]
+    assert f"allow from 10.0.0.{new[1]}" in servers.changes["h1"]
+    assert sorted((call.args[0].id, call.args[1]) for call in remove.mock_calls) == [(n, "10.0.0.3") for n in closed]
