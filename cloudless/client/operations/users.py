@@ -66,7 +66,7 @@ def invite_user(
     """Create an invitation, and revoke the earlier invitations that are for this user alone.
 
     Accepting an invitation replaces the key of an active user, so that requires `replace_key`. The permissions
-    default to those of the active user, or else to a viewer of all namespaces. Raises AlreadyExists.
+    default to the active user's, or else to a viewer of all namespaces. Raises AlreadyExists.
     """
     if not name or "*" in name:
         raise UserError(f"{name!r} is not a user name", hint="for a name prefix, use `cloudless token create`")

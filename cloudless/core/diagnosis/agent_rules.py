@@ -53,7 +53,7 @@ def check_agent_versions(cluster: ClusterFacts) -> Iterator[Finding]:
 
 
 def check_docker(cluster: ClusterFacts) -> Iterator[Finding]:
-    """Report nodes without Docker, except those of a development cluster."""
+    """Report nodes without Docker, except in a development cluster."""
     if nodes := [node.id for node in cluster.networks if not node.has_docker and not node.on_loopback]:
         yield create_finding("no-docker", ", ".join(nodes[:EVIDENCE_MAX]))
 
