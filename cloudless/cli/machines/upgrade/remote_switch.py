@@ -53,7 +53,7 @@ def switch_service(machine: Machine, bundle: Bundle, role: str, fence_s: float =
     if code == _SSH_FAILED:
         raise Unavailable(
             f"the connection to {machine.ssh.target} broke during the upgrade of its {role}",
-            hint="the host completes a restart that has begun; run this command again to continue",
+            hint="the host completes a restart that has started; run this command again to continue",
         )
     if code:
         raise StartupError(
