@@ -38,7 +38,7 @@ from cloudless.errors import CloudlessError, Conflict, Unavailable
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Target:
-    """A connected host. `record` is from an interrupted run, and `is_requested` means that its reboot has begun."""
+    """A connected host. `record` is from an interrupted run, and `is_requested` is set once its reboot has started."""
 
     host: ClusterHost
     machine: Machine
