@@ -7,7 +7,9 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
+from itertools import count
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import click
@@ -366,7 +368,8 @@ def test_the_result_is_printed_in_the_requested_format(coordinator: FakeCoordina
     assert run(coordinator, *scale).stdout == "workload/team-b/web scaled to 2\n"
 
 
-def test_waiting_for_a_workload_ends_with_the_reason_why_not(coordinator: FakeCoordinator) -> None:
+def test_waiting_for_a_workload_ends_with_the_reason_why_not(coordinator: FakeCoordinator, monkeypatch) -> None:
+    monkeypatch.setattr("cloudless.client.operations.polling.time", SimpleNamespace(monotonic=count(0, 0.1).__next__))
     summary = workload_pb2.WorkloadSummary(desired=2, running=1, updated=2)
     workload = workload_pb2.Workload(summary=summary)
     coordinator.answer(rpc_catalog.SCALE_WORKLOAD, workload_pb2.ScaleWorkloadResponse())

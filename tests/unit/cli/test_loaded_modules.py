@@ -38,7 +38,7 @@ OURS = (
     "cloudless.adapters.grpc.channel", "cloudless.adapters.host.durable_files",
         "cloudless.adapters.pki.lightweight_credential_loader",
     "cloudless.adapters.pki.private_files", "cloudless.core.compose.names", "cloudless.core.compose.project",
-    "cloudless.core.compose.bind_mounts",
+    "cloudless.core.compose.bind_mounts", "cloudless.core.compose.compose_terms",
     "cloudless.core.discovery", "cloudless.core.identity.identity_uri", "cloudless.core.identity.certificate_renewal",
     "cloudless.core.keys", "cloudless.core.tasks.node_feature_warnings",
         "cloudless.core.text", "cloudless.core.secret_size_limits",
