@@ -73,7 +73,10 @@ def wait_for_boot(machine: Machine, previous_boot: str, timeout_s: float) -> Non
     def poll() -> tuple[bool, None, str]:
         machine.ssh.close()  # A shared connection to the previous boot would hang until its keepalive fails.
         cancellation.sleep(RECONNECT_INTERVAL_S)
-        machine.ssh.open()
+        try:
+            machine.ssh.open()
+        except Unavailable as error:
+            return False, None, f"host {machine.id} is not back yet ({error.message.rpartition(': ')[2]})"
         return read_boot(machine) != previous_boot, None, f"host {machine.id} has not shut down yet"
 
     wait_for(poll, timeout_s, f"rebooted: host {machine.id}")
