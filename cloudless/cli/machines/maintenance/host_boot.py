@@ -76,7 +76,7 @@ def wait_for_boot(machine: Machine, previous_boot: str, timeout_s: float) -> Non
         try:
             machine.ssh.open()
         except Unavailable as error:
-            return False, None, f"host {machine.id} is not back yet ({error.message.rpartition(': ')[2]})"
+            return False, None, f"host {machine.id} is not back yet ({error.message})"
         return read_boot(machine) != previous_boot, None, f"host {machine.id} has not shut down yet"
 
     wait_for(poll, timeout_s, f"rebooted: host {machine.id}")
