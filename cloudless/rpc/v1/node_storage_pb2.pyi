@@ -4,7 +4,6 @@ isort:skip_file
 File operations on the restic repositories that nodes store for each other. All file contents are encrypted by restic."""
 
 from cloudless.rpc.v1 import common_pb2 as _common_pb2
-from cloudless.rpc.v1 import objects_pb2 as _objects_pb2
 from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -29,24 +28,24 @@ class RelocateRepositoryRequest(_message.Message):
     REPOSITORY_FIELD_NUMBER: _builtins.int
     NODE_ID_FIELD_NUMBER: _builtins.int
     AGENT_ID_FIELD_NUMBER: _builtins.int
+    repository: _builtins.bytes
+    """The record as it was listed before the copy started. The request is rejected if it has changed since.
+    It is a serialized BackupRepository, because a message in a request loses its required fields in OpenAPI.
+    """
     node_id: _builtins.str
     """The node and the disk that have the copy."""
     agent_id: _builtins.str
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
-    @_builtins.property
-    def repository(self) -> _objects_pb2.BackupRepository:
-        """The record as it was listed before the copy started. The request is rejected if it has changed since."""
-
     def __init__(
         self,
         *,
         options: _common_pb2.WriteOptions | None = ...,
-        repository: _objects_pb2.BackupRepository | None = ...,
+        repository: _builtins.bytes = ...,
         node_id: _builtins.str = ...,
         agent_id: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options", "repository", b"repository"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
     _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "node_id", b"node_id", "options", b"options", "repository", b"repository"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...

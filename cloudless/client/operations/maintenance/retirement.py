@@ -53,7 +53,9 @@ def move_unprotected_volumes(client: Client, node_id: str, timeout_s: float) -> 
 
 def relocate_repository(client: Client, copied: BackupRepository, node: Node) -> None:
     """Switch a repository to the node that has a copy of it. Raises Conflict if it has changed since `copied`."""
-    request = RelocateRepositoryRequest(repository=copied, node_id=node.id, agent_id=node.info.agent_id)
+    request = RelocateRepositoryRequest(
+        repository=copied.SerializeToString(), node_id=node.id, agent_id=node.info.agent_id
+    )
     client.call(RELOCATE_REPOSITORY, request)
 
 

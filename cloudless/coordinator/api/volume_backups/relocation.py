@@ -4,13 +4,17 @@ from __future__ import annotations
 
 from typing import Any
 
+from google.protobuf.message import DecodeError
+
 from cloudless.coordinator.api.lazy_handlers import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request, with_puts
 from cloudless.core.model import BackupRepository
 from cloudless.core.state import View
 from cloudless.core.volume_backups.relocation import plan_relocation
 from cloudless.core.volume_backups.storage_nodes import StorageNode
+from cloudless.errors import InvalidSpec, Problem
 from cloudless.rpc import codec
+from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1.node_storage_pb2 import RelocateRepositoryRequest, RelocateRepositoryResponse
 
 
@@ -19,7 +23,10 @@ class RelocationHandler:
         self._access = context.access
 
     async def RelocateRepository(self, request: RelocateRepositoryRequest, context: Any) -> RelocateRepositoryResponse:
-        copied = codec.from_message(request.repository, BackupRepository)
+        try:
+            copied = codec.from_message(objects_pb2.BackupRepository.FromString(request.repository), BackupRepository)
+        except DecodeError as error:
+            raise InvalidSpec([Problem("repository", "must be a serialized BackupRepository")]) from error
 
         def decide(view: View) -> WriteDecision:
             change = plan_relocation(view, copied, StorageNode(request.node_id, request.agent_id))
