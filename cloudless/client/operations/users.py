@@ -66,7 +66,8 @@ def invite_user(
     """Create an invitation, and revoke the earlier invitations that are for this user alone.
 
     Accepting an invitation replaces the key of an active user, so that requires `replace_key`. The permissions
-    default to the active user's, or else to a viewer of all namespaces. Raises AlreadyExists.
+    default to the active user's. Anyone else becomes a viewer of the pending invitation's namespaces, or of all
+    namespaces. Raises AlreadyExists.
     """
     if not name or "*" in name:
         raise UserError(f"{name!r} is not a user name", hint="for a name prefix, use `cloudless token create`")
@@ -78,6 +79,7 @@ def invite_user(
         )
     if existing and existing.state == ACTIVE:
         role = role or Role.Name(existing.role).removeprefix("ROLE_").lower()
+    if existing and (existing.state == ACTIVE or existing.invitations):
         namespaces = namespaces or (() if role == "admin" else existing.namespaces)
     role = role or "viewer"
     created = create_token(client, role, ttl_s=ttl_s, names=[name], namespaces=namespaces, description="invitation")

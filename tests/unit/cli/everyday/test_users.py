@@ -77,6 +77,12 @@ async def test_a_new_invitation_replaces_the_previous_one(team):
     assert (await team.list_users())["dev"] == ("active", "viewer")
 
 
+async def test_a_repeated_invitation_keeps_the_namespace_restriction(team):
+    await team.run("user invite dev --bind shop")
+    await team.accept(await team.run("user invite dev"), "dev")
+    assert (await team.list_users())["dev"] == ("active", "viewer", "shop")
+
+
 async def test_a_removed_user_cannot_return_with_an_open_invitation(team):
     await team.accept(await team.run("user invite dev"), "dev")
     await team.run("user invite dev", code=5)
