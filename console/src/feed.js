@@ -80,6 +80,7 @@ export class Feed {
   async _list() {
     const refresh = this._refresh;
     refresh.revision = 0;
+    this._store.rolloutRevisions.clear(); // A restored cluster can have lower revisions.
     refresh.status();
     refresh.members();
     this._abort = new AbortController();

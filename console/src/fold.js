@@ -28,7 +28,7 @@ export function fold(store, due, changes) {
         due.workload(`${parts.at(-3)}/${parts.at(-2)}`);
         break;
       case "rollout":
-        foldRollout(store, `${parts.at(-2)}/${parts.at(-1)}`, record?.rollout ?? null);
+        store.putRollout(`${parts.at(-2)}/${parts.at(-1)}`, record?.rollout ?? null, Number(change.revision));
         break;
       case "event":
         if (record?.event) addEvents(store, [record.event]);
@@ -57,12 +57,6 @@ function foldObserved(store, due, id, observed, revision) {
 function markDue(due, desired) {
   due.node(desired.nodeId, false);
   due.workload(`${desired.namespace}/${desired.workload}`);
-}
-
-function foldRollout(store, id, rollout) {
-  if (rollout) store.rollouts.set(id, rollout);
-  else store.rollouts.delete(id);
-  store.touch("rollouts", id);
 }
 
 export function addEvents(store, found) {

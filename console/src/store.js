@@ -7,6 +7,7 @@ export class Store {
     this.workloads = new Map();
     this.tasks = new Map();
     this.rollouts = new Map();
+    this.rolloutRevisions = new Map();
     this.events = [];
     this.eventIds = new Set();
     this.members = [];
@@ -57,6 +58,16 @@ export class Store {
     unlink(this.tasksOfNode, old.desired.nodeId, id);
     unlink(this.tasksOfWorkload, `${old.desired.namespace}/${old.desired.workload}`, id);
     this._touchTask(old);
+  }
+
+  // Store a rollout as of a store revision, or delete it if it is null. Rollouts arrive from the watch and from single
+  // requests, in any order, so an older version must not replace a newer one.
+  putRollout(id, rollout, revision) {
+    if (revision < (this.rolloutRevisions.get(id) ?? 0)) return;
+    this.rolloutRevisions.set(id, revision);
+    if (rollout) this.rollouts.set(id, rollout);
+    else this.rollouts.delete(id);
+    this.touch("rollouts", id);
   }
 
   dropRollouts(which) {

@@ -53,11 +53,9 @@ const isOpen = (workload, rollout) => Number(workload.rolloutGeneration ?? 0) > 
 
 export async function fetchRollout(store, id, path) {
   try {
-    const { rollout } = await get(`${path}/rollout`, { consistency: "CONSISTENCY_STALE" });
-    if (rollout) {
-      store.rollouts.set(id, rollout);
-      store.touch("rollouts", id);
-    }
+    const values = { consistency: "CONSISTENCY_STALE", minRevision: store.link.revision ?? "" };
+    const { header, rollout } = await get(`${path}/rollout`, values);
+    store.putRollout(id, rollout ?? null, Number(header.revision));
   } catch {
     // Ignore the error. The connection status bar already reports connection problems.
   }

@@ -5,6 +5,7 @@ import json
 from tests.docker_engine import IMAGE
 from tests.integration.console.dialog_steps import click, close_after, submit, wait_for_text
 from tests.integration.console_page import go
+from tests.waiting import wait_until
 
 SERVICE = {"image": IMAGE, "command": ["sleep", "999"], "init": True, "x-cloudless": {"rollout": {"minReady": "0s"}}}
 
@@ -62,6 +63,23 @@ def test_a_project_is_rolled_back_reapplied_and_removed(team, tmp_path):
     assert page.complaints == []
 
 
+def pause_before_an_old_response_arrives(page, team):
+    promote = page.locator("[data-action=promote]")
+    promote.wait_for()
+    go(page, "projects")
+    delayed = []
+    page.route("**/rollout?*", lambda route: delayed.append((route, route.fetch())), times=1)
+    go(page, "workloads/shop/web")
+    wait_until(lambda: promote.is_visible() and delayed)
+    team.run("workload rollout pause shop/web")
+    promote.wait_for(state="hidden")
+    ((route, response),) = delayed
+    with page.expect_request_finished(lambda request: request == route.request):
+        route.fulfill(response=response)
+    page.evaluate("async () => { for (let i = 0; i < 3; i++) await new Promise(requestAnimationFrame); }")
+    assert promote.is_hidden()
+
+
 def test_a_canary_is_paused_resumed_and_promoted(team, tmp_path):
     rollout = {"minReady": "0s", "strategy": "CANARY", "canary": 1}
     deploy(team, tmp_path, web={**SERVICE, "scale": 2, "x-cloudless": {"rollout": rollout}})
@@ -71,9 +89,10 @@ def test_a_canary_is_paused_resumed_and_promoted(team, tmp_path):
     submit(page, "Apply")
     close_after(page, "Release 2 is in progress")
     page.reload()
-    promote = page.locator("[data-action=promote]")
-    for action in ("Pause rollout", "Resume rollout", "Promote rollout"):
-        promote.wait_for(state="hidden" if action == "Resume rollout" else "visible")  # The leader updates the phase.
+    pause_before_an_old_response_arrives(page, team)
+    for action in ("Resume rollout", "Pause rollout", "Resume rollout", "Promote rollout"):
+        phase = "hidden" if action == "Resume rollout" else "visible"
+        page.locator("[data-action=promote]").wait_for(state=phase)  # The leader updates the phase.
         click(page, action)
         submit(page, action)
         page.get_by_role("dialog").wait_for(state="hidden")
