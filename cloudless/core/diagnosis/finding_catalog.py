@@ -21,7 +21,7 @@ _COORDINATORS = (
     FindingTemplate("no-coordinator", _T, "no coordinator responds",
         "start the coordinators, or specify an address with `--coordinator HOST:PORT`. If the coordinators are "
         "already running, check your firewall and run `cloudless cluster doctor --data-dir DIR` on their hosts",
-        "You cannot change anything in the cluster, but existing tasks keep running."),
+        "You cannot change anything in the cluster. Tasks without automatic failover or `stopAfter` keep running."),
     FindingTemplate("coordinator-silent", _T, "coordinator {subject} does not respond",
         "start the coordinator, or run `cloudless cluster doctor --data-dir DIR` on its host. " + _REPLACE_HOST,
         "A cluster of three coordinators tolerates the loss of only one coordinator."),
@@ -47,7 +47,7 @@ _COORDINATORS = (
     FindingTemplate("no-quorum", _T, "the cluster has no quorum: only {living} of {voters} voters are responding",
         "start the missing coordinators ({missing}); if a majority is permanently lost, run `cloudless cluster "
         "recover`",
-        "Writes fail and reads are stale, but existing tasks keep running."),
+        "Writes fail and reads are stale. Tasks without automatic failover or `stopAfter` keep running."),
     FindingTemplate("no-leader", _T, "the cluster has no leader, although etcd is working",
         "wait ten seconds. If there is still no leader, check whether etcd is full (finding `nospace`) and read the "
         "coordinator logs",

@@ -265,9 +265,8 @@ HEALTH = (
         "drainTimeout",
         "service.drain_timeout_s",
         Custom(_read_drain_timeout, _HOUR, lambda stored_s: _HOUR.write(resolve_drain_timeout_s(stored_s))),
-        "How long the stop signal waits for the requests that proxies have already sent to the task. WebSockets and "
-        "other streams are not waited for. If it is 0, the signal does not wait for requests. See "
-        "[rollouts](tasks.md#requests-in-flight).",
+        "How long the stop signal waits for the requests that proxies have already sent to the task. If it is 0, the "
+        "signal does not wait for requests. See [rollouts](tasks.md#requests-in-flight).",
         since=(Since("0.5", feature=""),),
     ),
     Field(
