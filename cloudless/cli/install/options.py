@@ -55,9 +55,20 @@ class InstallOptions:
     def to_settings(self, existing: Mapping[str, str]) -> dict[str, str]:
         """Convert the command-line options of `install` to service settings.
 
-        An address without a port keeps its port from the `existing` settings. Raises InvalidSpec.
+        An address without a port keeps its port from the `existing` settings, unless the listen port changes. Raises
+        InvalidSpec.
         """
+        default_port, listen_setting = (
+            (API_PORT, "BIND_ADDR") if self.role == COORDINATOR else (AGENT_PORT, "AGENT_ADDR")
+        )
+        listen_port = _port_of(existing, listen_setting) or default_port
+        default_port = _port_of(existing, "ADVERTISE_ADDR") or listen_port
         result = dict(self.settings)
+        if default_port == listen_port and (new_port := _port_of(self.settings, listen_setting)):
+            default_port = new_port  # The port is not forwarded, so the advertised port must follow the listen port.
+            if _port_of(existing, "ADVERTISE_ADDR"):
+                host = existing[f"{PREFIX}ADVERTISE_ADDR"].rpartition(":")[0]
+                result.setdefault(f"{PREFIX}ADVERTISE_ADDR", f"{host}:{new_port}")
         if self.name:
             result[f"{PREFIX}NODE_ID"] = self.name
         if self.join:
@@ -65,10 +76,6 @@ class InstallOptions:
                 self.join
             )
         if self.address:
-            default_port, listen_setting = (
-                (API_PORT, "BIND_ADDR") if self.role == COORDINATOR else (AGENT_PORT, "AGENT_ADDR")
-            )
-            default_port = _port_of(existing, "ADVERTISE_ADDR") or _port_of(existing, listen_setting) or default_port
             host, port = parse_own_address(self.address, default_port)
             result[f"{PREFIX}ADVERTISE_ADDR"] = join_address(host, port)
             if self.role == COORDINATOR:

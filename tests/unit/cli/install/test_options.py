@@ -124,3 +124,16 @@ def test_two_services_of_one_host_do_not_share_ports_and_directories():
     coordinator, agent = split_settings(given)
     assert set(coordinator) == {"CLOUDLESS_DATA_DIR", "CLOUDLESS_LOG_LEVEL", "CLOUDLESS_OOPS"}
     assert set(agent) == {"CLOUDLESS_ZONE", "CLOUDLESS_LOG_LEVEL"}
+
+
+@pytest.mark.parametrize("address", ["", "10.0.0.1"])
+@pytest.mark.parametrize(("advertised", "expected"), [(7380, 9000), (443, 443)])
+def test_the_advertised_port_follows_the_listen_port_unless_it_is_forwarded(address, advertised, expected):
+    existing = {"CLOUDLESS_BIND_ADDR": "0.0.0.0:7380", "CLOUDLESS_ADVERTISE_ADDR": f"10.0.0.1:{advertised}"}
+    changed = InstallOptions(role="coordinator", address=address, settings={"CLOUDLESS_BIND_ADDR": "0.0.0.0:9000"})
+    assert resolve_settings(changed, existing)["CLOUDLESS_ADVERTISE_ADDR"] == f"10.0.0.1:{expected}"
+
+
+def test_a_new_coordinator_advertises_its_listen_port():
+    new = InstallOptions(role="coordinator", address="10.0.0.1", settings={"CLOUDLESS_BIND_ADDR": "0.0.0.0:9000"})
+    assert resolve_settings(new, {})["CLOUDLESS_ADVERTISE_ADDR"] == "10.0.0.1:9000"
