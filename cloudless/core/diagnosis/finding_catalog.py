@@ -47,7 +47,7 @@ _COORDINATORS = (
     FindingTemplate("no-quorum", _T, "the cluster has no quorum: only {living} of {voters} voters are responding",
         "start the missing coordinators ({missing}); if a majority is permanently lost, run `cloudless cluster "
         "recover`",
-        "Writes fail and reads are stale. Tasks without automatic failover or `stopAfter` keep running."),
+        "Writes and most reads fail. Tasks without automatic failover or `stopAfter` keep running."),
     FindingTemplate("no-leader", _T, "the cluster has no leader, although etcd is working",
         "wait ten seconds. If there is still no leader, check whether etcd is full (finding `nospace`) and read the "
         "coordinator logs",
