@@ -111,7 +111,12 @@ class Installer:
         elif _has_left(settings):
             desired[REJOIN] = "true"
         unit = render_unit(
-            role, find_program(), file.path, settings.data_dir, supports_backoff=systemd.supports_backoff
+            role,
+            find_program(),
+            file.path,
+            settings.data_dir,
+            supports_backoff=systemd.supports_backoff,
+            has_cgroup_v2=Path("/sys/fs/cgroup/cgroup.controllers").exists(),
         )
         state = systemd.read_state(unit_name(role)) if systemd.is_available else ServiceState()
         is_running = state.is_running

@@ -41,8 +41,7 @@ KillMode=process
 OOMScoreAdjust=-900
 # Each container competes with this unit at a weight of its own, by default 100. Tasks do not inherit these values.
 CPUWeight={cpu_weight}
-IOWeight=1000
-Restart=always
+{io_weight}Restart=always
 {pauses}
 # Do not restart if the settings are invalid or the host was removed from the cluster.
 RestartPreventExitStatus={final}
@@ -94,6 +93,7 @@ def render_unit(
     data: Path = Path("/"),
     *,
     supports_backoff: bool = True,
+    has_cgroup_v2: bool = True,
 ) -> str:
     """Return the contents of a unit file that runs `program` with the given settings file.
 
@@ -109,6 +109,9 @@ def render_unit(
         shutdown=_AGENT_SHUTDOWN if agent else "",
         path=PATH,
         cpu_weight=CPU_WEIGHT,
+        # With cgroup v1, removing the last unit with an I/O weight makes systemd delete Docker's blkio cgroups. A
+        # downgrade or an uninstallation would then break `docker exec` and health checks in all running containers.
+        io_weight="IOWeight=1000\n" if has_cgroup_v2 else "",
         # Without its data directory, the service would start as a new host and exit permanently.
         # The path of an agent's volume pool also keeps the pool mounted until the agent has sent its last snapshots.
         data=_quote_path(str("/" / data / ("pool" if agent else ""))),

@@ -52,6 +52,12 @@ def test_at_a_shutdown_the_agent_stops_before_everything_that_its_tasks_need():
     assert (unit["NotifyAccess"], unit["TimeoutStopSec"]) == ("main", "90")
 
 
+def test_only_a_host_with_cgroup_v2_gets_an_io_weight():
+    v2, v1 = (read(render_unit("agent", ["x"], Path("x"), has_cgroup_v2=is_v2)) for is_v2 in (True, False))
+    assert v2 == {**v1, "IOWeight": "1000"}
+    assert "IOWeight" not in v1
+
+
 def test_an_older_systemd_gets_no_key_that_it_does_not_know():
     newer, older = (read(render_unit("agent", ["x"], Path("x"), supports_backoff=knows)) for knows in (True, False))
     assert newer.keys() - older.keys() == {"RestartSteps", "RestartMaxDelaySec"}
