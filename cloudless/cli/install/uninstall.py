@@ -78,7 +78,7 @@ def require_other_coordinators(settings: CoordinatorSettings | AgentSettings) ->
 
 def last_coordinator_error(coordinator_id: str) -> Conflict:
     return Conflict(
-        f"cannot uninstall coordinator {coordinator_id}, because it is the cluster's only coordinator",
+        f"{coordinator_id} is the cluster's only coordinator",
         hint="use --force to uninstall it anyway; tasks will keep running, but the cluster will no longer manage them",
     )
 

@@ -114,7 +114,8 @@ def _report_leftovers(namespace: str, plan: DownPlan[Workload]) -> None:
     if not plan.removals and not plan.deletions:
         report(f"the project has no services to remove in namespace {namespace}")
     if kept := ", ".join(plan.kept_volumes):
-        report(f"kept volume {kept} and its data; run `cloudless compose down -v` to delete it")
+        plural, owner, target = ("s", "their", "them") if len(plan.kept_volumes) > 1 else ("", "its", "it")
+        report(f"kept volume{plural} {kept} and {owner} data; run `cloudless compose down -v` to delete {target}")
     if protected := ", ".join(plan.protected_volumes):
         report(
             f"kept volume {protected}: `down -v` does not delete these volumes; to delete one, run `cloudless volume "
