@@ -107,8 +107,8 @@ def find_failover_obstacle(view: View, group: VolumeGroup) -> str:
         return f"the standby is unavailable, because {reason}"
     if unreported := [node_id for node_id in list_stale_nodes(view) if node_id != group.node_id]:
         return (
-            f"node {unreported[0]} has not reported its volumes since the cluster restore and may have newer data. If "
-            "the node is permanently lost, run `cloudless node remove`"
+            f"node {unreported[0]} has not reported its volumes since the cluster restore or recovery, and may have "
+            "newer data. If the node is permanently lost, run `cloudless node remove`"
         )
     for record in group.records:
         if is_being_replaced(record):

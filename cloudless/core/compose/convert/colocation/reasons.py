@@ -33,7 +33,8 @@ def _list_reasons(draft: ManifestDraft, groups: Sequence[ServiceGroup], facts: D
     if volumes := volumes or list(select_volumes(draft.name, draft.spec, facts.volume_nodes)):
         yield f"stays with volume {_abbreviate(volumes)}"
     if modes := {str(mount["protect"]["failover"]).lower() for mount in mounts if "protect" in mount}:
-        yield f"is protected by an asynchronous standby with {'automatic' if 'auto' in modes else 'manual'} failover"
+        # A volume that already has automatic failover keeps it, so `manual` in the file does not determine the mode.
+        yield f"is protected by an asynchronous standby{' with automatic failover' if 'auto' in modes else ''}"
     for group in groups:
         if placement.get("group") == group.name:
             others = [service for service in group.services if service != draft.service.key]
