@@ -21,6 +21,7 @@ from cloudless.core.text.quantities import format_size
 from cloudless.core.volume_backups.catalog import list_volumes_with_data
 from cloudless.core.volumes.recovery_state import is_lost_node
 from cloudless.core.volumes.restore_state import find_restore
+from cloudless.core.volumes.standby_state import describe_switch_stop
 
 Errors = Mapping[tuple[str, str], str]
 """The reasons why objects were not restored, by namespace and volume name or artifact digest."""
@@ -63,11 +64,20 @@ def _is_starting(view: View, record: WorkloadRecord, now_ms: int) -> bool:
     summary = summarize_workload(view, record.namespace, record.name)
     if _is_settled(view, record) or any(describe_unavailable_artifacts(view, record)):
         return False
-    if summary.active > summary.unknown or summary.restarting:
+    if summary.active > summary.unknown or summary.restarting or _is_interrupted(view, record):
         return True
     rollout = find_rollout(view, record)
     plan = plan_workload(view, record.namespace, record.name, now_ms, rollout.record.term if rollout else 0, {})
     return bool(plan.changes) or any(dependency.due_s is not None for dependency in plan.awaited)
+
+
+def _is_interrupted(view: View, record: WorkloadRecord) -> bool:
+    """Return whether a task is being replaced, as when its restored volume moves into the pool to get a standby."""
+    tasks = (view.tasks[task_id] for task_id in view.tasks_of(record.namespace, record.name))
+    node_ids = [task.desired.node_id for task in tasks if not task.ended]
+    return any(node_id in view.nodes and view.nodes[node_id].reachable for node_id in node_ids) or any(
+        describe_switch_stop(volume) for volume in list_recovery_volumes(view) if volume.namespace == record.namespace
+    )
 
 
 def _is_settled(view: View, record: WorkloadRecord) -> bool:

@@ -78,6 +78,25 @@ def test_tasks_start_only_after_the_recovery(node_id):
     assert (count_new_tasks(stage, node_id), list_problems(stage)) == (3, ["automation-paused"])
 
 
+def test_the_recovery_waits_while_a_task_is_replaced_for_a_volume_conversion():
+    stage = DataStage.holding()
+    view, task, volume = stage.cluster.machine, stage.only(), stage.volume()
+    switch = model.VolumeSwitch(order="o", phase=model.SwitchPhase.STOPPING)
+    stage.cluster.put(keys.volume("default", volume.name), replace(volume, switch=switch))
+    stage.plan()
+    assert not view.tasks[task.id].wanted
+    assert outcomes.list_starting_workloads(view, stage.now_ms) == ["web"]
+    stage.cluster.report(task.id, model.TaskState.STOPPED)
+    assert outcomes.list_starting_workloads(view, stage.now_ms) == ["web"]
+
+
+def test_the_recovery_waits_while_the_previous_task_of_a_slot_stops():
+    stage = DataStage.holding()
+    task = stage.only().desired
+    stage.cluster.put(keys.task_desired(task.id), replace(task, desired=model.Desired.STOPPED))
+    assert outcomes.list_starting_workloads(stage.cluster.machine, stage.now_ms) == ["web"]
+
+
 def test_a_completed_job_does_not_run_again():
     stage = DataStage()
     stage.cluster.add_node("n0")
