@@ -9,7 +9,7 @@ import string
 
 from hypothesis import strategies as st
 
-from cloudless.core.keys import NAME_PATTERN
+from cloudless.core.name_patterns import NAME_PATTERN
 
 _ALPHANUMERIC = string.ascii_lowercase + string.digits
 
@@ -23,5 +23,5 @@ def names(inner: str, most: int, *, digit_first: bool = True) -> st.SearchStrate
 
 
 NAME = names(".-", 63)
-"""All that `keys.NAME_PATTERN` matches."""
+"""All that `NAME_PATTERN` matches."""
 assert NAME_PATTERN.pattern == "[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?", "names are others now: so must NAME be"

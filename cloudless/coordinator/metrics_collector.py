@@ -21,7 +21,6 @@ from cloudless.coordinator.components import Components
 from cloudless.core.backup import settings_of, status_of
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.heartbeat_period import heartbeat_period_s
-from cloudless.core.keys import Kind
 from cloudless.core.membership.member_status import MemberView, describe_health
 from cloudless.core.membership.membership_queries import autopilot_of, autopilot_status_of, joins_of
 from cloudless.core.membership.quorum import fault_tolerance
@@ -310,10 +309,8 @@ def _rollout_metrics(components: Components) -> dict[str, Value]:
     phases: Counter[str] = Counter()
     stalled_ms = 0
     term, now_ms = components.leadership.leading_term, components.clock.wall_ms()
-    for entry in components.replica.machine.entries_of(Kind.ROLLOUT).values():
+    for entry in components.replica.machine.entries_of(RolloutRecord).values():
         rollout = entry.record
-        if not isinstance(rollout, RolloutRecord):
-            continue
         phases[rollout.phase.value] += 1
         is_active = rollout.phase in (RolloutPhase.PROGRESSING, RolloutPhase.FAILED) and not rollout.rest_from_ms
         if is_active and rollout.term == term:  # only this term's timestamps come from this leader's clock

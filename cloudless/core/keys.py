@@ -1,116 +1,15 @@
-"""Build and parse the etcd keys of the cluster.
+"""Build and parse etcd keys from the declarations in `record_kinds`.
 
-All keys are stored under one prefix, which contains the major version of the storage format. Names are validated
-against `NAME_PATTERN` before they are passed to this module, so a key component never contains `/`.
+The constants and functions are typed shorthands. A kind needs none, because its declaration can build its keys.
 """
 
 from __future__ import annotations
 
 import functools
-import re
-from enum import Enum
 from typing import NamedTuple
 
-PREFIX = "/cloudless/v1/"
-
-NAME_PATTERN = re.compile(r"[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?")
-"""Valid names of nodes, coordinators, namespaces and workloads.
-
-A name is a DNS label that may also contain dots. It is at most 63 characters long.
-"""
-
-PLAIN_NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
-"""Valid names of claims, folders and networks."""
-PLAIN_NAME_DESCRIPTION = (
-    "a name of 1 to 63 lowercase letters, digits or '-' that starts and ends with a letter or digit"
-)
-
-SECRET_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}")
-"""Valid names of secrets. The names are used as file names, and many look like environment variables."""
-
-REQUEST_ID_PATTERN = re.compile(r"[A-Za-z0-9._-]{1,128}")
-
-
-class Kind(Enum):
-    """The type of record that is stored under a key.
-
-    The enum value identifies the record type in logs, quarantine reports and watch filters.
-    """
-
-    CLUSTER = "cluster"
-    COORDINATOR = "coordinator"
-    ELECTION = "election"
-    SUSPICION = "suspicion"
-    NODE_SPEC = "node-spec"
-    NODE_INFO = "node-info"
-    NODE_STATUS = "node-status"
-    WORKLOAD = "workload"
-    TASK_DESIRED = "task-desired"
-    TASK_OBSERVED = "task-observed"
-    EVENT = "event"
-    AUTOPILOT = "autopilot"
-    AUTOPILOT_STATUS = "autopilot-status"
-    SCHEDULER = "scheduler"
-    JOIN = "join"
-    REPLACEMENT = "replacement"
-    REQUEST = "request"
-    BACKUP_SETTINGS = "backup-settings"
-    BACKUP_STATUS = "backup-status"
-    STATE_BACKUP = "state-backup"
-    AUTHORITY = "authority"
-    IDENTITY = "identity"
-    TOKEN = "token"
-    CONSOLE_SESSION = "console-session"
-    OIDC_PROVIDER = "oidc-provider"
-    OIDC_ACCOUNT = "oidc-account"
-    KEY_ROTATION = "key-rotation"
-    REVISION = "revision"
-    ROLLOUT = "rollout"
-    RUNS = "runs"
-    NAMESPACE = "namespace"
-    NOTIFICATION_DESTINATION = "notification-destination"
-    NOTIFICATION_STATUS = "notification-status"
-    SILENCES = "silences"
-    SECRET = "secret"
-    CONFIG = "config"
-    REGISTRY_LOGIN = "registry-login"
-    ISSUED_CERTIFICATE = "issued-certificate"
-    OWN_CERTIFICATE = "own-certificate"
-    CERTIFICATE_ISSUER = "certificate-issuer"
-    VOLUME = "volume"
-    VOLUME_STANDBY = "volume-standby"
-    RECOVERY_KEY = "recovery-key"
-    BACKUP_TARGET = "backup-target"
-    BACKUP_POLICY = "backup-policy"
-    BACKUP_REPOSITORY = "backup-repository"
-    ARTIFACT = "artifact"
-    CLAIMS = "claims"
-    NETWORK = "network"
-    PUBLISHED_CONSOLE = "published-console"
-    SERVICE_ADDRESS = "service-address"
-    PROJECT = "project"
-    RELEASE = "release"
-
-    # Members compare by identity. Enum's own __hash__ is Python code and slows down every lookup.
-    __hash__ = object.__hash__
-
-
-SIGN_IN_KINDS = (Kind.CONSOLE_SESSION, Kind.OIDC_PROVIDER, Kind.OIDC_ACCOUNT)
-NOTIFICATION_KINDS = (Kind.NOTIFICATION_DESTINATION, Kind.NOTIFICATION_STATUS, Kind.SILENCES)
-CERTIFICATE_KINDS = (Kind.CERTIFICATE_ISSUER, Kind.ISSUED_CERTIFICATE, Kind.OWN_CERTIFICATE)
-BACKUP_SECRET_KINDS = (Kind.RECOVERY_KEY, Kind.BACKUP_TARGET)
-VOLUME_BACKUP_KINDS = (*BACKUP_SECRET_KINDS, Kind.BACKUP_POLICY, Kind.BACKUP_REPOSITORY)
-CONFIDENTIAL_KINDS = frozenset(
-    {Kind.AUTHORITY, Kind.TOKEN, Kind.SECRET, Kind.CONFIG, Kind.REGISTRY_LOGIN, Kind.RELEASE, *CERTIFICATE_KINDS}
-    | set(NOTIFICATION_KINDS)
-    | set(SIGN_IN_KINDS)
-    | set(VOLUME_BACKUP_KINDS)
-    | {Kind.STATE_BACKUP, Kind.VOLUME_STANDBY}
-)
-"""The record kinds that watches never deliver.
-
-These records contain encrypted values, hashes, entire files or entire projects, and are read through dedicated RPCs.
-"""
+from cloudless.core.record_declaration import PREFIX as PREFIX
+from cloudless.core.record_kinds import Kind as Kind
 
 
 class Key(NamedTuple):
@@ -120,55 +19,45 @@ class Key(NamedTuple):
     parts: tuple[str, ...]
 
 
-CLUSTER = PREFIX + "cluster"
-AUTOPILOT = PREFIX + "autopilot/spec"
-AUTOPILOT_STATUS = PREFIX + "autopilot/status"
-SILENCES = PREFIX + "notifications/silences"
-SCHEDULER = PREFIX + "scheduler/spec"
-CLAIMS = PREFIX + "network/claims"
-NETWORK = PREFIX + "network/spec"
-PUBLISHED_CONSOLE = PREFIX + "network/console"
-SERVICE_ADDRESSES = PREFIX + "network/addresses/"
-JOINS = PREFIX + "joins/"
-REPLACEMENTS = PREFIX + "replacements/"
-COORDINATORS = PREFIX + "coordinators/"
-ELECTION = PREFIX + "election/"
-SUSPICIONS = PREFIX + "suspicions/"
-NODES = PREFIX + "nodes/"
-NAMESPACES = PREFIX + "namespaces/"
-NOTIFICATION_DESTINATIONS = PREFIX + "notifications/destinations/"
-WORKLOADS = PREFIX + "workloads/"
-REVISIONS = PREFIX + "revisions/"
-ROLLOUTS = PREFIX + "rollouts/"
-RUNS = PREFIX + "runs/"
-PROJECTS = PREFIX + "projects/"
-RELEASES = PREFIX + "releases/"
-VOLUMES = PREFIX + "volumes/"
-VOLUME_STANDBYS = PREFIX + "volume-standbys/"
-VOLUME_BACKUPS = PREFIX + "volume-backups/"
-RECOVERY_KEY = VOLUME_BACKUPS + "recovery-key"
-ARTIFACTS = PREFIX + "artifacts/"
-TASKS = PREFIX + "tasks/"
-EVENTS = PREFIX + "events/"
-SECRETS = PREFIX + "secrets/"
-CONFIGS = PREFIX + "configs/"
-REGISTRY_LOGINS = PREFIX + "registry-logins/"
-CERTIFICATES = PREFIX + "certificates/"
-AUTHORITIES = PREFIX + "pki/authorities/"
-IDENTITIES = PREFIX + "pki/identities/"
-KEY_ROTATION = PREFIX + "pki/cluster-key"
-TOKENS = PREFIX + "tokens/"
-CONSOLE_SESSIONS = PREFIX + "console-sessions/"
-OIDC_PROVIDER = PREFIX + "oidc-provider"
-REQUESTS = "/cloudless-requests/v1/"
-"""The key prefix of request records.
+@functools.lru_cache(maxsize=4_096)  # every subscriber to a change parses the same key
+def parse(key: str) -> Key | None:
+    """Return None for an unknown key, which was written either by a newer version or manually."""
+    for kind in Kind:
+        if key.startswith(kind.declaration.prefix) and (parts := kind.declaration.parse_key(key)) is not None:
+            return Key(kind, parts)
+    return None
 
-It is outside the watched prefix, because requests are needed only in etcd and not in every coordinator's memory.
-"""
+
+# The keys of the records that exist only once.
+CLUSTER = Kind.CLUSTER.declaration.build_key()
+AUTOPILOT = Kind.AUTOPILOT.declaration.build_key()
+AUTOPILOT_STATUS = Kind.AUTOPILOT_STATUS.declaration.build_key()
+SILENCES = Kind.SILENCES.declaration.build_key()
+SCHEDULER = Kind.SCHEDULER.declaration.build_key()
+CLAIMS = Kind.CLAIMS.declaration.build_key()
+NETWORK = Kind.NETWORK.declaration.build_key()
+PUBLISHED_CONSOLE = Kind.PUBLISHED_CONSOLE.declaration.build_key()
+RECOVERY_KEY = Kind.RECOVERY_KEY.declaration.build_key()
+KEY_ROTATION = Kind.KEY_ROTATION.declaration.build_key()
+OIDC_PROVIDER = Kind.OIDC_PROVIDER.declaration.build_key()
+
+# Key prefixes.
+COORDINATORS = Kind.COORDINATOR.declaration.prefix
+ELECTION = Kind.ELECTION.declaration.prefix
+SUSPICIONS = Kind.SUSPICION.declaration.prefix
+NODES = Kind.NODE_SPEC.declaration.prefix
+WORKLOADS = Kind.WORKLOAD.declaration.prefix
+VOLUMES = Kind.VOLUME.declaration.prefix
+VOLUME_STANDBYS = Kind.VOLUME_STANDBY.declaration.prefix
+ARTIFACTS = Kind.ARTIFACT.declaration.prefix
+EVENTS = Kind.EVENT.declaration.prefix
+AUTHORITIES = Kind.AUTHORITY.declaration.prefix
+CONSOLE_SESSIONS = Kind.CONSOLE_SESSION.declaration.prefix
+REQUESTS = Kind.REQUEST.declaration.prefix
 
 
 def coordinator(coordinator_id: str) -> str:
-    return COORDINATORS + coordinator_id
+    return Kind.COORDINATOR.declaration.build_key(coordinator_id)
 
 
 def election(lease_id: int) -> str:
@@ -176,87 +65,79 @@ def election(lease_id: int) -> str:
 
     There is one key per lease, because a coordinator never campaigns again with a lost lease.
     """
-    return f"{ELECTION}{lease_id:016x}"
+    return Kind.ELECTION.declaration.build_key(f"{lease_id:016x}")
 
 
 def suspicion(term: int, coordinator_id: str) -> str:
-    return f"{SUSPICIONS}{term}/{coordinator_id}"
+    return Kind.SUSPICION.declaration.build_key(term, coordinator_id)
 
 
 def node_spec(node_id: str) -> str:
-    return f"{NODES}{node_id}/spec"
+    return Kind.NODE_SPEC.declaration.build_key(node_id)
 
 
 def node_info(node_id: str) -> str:
-    return f"{NODES}{node_id}/info"
+    return Kind.NODE_INFO.declaration.build_key(node_id)
 
 
 def node_status(node_id: str) -> str:
-    return f"{NODES}{node_id}/status"
+    return Kind.NODE_STATUS.declaration.build_key(node_id)
 
 
 def namespace(name: str) -> str:
-    return NAMESPACES + name
+    return Kind.NAMESPACE.declaration.build_key(name)
 
 
 def notification_destination(name: str) -> str:
-    return NOTIFICATION_DESTINATIONS + name
+    return Kind.NOTIFICATION_DESTINATION.declaration.build_key(name)
 
 
 def notification_status(name: str) -> str:
-    return f"{PREFIX}notifications/status/{name}"
+    return Kind.NOTIFICATION_STATUS.declaration.build_key(name)
 
 
 def workload(namespace: str, name: str) -> str:
-    return f"{WORKLOADS}{namespace}/{name}/spec"
+    return Kind.WORKLOAD.declaration.build_key(namespace, name)
 
 
 def revision(namespace: str, name: str, generation: int) -> str:
-    """Return the etcd key of a workload revision.
-
-    A revision is identified by the workload and the template generation.
-    """
-    return f"{REVISIONS}{namespace}/{name}/{generation}"
+    return Kind.REVISION.declaration.build_key(namespace, name, generation)
 
 
 def rollout(namespace: str, name: str) -> str:
-    """Return the key of a workload's rollout record."""
-    return f"{ROLLOUTS}{namespace}/{name}"
+    return Kind.ROLLOUT.declaration.build_key(namespace, name)
 
 
 def runs(namespace: str, name: str) -> str:
-    """Return the key of a workload's run history."""
-    return f"{RUNS}{namespace}/{name}"
+    return Kind.RUNS.declaration.build_key(namespace, name)
 
 
 def project(namespace: str) -> str:
-    """Return the etcd key of the Compose project in a namespace."""
-    return PROJECTS + namespace
+    return Kind.PROJECT.declaration.build_key(namespace)
 
 
 def release(namespace: str, number: int) -> str:
-    return f"{RELEASES}{namespace}/{number}"
+    return Kind.RELEASE.declaration.build_key(namespace, number)
 
 
 def volume(namespace: str, name: str) -> str:
-    return f"{VOLUMES}{namespace}/{name}"
+    return Kind.VOLUME.declaration.build_key(namespace, name)
 
 
 def volume_standby(namespace: str, name: str) -> str:
-    return f"{VOLUME_STANDBYS}{namespace}/{name}"
+    return Kind.VOLUME_STANDBY.declaration.build_key(namespace, name)
 
 
 def backup_target(name: str) -> str:
-    return f"{VOLUME_BACKUPS}targets/{name}"
+    return Kind.BACKUP_TARGET.declaration.build_key(name)
 
 
 def backup_policy(namespace: str, volume_name: str) -> str:
-    """Return the etcd key of a backup policy. An empty component selects all namespaces or all volumes."""
-    return f"{VOLUME_BACKUPS}policies/{namespace}/{volume_name}"
+    return Kind.BACKUP_POLICY.declaration.build_key(namespace, volume_name)
 
 
 def backup_repository(namespace: str, repository_id: str) -> str:
-    return f"{VOLUME_BACKUPS}repositories/{namespace}/{repository_id}"
+    return Kind.BACKUP_REPOSITORY.declaration.build_key(namespace, repository_id)
 
 
 def artifact(namespace: str, kind: str, name: str) -> str:
@@ -264,55 +145,54 @@ def artifact(namespace: str, kind: str, name: str) -> str:
 
     `kind` is `image` or `folder`. An image name can contain `/` but never `+`, so `/` is stored as `+`.
     """
-    return f"{ARTIFACTS}{namespace}/{kind}/{name.replace('/', '+')}"
+    return Kind.ARTIFACT.declaration.build_key(namespace, kind, name.replace("/", "+"))
 
 
 def service_address(namespace: str, name: str) -> str:
-    """Return the etcd key under which a workload's service address is stored."""
-    return f"{SERVICE_ADDRESSES}{namespace}/{name}"
+    return Kind.SERVICE_ADDRESS.declaration.build_key(namespace, name)
 
 
 def task_desired(task_id: str) -> str:
-    return f"{TASKS}{task_id}/desired"
+    return Kind.TASK_DESIRED.declaration.build_key(task_id)
 
 
 def task_observed(task_id: str) -> str:
-    return f"{TASKS}{task_id}/observed"
+    return Kind.TASK_OBSERVED.declaration.build_key(task_id)
 
 
 def secret(namespace: str, name: str) -> str:
-    return f"{SECRETS}{namespace}/{name}"
+    return Kind.SECRET.declaration.build_key(namespace, name)
 
 
 def config(namespace: str, name: str) -> str:
-    return f"{CONFIGS}{namespace}/{name}"
+    return Kind.CONFIG.declaration.build_key(namespace, name)
 
 
 def registry_login(namespace: str, registry: str) -> str:
     """Return the etcd key of the credentials for a container registry. An empty `namespace` selects the login that
     applies to all namespaces.
     """
-    return f"{REGISTRY_LOGINS}{namespace}/{registry}"
+    return Kind.REGISTRY_LOGIN.declaration.build_key(namespace, registry)
 
 
 def issued_certificate(host: str) -> str:
-    return f"{CERTIFICATES}issued/{host}"
+    return Kind.ISSUED_CERTIFICATE.declaration.build_key(host)
 
 
 def own_certificate(namespace: str, name: str) -> str:
-    return f"{CERTIFICATES}own/{namespace}/{name}"
+    return Kind.OWN_CERTIFICATE.declaration.build_key(namespace, name)
 
 
 def certificate_issuer(issuer_id: str) -> str:
-    return f"{CERTIFICATES}issuers/{issuer_id}"
+    return Kind.CERTIFICATE_ISSUER.declaration.build_key(issuer_id)
 
 
 def event(event_id: str) -> str:
-    return EVENTS + event_id
+    return Kind.EVENT.declaration.build_key(event_id)
 
 
 def authority(authority_id: str) -> str:
-    return AUTHORITIES + authority_id
+    return Kind.AUTHORITY.declaration.build_key(authority_id)
 
 
 def identity(kind: str, name: str) -> str:
@@ -320,160 +200,40 @@ def identity(kind: str, name: str) -> str:
 
     `kind` is `coordinator`, `agent` or `person`. The same name can be used for all three kinds.
     """
-    return f"{IDENTITIES}{kind}/{name}"
+    return Kind.IDENTITY.declaration.build_key(kind, name)
 
 
 def token(token_id: str) -> str:
-    return TOKENS + token_id
+    return Kind.TOKEN.declaration.build_key(token_id)
 
 
 def console_session(session_id: str) -> str:
-    return CONSOLE_SESSIONS + session_id
+    return Kind.CONSOLE_SESSION.declaration.build_key(session_id)
 
 
 def oidc_account(account_id: str) -> str:
-    return f"{PREFIX}oidc-accounts/{account_id}"
+    return Kind.OIDC_ACCOUNT.declaration.build_key(account_id)
 
 
 def join(coordinator_id: str) -> str:
-    return JOINS + coordinator_id
+    return Kind.JOIN.declaration.build_key(coordinator_id)
 
 
 def replacement(coordinator_id: str) -> str:
-    """Return the etcd key that stores an operator's request to replace a failed coordinator."""
-    return REPLACEMENTS + coordinator_id
+    return Kind.REPLACEMENT.declaration.build_key(coordinator_id)
 
 
 def request(request_id: str) -> str:
-    return REQUESTS + request_id
+    return Kind.REQUEST.declaration.build_key(request_id)
 
 
 def backup_settings() -> str:
-    return PREFIX + "backups/settings"
+    return Kind.BACKUP_SETTINGS.declaration.build_key()
 
 
 def state_backup(target: str) -> str:
-    return f"{PREFIX}backups/targets/{target}"
+    return Kind.STATE_BACKUP.declaration.build_key(target)
 
 
 def backup_status() -> str:
-    return PREFIX + "backups/status"
-
-
-_SUFFIXED: dict[tuple[str, str], Kind] = {
-    ("nodes", "spec"): Kind.NODE_SPEC,
-    ("nodes", "info"): Kind.NODE_INFO,
-    ("nodes", "status"): Kind.NODE_STATUS,
-    ("tasks", "desired"): Kind.TASK_DESIRED,
-    ("tasks", "observed"): Kind.TASK_OBSERVED,
-}
-_SINGLE: dict[str, Kind] = {
-    "coordinators": Kind.COORDINATOR,
-    "election": Kind.ELECTION,
-    "events": Kind.EVENT,
-    "tokens": Kind.TOKEN,
-    "console-sessions": Kind.CONSOLE_SESSION,
-    "oidc-accounts": Kind.OIDC_ACCOUNT,
-    "joins": Kind.JOIN,
-    "namespaces": Kind.NAMESPACE,
-    "projects": Kind.PROJECT,
-    "replacements": Kind.REPLACEMENT,
-}
-
-
-@functools.lru_cache(maxsize=4_096)  # every subscriber to a change parses the same key
-def parse(key: str) -> Key | None:
-    """Split an etcd key into the record type and the remaining path components.
-
-    Return None for an unknown key, which was written either by a newer version or manually.
-    """
-    if key.startswith(REQUESTS):
-        name = key[len(REQUESTS) :]
-        return None if "/" in name else Key(Kind.REQUEST, (name,))
-    if not key.startswith(PREFIX):
-        return None
-    match key[len(PREFIX) :].split("/"):  # the most frequent keys, tasks and events, are matched first
-        case [head, name, tail] if (head, tail) in _SUFFIXED:
-            return Key(_SUFFIXED[head, tail], (name,))
-        case [head, name] if head in _SINGLE:
-            return Key(_SINGLE[head], (name,))
-        case ["cluster"]:
-            return Key(Kind.CLUSTER, ())
-        case ["backups", "settings"]:
-            return Key(Kind.BACKUP_SETTINGS, ())
-        case ["backups", "targets", name]:
-            return Key(Kind.STATE_BACKUP, (name,))
-        case ["backups", "status"]:
-            return Key(Kind.BACKUP_STATUS, ())
-        case ["autopilot", "spec"]:
-            return Key(Kind.AUTOPILOT, ())
-        case ["autopilot", "status"]:
-            return Key(Kind.AUTOPILOT_STATUS, ())
-        case ["scheduler", "spec"]:
-            return Key(Kind.SCHEDULER, ())
-        case ["network", "claims"]:
-            return Key(Kind.CLAIMS, ())
-        case ["network", "spec"]:
-            return Key(Kind.NETWORK, ())
-        case ["network", "console"]:
-            return Key(Kind.PUBLISHED_CONSOLE, ())
-        case ["network", "addresses", namespace, name]:
-            return Key(Kind.SERVICE_ADDRESS, (namespace, name))
-        case ["notifications", "destinations", name]:
-            return Key(Kind.NOTIFICATION_DESTINATION, (name,))
-        case ["notifications", "silences"]:
-            return Key(Kind.SILENCES, ())
-        case ["notifications", "status", name]:
-            return Key(Kind.NOTIFICATION_STATUS, (name,))
-        case ["suspicions", term, coordinator_id] if _is_number(term):
-            return Key(Kind.SUSPICION, (term, coordinator_id))
-        case ["workloads", namespace, name, "spec"]:
-            return Key(Kind.WORKLOAD, (namespace, name))
-        case ["revisions", namespace, name, generation] if _is_number(generation):
-            return Key(Kind.REVISION, (namespace, name, generation))
-        case ["rollouts", namespace, name]:
-            return Key(Kind.ROLLOUT, (namespace, name))
-        case ["runs", namespace, name]:
-            return Key(Kind.RUNS, (namespace, name))
-        case ["releases", namespace, number] if _is_number(number):
-            return Key(Kind.RELEASE, (namespace, number))
-        case ["secrets", namespace, name]:
-            return Key(Kind.SECRET, (namespace, name))
-        case ["configs", namespace, name]:
-            return Key(Kind.CONFIG, (namespace, name))
-        case ["registry-logins", namespace, registry]:
-            return Key(Kind.REGISTRY_LOGIN, (namespace, registry))
-        case ["volumes", namespace, name]:
-            return Key(Kind.VOLUME, (namespace, name))
-        case ["volume-standbys", namespace, name]:
-            return Key(Kind.VOLUME_STANDBY, (namespace, name))
-        case ["volume-backups", "recovery-key"]:
-            return Key(Kind.RECOVERY_KEY, ())
-        case ["volume-backups", "targets", name]:
-            return Key(Kind.BACKUP_TARGET, (name,))
-        case ["volume-backups", "policies", namespace, name]:
-            return Key(Kind.BACKUP_POLICY, (namespace, name))
-        case ["volume-backups", "repositories", namespace, repository_id]:
-            return Key(Kind.BACKUP_REPOSITORY, (namespace, repository_id))
-        case ["artifacts", namespace, kind, name]:
-            return Key(Kind.ARTIFACT, (namespace, kind, name))
-        case ["certificates", "issued", host]:
-            return Key(Kind.ISSUED_CERTIFICATE, (host,))
-        case ["certificates", "own", namespace, name]:
-            return Key(Kind.OWN_CERTIFICATE, (namespace, name))
-        case ["certificates", "issuers", issuer_id]:
-            return Key(Kind.CERTIFICATE_ISSUER, (issuer_id,))
-        case ["pki", "authorities", authority_id]:
-            return Key(Kind.AUTHORITY, (authority_id,))
-        case ["oidc-provider"]:
-            return Key(Kind.OIDC_PROVIDER, ())
-        case ["pki", "cluster-key"]:
-            return Key(Kind.KEY_ROTATION, ())
-        case ["pki", "identities", kind, name]:
-            return Key(Kind.IDENTITY, (kind, name))
-        case _:
-            return None
-
-
-def _is_number(part: str) -> bool:
-    return part.isdecimal() and len(part) < 20
+    return Kind.BACKUP_STATUS.declaration.build_key()

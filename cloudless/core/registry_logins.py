@@ -47,7 +47,7 @@ def find_login(view: View, namespace: str, registry: str) -> StoredLogin | None:
 
     An empty `namespace` selects the login that applies to all namespaces.
     """
-    stored = view.entries_of(Kind.REGISTRY_LOGIN).get((namespace, registry))
+    stored = view.entries_of(RegistryLogin).get((namespace, registry))
     if stored is None or not isinstance(stored.record, RegistryLogin):
         return None
     return StoredLogin(stored.record, stored.mod_revision)
@@ -55,7 +55,7 @@ def find_login(view: View, namespace: str, registry: str) -> StoredLogin | None:
 
 def find_effective_login(view: View, namespace: str, image: str) -> StoredLogin | None:
     """Return the login that nodes use to pull `image` for a workload in `namespace`."""
-    if not view.entries_of(Kind.REGISTRY_LOGIN):
+    if not view.entries_of(RegistryLogin):
         return None
     registry = registry_of(image)
     return find_login(view, namespace, registry) or find_login(view, "", registry)
@@ -66,7 +66,7 @@ def has_new_login(view: View, task: Task) -> bool:
 
     The result is False if the task has ever started.
     """
-    if task.observed is None or task.observed.started_at_ms or not view.entries_of(Kind.REGISTRY_LOGIN):
+    if task.observed is None or task.observed.started_at_ms or not view.entries_of(RegistryLogin):
         return False
     login = find_effective_login(view, task.desired.namespace, task.desired.spec.image)
     return login is not None and login.mod_revision > task.desired_create_revision
@@ -77,7 +77,7 @@ def list_logins(view: View, namespace: str = "") -> Iterator[StoredLogin]:
 
     If `namespace` is empty, yield all logins.
     """
-    for login_namespace, registry in sorted(view.entries_of(Kind.REGISTRY_LOGIN), key=lambda ref: (ref[1], ref[0])):
+    for login_namespace, registry in sorted(view.entries_of(RegistryLogin), key=lambda ref: (ref[1], ref[0])):
         if (not namespace or login_namespace in ("", namespace)) and (
             login := find_login(view, login_namespace, registry)
         ):
@@ -89,7 +89,7 @@ def find_logins_of_node(
 ) -> dict[tuple[str, str], StoredLogin]:
     """Return the registry logins that a node's tasks and standbys need, keyed by namespace and registry."""
     logins: dict[tuple[str, str], StoredLogin] = {}
-    if not view.entries_of(Kind.REGISTRY_LOGIN):
+    if not view.entries_of(RegistryLogin):
         return logins
     for task_id in sorted(view.tasks_on(node_id)):
         task = view.tasks[task_id]
@@ -113,4 +113,4 @@ def encryption_label(login: RegistryLogin) -> str:
     """Return the string that binds an encrypted password to one registry login, so that the ciphertext is not valid for
     another login.
     """
-    return f"registry-login/{login.namespace}/{login.registry}/{login.password.number}"
+    return Kind.REGISTRY_LOGIN.declaration.build_label(login.namespace, login.registry, number=login.password.number)

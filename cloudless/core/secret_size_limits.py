@@ -1,7 +1,4 @@
-"""Size limits for secrets and configuration files.
-
-This module is separate from `secrets` so that CLI commands can use it without importing the data model.
-"""
+"""Size limits for secrets and configuration files."""
 
 from __future__ import annotations
 

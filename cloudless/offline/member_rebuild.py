@@ -45,7 +45,7 @@ from cloudless.offline.temporary_etcd import run_temporary_etcd
 from cloudless.ports import Delete, Store, Txn
 
 _FORMAT = 1
-_LEASED_PREFIXES = (keys.COORDINATORS, keys.ELECTION, keys.SUSPICIONS)
+_LEASED_PREFIXES = tuple(kind.declaration.prefix for kind in keys.Kind if kind.declaration.leased)
 _DELETE_BATCH_SIZE = 100
 
 EditState = Callable[[Store], Awaitable[None]]
@@ -165,7 +165,7 @@ async def _delete_leased_keys(store: EtcdStore) -> None:
 
 async def invalidate_outdated_records(store: Store) -> None:
     """Invalidate the reports and pending operations that may have changed since the cluster state was backed up."""
-    for prefix in (keys.NODES, keys.VOLUMES, keys.VOLUME_STANDBYS, keys.VOLUME_BACKUPS):
+    for prefix in (keys.NODES, keys.VOLUMES, keys.VOLUME_STANDBYS, keys.Kind.BACKUP_REPOSITORY.declaration.prefix):
         await rewrite_records(store, prefix, lambda _, record: _invalidate(record))
     # A session may have been revoked, and a link may have been used.
     await rewrite_records(store, keys.CONSOLE_SESSIONS, lambda _, record: None)

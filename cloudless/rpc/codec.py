@@ -27,67 +27,8 @@ from typing import Any, TypeVar
 from google.protobuf.message import DecodeError, Message
 from google.protobuf.unknown_fields import UnknownFieldSet
 
-from cloudless.core.identity.identity_uri import kind_of_record
-from cloudless.core.keys import Key, Kind
-from cloudless.core.model import (
-    ArtifactRecord,
-    AuthorityRecord,
-    AutopilotRecord,
-    AutopilotStatus,
-    BackupPolicy,
-    BackupRepository,
-    BackupSettings,
-    BackupStatus,
-    BackupTargetRecord,
-    CertificateIssuer,
-    ClaimsMark,
-    ClusterRecord,
-    ComposeProjectRecord,
-    ConfigRecord,
-    ConsoleSession,
-    ContainerSettings,
-    CoordinatorRecord,
-    EventRecord,
-    IdentityRecord,
-    IssuedCertificate,
-    JoinRecord,
-    KeyRotationRecord,
-    LeaderRecord,
-    NamespaceRecord,
-    NetworkRecord,
-    NodeInfo,
-    NodeSpec,
-    NodeStatus,
-    NotificationDestination,
-    NotificationStatus,
-    OidcAccount,
-    OidcProvider,
-    OwnCertificate,
-    PublishedConsole,
-    Record,
-    RecoveryKeyRecord,
-    RegistryLogin,
-    ReleaseRecord,
-    ReplacementRecord,
-    RequestRecord,
-    RevisionRecord,
-    RolloutRecord,
-    RunHistory,
-    SchedulerRecord,
-    SecretRecord,
-    ServiceAddress,
-    ServiceSpec,
-    SidecarOf,
-    SilenceList,
-    StateBackupStatus,
-    Suspicion,
-    TaskDesired,
-    TaskObserved,
-    TokenRecord,
-    VolumeRecord,
-    VolumeStandby,
-    WorkloadRecord,
-)
+from cloudless.core.keys import Key
+from cloudless.core.model import ContainerSettings, Record, ServiceSpec, SidecarOf
 from cloudless.rpc.v1 import objects_pb2 as pb
 
 FORMAT = 1
@@ -366,128 +307,16 @@ def _decode_enum_member(members: dict[int, Enum], name: str, number: int) -> Enu
 
 # --- stored records -----------------------------------------------------------------------------
 
-_VARIANTS: dict[str, tuple[type[Any], Any]] = {
-    "cluster": (ClusterRecord, pb.ClusterRecord),
-    "coordinator": (CoordinatorRecord, pb.CoordinatorRecord),
-    "leader": (LeaderRecord, pb.LeaderRecord),
-    "suspicion": (Suspicion, pb.Suspicion),
-    "node_spec": (NodeSpec, pb.NodeSpec),
-    "node_info": (NodeInfo, pb.NodeInfo),
-    "node_status": (NodeStatus, pb.NodeStatus),
-    "workload": (WorkloadRecord, pb.WorkloadRecord),
-    "task_desired": (TaskDesired, pb.TaskDesired),
-    "task_observed": (TaskObserved, pb.TaskObserved),
-    "event": (EventRecord, pb.EventRecord),
-    "request": (RequestRecord, pb.RequestRecord),
-    "backup_settings": (BackupSettings, pb.BackupSettings),
-    "backup_status": (BackupStatus, pb.BackupStatus),
-    "state_backup": (StateBackupStatus, pb.StateBackupStatus),
-    "authority": (AuthorityRecord, pb.AuthorityRecord),
-    "token": (TokenRecord, pb.TokenRecord),
-    "console_session": (ConsoleSession, pb.ConsoleSession),
-    "oidc_provider": (OidcProvider, pb.OidcProvider),
-    "oidc_account": (OidcAccount, pb.OidcAccount),
-    "identity": (IdentityRecord, pb.IdentityRecord),
-    "key_rotation": (KeyRotationRecord, pb.KeyRotationRecord),
-    "autopilot": (AutopilotRecord, pb.AutopilotRecord),
-    "autopilot_status": (AutopilotStatus, pb.AutopilotStatus),
-    "scheduler": (SchedulerRecord, pb.SchedulerRecord),
-    "claims": (ClaimsMark, pb.ClaimsMark),
-    "network": (NetworkRecord, pb.NetworkRecord),
-    "published_console": (PublishedConsole, pb.PublishedConsole),
-    "service_address": (ServiceAddress, pb.ServiceAddress),
-    "join": (JoinRecord, pb.JoinRecord),
-    "replacement": (ReplacementRecord, pb.ReplacementRecord),
-    "revision": (RevisionRecord, pb.RevisionRecord),
-    "rollout": (RolloutRecord, pb.RolloutRecord),
-    "runs": (RunHistory, pb.RunHistory),
-    "namespace": (NamespaceRecord, pb.NamespaceRecord),
-    "notification_destination": (NotificationDestination, pb.NotificationDestination),
-    "notification_status": (NotificationStatus, pb.NotificationStatus),
-    "silences": (SilenceList, pb.SilenceList),
-    "secret": (SecretRecord, pb.SecretRecord),
-    "config": (ConfigRecord, pb.ConfigRecord),
-    "issued_certificate": (IssuedCertificate, pb.IssuedCertificate),
-    "own_certificate": (OwnCertificate, pb.OwnCertificate),
-    "certificate_issuer": (CertificateIssuer, pb.CertificateIssuer),
-    "registry_login": (RegistryLogin, pb.RegistryLogin),
-    "volume": (VolumeRecord, pb.VolumeRecord),
-    "volume_standby": (VolumeStandby, pb.VolumeStandby),
-    "recovery_key": (RecoveryKeyRecord, pb.RecoveryKeyRecord),
-    "backup_target": (BackupTargetRecord, pb.BackupTargetRecord),
-    "backup_policy": (BackupPolicy, pb.BackupPolicy),
-    "backup_repository": (BackupRepository, pb.BackupRepository),
-    "artifact": (ArtifactRecord, pb.ArtifactRecord),
-    "project": (ComposeProjectRecord, pb.ComposeProjectRecord),
-    "release": (ReleaseRecord, pb.ReleaseRecord),
-}
-_VARIANT_BY_CLASS = {
-    value_class: (variant, message_class) for variant, (value_class, message_class) in _VARIANTS.items()
-}
-_VARIANT_BY_KIND: dict[Kind, str] = {
-    Kind.CLUSTER: "cluster",
-    Kind.COORDINATOR: "coordinator",
-    Kind.ELECTION: "leader",
-    Kind.SUSPICION: "suspicion",
-    Kind.NODE_SPEC: "node_spec",
-    Kind.NODE_INFO: "node_info",
-    Kind.NODE_STATUS: "node_status",
-    Kind.WORKLOAD: "workload",
-    Kind.TASK_DESIRED: "task_desired",
-    Kind.TASK_OBSERVED: "task_observed",
-    Kind.EVENT: "event",
-    Kind.REQUEST: "request",
-    Kind.BACKUP_SETTINGS: "backup_settings",
-    Kind.BACKUP_STATUS: "backup_status",
-    Kind.STATE_BACKUP: "state_backup",
-    Kind.AUTHORITY: "authority",
-    Kind.TOKEN: "token",
-    Kind.CONSOLE_SESSION: "console_session",
-    Kind.OIDC_PROVIDER: "oidc_provider",
-    Kind.OIDC_ACCOUNT: "oidc_account",
-    Kind.IDENTITY: "identity",
-    Kind.KEY_ROTATION: "key_rotation",
-    Kind.AUTOPILOT: "autopilot",
-    Kind.AUTOPILOT_STATUS: "autopilot_status",
-    Kind.SCHEDULER: "scheduler",
-    Kind.JOIN: "join",
-    Kind.REPLACEMENT: "replacement",
-    Kind.REVISION: "revision",
-    Kind.ROLLOUT: "rollout",
-    Kind.RUNS: "runs",
-    Kind.NAMESPACE: "namespace",
-    Kind.NOTIFICATION_DESTINATION: "notification_destination",
-    Kind.NOTIFICATION_STATUS: "notification_status",
-    Kind.SILENCES: "silences",
-    Kind.ISSUED_CERTIFICATE: "issued_certificate",
-    Kind.OWN_CERTIFICATE: "own_certificate",
-    Kind.CERTIFICATE_ISSUER: "certificate_issuer",
-    Kind.SECRET: "secret",
-    Kind.CONFIG: "config",
-    Kind.REGISTRY_LOGIN: "registry_login",
-    Kind.VOLUME: "volume",
-    Kind.VOLUME_STANDBY: "volume_standby",
-    Kind.RECOVERY_KEY: "recovery_key",
-    Kind.BACKUP_TARGET: "backup_target",
-    Kind.BACKUP_POLICY: "backup_policy",
-    Kind.BACKUP_REPOSITORY: "backup_repository",
-    Kind.ARTIFACT: "artifact",
-    Kind.PROJECT: "project",
-    Kind.RELEASE: "release",
-    Kind.CLAIMS: "claims",
-    Kind.NETWORK: "network",
-    Kind.PUBLISHED_CONSOLE: "published_console",
-    Kind.SERVICE_ADDRESS: "service_address",
-}
+_VARIANTS = {field.message_type.name: field.name for field in pb.StoredRecord.DESCRIPTOR.fields if field.message_type}
+"""The field of `StoredRecord` for each record class, by the name of the class."""
 
 
 def to_stored(record: Record) -> pb.StoredRecord:
     """Convert a record to a `StoredRecord` protobuf message, which also contains the storage format version."""
-    variant, message_class = _VARIANT_BY_CLASS[type(record)]
     stored = pb.StoredRecord(format=FORMAT)
-    payload = getattr(stored, variant)
+    payload = getattr(stored, _VARIANTS[type(record).__name__])
     payload.SetInParent()
-    _build_encoder(type(record), message_class)(record, payload)
+    write_into(record, payload)
     return stored
 
 
@@ -513,75 +342,12 @@ def decode_record(key: Key, value: bytes) -> Record:
         raise Malformed(f"cannot parse the stored record: {error}") from error
     if not 1 <= stored.format <= FORMAT:
         raise Malformed(f"storage format {stored.format} is not supported; this version reads formats up to {FORMAT}")
-    variant = stored.WhichOneof("record")
-    if variant != _VARIANT_BY_KIND[key.kind]:
-        raise Malformed(f"expected a record of type {_VARIANT_BY_KIND[key.kind]}, but found {variant or 'nothing'}")
-    record: Record = _get_variant_decoder(variant)(getattr(stored, variant))
-    _check_names(key, record)
+    declaration = key.kind.declaration
+    variant, expected = stored.WhichOneof("record"), _VARIANTS[declaration.record_class.__name__]
+    if variant != expected:
+        raise Malformed(f"expected a record of type {expected}, but found {variant or 'nothing'}")
+    record: Record = from_message(getattr(stored, expected), declaration.record_class)
+    # The indexes of the state machine rely on this match.
+    if (parts := declaration.find_parts(record)) is not None and parts != key.parts:
+        raise Malformed(f"record {'/'.join(parts)} is stored under the wrong key ({'/'.join(key.parts)})")
     return record
-
-
-@_cached
-def _get_variant_decoder(variant: str) -> _Decode:
-    decode: _Decode = _build_decoder(*_VARIANTS[variant])
-    return decode
-
-
-def _check_names(key: Key, record: Record) -> None:
-    """Raise Malformed if a record's name does not match the etcd key under which the record is stored.
-
-    The indexes of the state machine rely on this match.
-    """
-    match record:  # the most common record types come first
-        case TaskObserved():
-            names: tuple[str, ...] = (record.task_id,)
-        case (
-            TaskDesired()
-            | NodeInfo()
-            | CoordinatorRecord()
-            | EventRecord()
-            | AuthorityRecord()
-            | CertificateIssuer()
-            | TokenRecord()
-            | ConsoleSession()
-            | OidcAccount()
-            | JoinRecord()
-            | ReplacementRecord()
-        ):
-            names = (record.id,)
-        case WorkloadRecord() | SecretRecord() | OwnCertificate() | VolumeRecord() | ServiceAddress():
-            names = (record.namespace, record.name)
-        case ArtifactRecord():
-            names = (record.namespace, record.kind.value, record.name.replace("/", "+"))
-        case StateBackupStatus():
-            names = (record.target,)
-        case BackupTargetRecord():
-            names = (record.name,)
-        case VolumeStandby():
-            names = (record.namespace, record.name)
-        case BackupPolicy():
-            names = (record.namespace, record.volume)
-        case BackupRepository():
-            names = (record.namespace, record.id)
-        case RegistryLogin():
-            names = (record.namespace, record.registry)
-        case IssuedCertificate():
-            names = (record.host,)
-        case RevisionRecord():
-            names = (record.namespace, record.workload, str(record.generation))
-        case RolloutRecord() | RunHistory():
-            names = (record.namespace, record.workload)
-        case ComposeProjectRecord():
-            names = (record.namespace,)
-        case ReleaseRecord():
-            names = (record.namespace, str(record.number))
-        case NamespaceRecord() | NotificationDestination():
-            names = (record.name,)
-        case IdentityRecord():
-            names = (kind_of_record(record).value, record.name)
-        case Suspicion():
-            names = (str(record.term), record.coordinator_id)
-        case _:
-            return
-    if names != key.parts:
-        raise Malformed(f"record {'/'.join(names)} is stored under the wrong key ({'/'.join(key.parts)})")

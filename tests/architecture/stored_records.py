@@ -19,11 +19,11 @@ from collections.abc import Iterator
 from enum import Enum
 from typing import Any
 
-from cloudless.core import keys, model
+from cloudless.core import keys
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2
 
-RECORDS: tuple[type[Any], ...] = typing.get_args(model.Record)
+RECORDS: tuple[type[Any], ...] = tuple(kind.declaration.record_class for kind in keys.Kind)
 
 
 def fill(hint: Any, numbers: Iterator[int], default: object = None) -> Any:
@@ -83,6 +83,7 @@ def read(hint: Any, written: Any) -> Any:
 def list_keys() -> dict[str, list[str]]:
     """Return a key of each kind with what it is taken apart into."""
     built = [value for name, value in vars(keys).items() if name.isupper() and isinstance(value, str)]
+    built += [kind.declaration.build_key(*["7"] * kind.declaration.template.count("{")) for kind in keys.Kind]
     for name, function in inspect.getmembers(keys, inspect.isfunction):
         if function.__module__ == keys.__name__ and name != "parse" and not name.startswith("_"):
             asked = inspect.signature(function).parameters.values()

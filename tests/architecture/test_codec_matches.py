@@ -6,7 +6,7 @@ import collections.abc
 import dataclasses
 import types
 import typing
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from enum import Enum
 from typing import Any
 
@@ -16,68 +16,17 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cloudless.core import model
-from cloudless.core.identity.identity_uri import kind_of_record
 from cloudless.core.keys import Key, Kind
+from cloudless.core.record_kinds import KIND_BY_CLASS
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2 as pb
 
-RECORDS: tuple[type[Any], ...] = typing.get_args(model.Record)
+RECORDS: tuple[type[Any], ...] = tuple(kind.declaration.record_class for kind in Kind)
 
-KEY_OF: dict[type[Any], Callable[[Any], Key]] = {
-    model.ClusterRecord: lambda r: Key(Kind.CLUSTER, ()),
-    model.CoordinatorRecord: lambda r: Key(Kind.COORDINATOR, (r.id,)),
-    model.LeaderRecord: lambda r: Key(Kind.ELECTION, ("00000000000000ff",)),
-    model.Suspicion: lambda r: Key(Kind.SUSPICION, (str(r.term), r.coordinator_id)),
-    model.NodeSpec: lambda r: Key(Kind.NODE_SPEC, ("node-1",)),
-    model.NodeInfo: lambda r: Key(Kind.NODE_INFO, (r.id,)),
-    model.NodeStatus: lambda r: Key(Kind.NODE_STATUS, ("node-1",)),
-    model.WorkloadRecord: lambda r: Key(Kind.WORKLOAD, (r.namespace, r.name)),
-    model.TaskDesired: lambda r: Key(Kind.TASK_DESIRED, (r.id,)),
-    model.TaskObserved: lambda r: Key(Kind.TASK_OBSERVED, (r.task_id,)),
-    model.EventRecord: lambda r: Key(Kind.EVENT, (r.id,)),
-    model.RequestRecord: lambda r: Key(Kind.REQUEST, (r.id,)),
-    model.BackupSettings: lambda r: Key(Kind.BACKUP_SETTINGS, ()),
-    model.BackupStatus: lambda r: Key(Kind.BACKUP_STATUS, ()),
-    model.AuthorityRecord: lambda r: Key(Kind.AUTHORITY, (r.id,)),
-    model.TokenRecord: lambda r: Key(Kind.TOKEN, (r.id,)),
-    model.ConsoleSession: lambda r: Key(Kind.CONSOLE_SESSION, (r.id,)),
-    model.OidcProvider: lambda r: Key(Kind.OIDC_PROVIDER, ()),
-    model.OidcAccount: lambda r: Key(Kind.OIDC_ACCOUNT, (r.id,)),
-    model.IdentityRecord: lambda r: Key(Kind.IDENTITY, (kind_of_record(r).value, r.name)),
-    model.KeyRotationRecord: lambda r: Key(Kind.KEY_ROTATION, ()),
-    model.AutopilotRecord: lambda r: Key(Kind.AUTOPILOT, ()),
-    model.AutopilotStatus: lambda r: Key(Kind.AUTOPILOT_STATUS, ()),
-    model.SchedulerRecord: lambda r: Key(Kind.SCHEDULER, ()),
-    model.ClaimsMark: lambda r: Key(Kind.CLAIMS, ()),
-    model.NetworkRecord: lambda r: Key(Kind.NETWORK, ()),
-    model.PublishedConsole: lambda r: Key(Kind.PUBLISHED_CONSOLE, ()),
-    model.ServiceAddress: lambda r: Key(Kind.SERVICE_ADDRESS, (r.namespace, r.name)),
-    model.JoinRecord: lambda r: Key(Kind.JOIN, (r.id,)),
-    model.RevisionRecord: lambda r: Key(Kind.REVISION, (r.namespace, r.workload, str(r.generation))),
-    model.RunHistory: lambda r: Key(Kind.RUNS, (r.namespace, r.workload)),
-    model.RolloutRecord: lambda r: Key(Kind.ROLLOUT, (r.namespace, r.workload)),
-    model.NamespaceRecord: lambda r: Key(Kind.NAMESPACE, (r.name,)),
-    model.NotificationDestination: lambda r: Key(Kind.NOTIFICATION_DESTINATION, (r.name,)),
-    model.SilenceList: lambda r: Key(Kind.SILENCES, ()),
-    model.NotificationStatus: lambda r: Key(Kind.NOTIFICATION_STATUS, ("ops",)),
-    model.SecretRecord: lambda r: Key(Kind.SECRET, (r.namespace, r.name)),
-    model.ConfigRecord: lambda r: Key(Kind.CONFIG, (r.namespace, r.name)),
-    model.IssuedCertificate: lambda r: Key(Kind.ISSUED_CERTIFICATE, (r.host,)),
-    model.OwnCertificate: lambda r: Key(Kind.OWN_CERTIFICATE, (r.namespace, r.name)),
-    model.CertificateIssuer: lambda r: Key(Kind.CERTIFICATE_ISSUER, (r.id,)),
-    model.RegistryLogin: lambda r: Key(Kind.REGISTRY_LOGIN, (r.namespace, r.registry)),
-    model.VolumeRecord: lambda r: Key(Kind.VOLUME, (r.namespace, r.name)),
-    model.StateBackupStatus: lambda r: Key(Kind.STATE_BACKUP, (r.target,)),
-    model.RecoveryKeyRecord: lambda r: Key(Kind.RECOVERY_KEY, ()),
-    model.BackupTargetRecord: lambda r: Key(Kind.BACKUP_TARGET, (r.name,)),
-    model.BackupPolicy: lambda r: Key(Kind.BACKUP_POLICY, (r.namespace, r.volume)),
-    model.VolumeStandby: lambda r: Key(Kind.VOLUME_STANDBY, (r.namespace, r.name)),
-    model.BackupRepository: lambda r: Key(Kind.BACKUP_REPOSITORY, (r.namespace, r.id)),
-    model.ArtifactRecord: lambda r: Key(Kind.ARTIFACT, (r.namespace, r.kind.value, r.name.replace("/", "+"))),
-    model.ComposeProjectRecord: lambda r: Key(Kind.PROJECT, (r.namespace,)),
-    model.ReleaseRecord: lambda r: Key(Kind.RELEASE, (r.namespace, str(r.number))),
-    model.ReplacementRecord: lambda r: Key(Kind.REPLACEMENT, (r.id,)),
-}
+
+def key_of(record: Any) -> Key:
+    kind = KIND_BY_CLASS[type(record)]
+    return Key(kind, kind.declaration.find_parts(record) or ())
 
 
 def without_none(hint: Any) -> Any:
@@ -172,13 +121,20 @@ ANY_RECORD = st.one_of([records_of(r, pb.DESCRIPTOR.message_types_by_name[r.__na
 # --- the tests ----------------------------------------------------------------------------------
 
 
+def test_every_record_class_is_declared_once() -> None:
+    subclasses = [*model.Record.__subclasses__(), model.ConfigRecord]
+    assert {record.__name__ for record in subclasses if record.__module__.startswith(model.__name__)} == {
+        r.__name__ for r in RECORDS
+    }
+    assert len(KIND_BY_CLASS) == len(Kind)
+
+
 def test_every_record_has_an_arm_in_the_envelope_and_the_other_way_round() -> None:
     arms: Any = pb.StoredRecord.DESCRIPTOR.oneofs_by_name["record"].fields
     assert sorted(arm.message_type.name for arm in arms) == sorted(record.__name__ for record in RECORDS)
 
 
 def test_every_record_and_every_kind_is_covered_here() -> None:
-    assert set(KEY_OF) == set(RECORDS)
     assert {part for part, _ in PAIRS} >= set(RECORDS)
 
 
@@ -214,7 +170,7 @@ def test_each_record_survives_the_store(record_class: type[Any]) -> None:
     @given(record=records_of(record_class, pb.DESCRIPTOR.message_types_by_name[record_class.__name__]))
     def survives(record: Any) -> None:
         stored = codec.encode_record(record)
-        assert codec.decode_record(KEY_OF[record_class](record), stored) == record
+        assert codec.decode_record(key_of(record), stored) == record
 
     survives()
 
@@ -231,7 +187,7 @@ def test_equal_records_give_equal_bytes_whatever_the_order_of_their_maps(record:
 
 @given(record=ANY_RECORD, other=st.sampled_from(Kind))
 def test_record_under_a_key_of_another_kind_is_malformed(record: Any, other: Kind) -> None:
-    key = KEY_OF[type(record)](record)
+    key = key_of(record)
     if other is not key.kind:
         with pytest.raises(codec.Malformed):
             codec.decode_record(Key(other, key.parts), codec.encode_record(record))

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from cloudless.core import keys
 from cloudless.core.keys import Kind
+from cloudless.core.name_patterns import REQUEST_ID_PATTERN
 from tests.name_strategies import NAME
 
 BUILDERS: dict[str, Callable[..., str]] = {
@@ -32,7 +33,7 @@ SINGLE = (
     Kind.CLAIMS,
     Kind.RECOVERY_KEY,
 )
-REQUEST_IDS = st.from_regex(keys.REQUEST_ID_PATTERN, fullmatch=True)
+REQUEST_IDS = st.from_regex(REQUEST_ID_PATTERN, fullmatch=True)
 NUMBERS = st.integers(1, 2**63 - 1)
 
 
@@ -72,8 +73,10 @@ def test_key_is_taken_apart_into_what_it_was_built_from(name: str) -> None:
     parses_back()
 
 
-def test_every_kind_has_its_builder() -> None:
-    assert {name.upper() for name in BUILDERS} | {kind.name for kind in SINGLE} == {kind.name for kind in Kind}
+@pytest.mark.parametrize("kind", Kind)
+def test_a_key_belongs_to_only_one_kind(kind: Kind) -> None:
+    key = kind.declaration.build_key(*["7"] * kind.declaration.template.count("{"))
+    assert [other for other in Kind if other.declaration.parse_key(key) is not None] == [kind]
 
 
 @pytest.mark.parametrize("kind", SINGLE)

@@ -1,38 +1,26 @@
 """A drill and its original cluster do not trust each other, whereas a real recovery keeps the original CAs."""
 
-import asyncio
-import hashlib
 import time
 from types import SimpleNamespace
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import Mock
 
 import grpc
 import pytest
 
-from cloudless.adapters.backup.file_format import write_backup
-from cloudless.adapters.backup.identity_files import collect_parts
 from cloudless.adapters.etcd_process.datadir import DataDir
-from cloudless.adapters.etcd_process.supervisor import MemberSupervisor
 from cloudless.adapters.grpc.identity_client import PACKAGE, call_identity_service
 from cloudless.adapters.pki.cluster_key_store import Vault, generate_key_material
 from cloudless.adapters.pki.coordinator_credentials import ensure_coordinator_credentials
 from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.cli.install import initial_credentials
 from cloudless.cli.install.uninstall import find_cluster_context
-from cloudless.cli.local_admin.state_restore import restore_state
 from cloudless.client.identity.contexts import Context, ContextConfig, ContextFile
 from cloudless.core import keys
-from cloudless.core.backup import STATE, Manifest, Part
 from cloudless.errors import DataDirInUse, Unavailable
-from cloudless.offline.backup_restore import RestoreTarget
-from cloudless.offline.target_restore import DownloadedState
-from cloudless.offline.temporary_etcd import NO_PEER_URL, run_temporary_etcd
-from cloudless.ports import Put, Txn
+from cloudless.offline.temporary_etcd import run_temporary_etcd
 from cloudless.rpc.codec import encode_record
 from cloudless.rpc.v1.identity_pb2 import GetCaRequest, GetCaResponse
-from tests.integration.etcd_fixture import build_config
-from tests.processes.etcd_client import open_store
-from tests.waiting import DEADLINE_S
+from tests.processes.state_backup import back_up
 
 pytestmark = pytest.mark.integration
 
@@ -42,35 +30,8 @@ ORIGINAL = generate_key_material("shop", NOW_MS)
 
 @pytest.fixture
 async def restore(binary, datadirs, tmp_path, monkeypatch):
-    """Return a function that restores a backup of ORIGINAL into `tmp_path / "new"` and returns the resulting keys."""
-    config = build_config(datadirs("c1"))
-    supervisor = MemberSupervisor(binary, config, datadirs("c1"))
-    await supervisor.start()
-    await supervisor.wait_ready(DEADLINE_S)
-    store = await open_store(config.client_url)
-    writes = tuple(Put(keys.authority(record.id), encode_record(record)) for record in ORIGINAL.records)
-    await store.txn(Txn(then=writes), timeout_s=DEADLINE_S)
-    Vault(tmp_path / "keys").save(ORIGINAL)
-    parts = {STATE: b"".join([chunk async for chunk in store.snapshot()]), **collect_parts(tmp_path / "keys")}
-    await store.close()
-    await supervisor.stop(grace_s=0.0)
-    manifest = Manifest(
-        cluster_id="shop", etcd_cluster_id="9", revision=2, state_digest="", created_at_ms=NOW_MS, created_by="c1",
-        cloudless_version="0.12.0", etcd_version=str(binary.version),
-        parts=tuple(
-            Part(name=name, size_bytes=len(raw), sha256=hashlib.sha256(raw).hexdigest()) for name, raw in parts.items()
-        ),
-    )  # fmt: skip
-    state = DownloadedState(tmp_path / "backup", manifest, "offsite", free_ports=False)
-    write_backup(state.path, manifest, parts.values(), None)
-    monkeypatch.setattr("cloudless.offline.backup_restore.verify_snapshot", AsyncMock())
-
-    async def run(*, drill):
-        target = RestoreTarget(data_dir=tmp_path / "new", node_id="h1", peer_url=NO_PEER_URL)
-        await asyncio.to_thread(restore_state, state, ("h1",), target, binary, drill=drill)
-        return Vault(tmp_path / "new/identity").load()
-
-    return run
+    records = {keys.authority(record.id): record for record in ORIGINAL.records}
+    return await back_up(ORIGINAL, records, binary, datadirs, tmp_path, monkeypatch)
 
 
 def issue(key_material, directory):

@@ -13,6 +13,7 @@ from cloudless.core.model import (
     Placement,
     Resources,
     Rollout,
+    SchedulerRecord,
     SpreadTopology,
     Taint,
     TaintEffect,
@@ -177,7 +178,7 @@ def judge(cluster: TestCluster) -> int:
         assert placed or after < before
         if not placed and after[:2] == before[:2]:
             free = [-fullness for fullness in (before[2][0], after[2][0])]
-            assert machine.entries_of(keys.Kind.SCHEDULER), "only levelling looks at room"
+            assert machine.entries_of(SchedulerRecord), "only levelling looks at room"
             assert free[1] >= free[0]
         again = find(cluster)
         if again is not None:

@@ -9,7 +9,6 @@ from typing import Any
 
 from cloudless.agent.state.artifact_files import ArtifactRef
 from cloudless.agent.state.artifacts import ArtifactStore, read_next
-from cloudless.core import keys
 from cloudless.core.artifacts.file_index import EntryKind
 from cloudless.core.artifacts.index_encoding import (
     DIGEST_PATTERN,
@@ -20,6 +19,7 @@ from cloudless.core.artifacts.index_encoding import (
     measure_index,
     rechunk,
 )
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.errors import CloudlessError, InvalidSpec, NotFound, Problem, TemporaryError, Unavailable
 from cloudless.rpc.v1 import artifact_pb2 as pb
 
@@ -133,6 +133,6 @@ class AgentArtifacts:
 
 
 def _parse_ref(ref: pb.ArtifactRef) -> ArtifactRef:
-    if not keys.NAME_PATTERN.fullmatch(ref.namespace) or not DIGEST_PATTERN.fullmatch(ref.digest):
+    if not NAME_PATTERN.fullmatch(ref.namespace) or not DIGEST_PATTERN.fullmatch(ref.digest):
         raise InvalidSpec([Problem("artifact", "the artifact reference must contain a namespace and a SHA-256 digest")])
     return ArtifactRef(ref.namespace, ref.digest)

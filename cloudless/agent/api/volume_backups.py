@@ -19,7 +19,7 @@ from cloudless.agent.volume_backups.export import stream_archive
 from cloudless.agent.volume_backups.operations import BackupOperations, Connect
 from cloudless.agent.volume_backups.storage_relay import RenewableGrants
 from cloudless.agent.volume_backups.upload import VolumeUploader
-from cloudless.core import keys
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.volume_backups.presets import PRESETS
 from cloudless.core.volumes.names import is_valid_name
 from cloudless.errors import InvalidSpec, Problem, Unavailable
@@ -79,7 +79,7 @@ class AgentBackups:
     ) -> AsyncGenerator[pb.RestoreSnapshotResponse, None]:
         self._require_ready()
         volume = request.volume
-        if not all(map(keys.NAME_PATTERN.fullmatch, (volume.id, volume.namespace))) or not is_valid_name(volume.name):
+        if not all(map(NAME_PATTERN.fullmatch, (volume.id, volume.namespace))) or not is_valid_name(volume.name):
             raise InvalidSpec([Problem("volume", "must have a valid ID, namespace and name")])
         key = ("restore", volume.id)
         return self._operations.stream(key, partial(self._downloader.restore, request), pb.RestoreSnapshotResponse)

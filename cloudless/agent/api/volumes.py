@@ -24,8 +24,8 @@ from cloudless.agent.state.volume_trash import VolumeTrash
 from cloudless.agent.state.volumes import CLAIM_DATA, VolumeStore, volume_path
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core import keys
 from cloudless.core.model import HeldVolume
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.volumes.names import is_claim, is_valid_name
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem, TemporaryError, Unavailable
 from cloudless.rpc import codec
@@ -105,7 +105,7 @@ class AgentVolumes:
     async def RestoreVolume(self, request: pb.RestoreVolumeRequest, context: Any) -> pb.RestoreVolumeResponse:
         self._require_ready()
         restored = codec.from_message(request.restored, HeldVolume)
-        if not keys.NAME_PATTERN.fullmatch(restored.id) or not is_valid_name(restored.name):
+        if not NAME_PATTERN.fullmatch(restored.id) or not is_valid_name(restored.name):
             raise InvalidSpec([Problem("restored", "cannot restore the volume: invalid volume ID or name")])
         try:
             if self._images is not None and self._trash.has(request.volume_id):
@@ -140,7 +140,7 @@ class AgentVolumes:
         self._require_ready()
         first = await anext(requests, pb.VolumePart())
         volume = codec.from_message(first.begin, HeldVolume)
-        if not all(map(keys.NAME_PATTERN.fullmatch, (volume.id, volume.namespace))):
+        if not all(map(NAME_PATTERN.fullmatch, (volume.id, volume.namespace))):
             raise InvalidSpec(
                 [
                     Problem(

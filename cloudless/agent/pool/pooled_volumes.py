@@ -15,8 +15,8 @@ from cloudless.agent.pool.volume_pool import VolumePool
 from cloudless.agent.state.pool_layout import CONTENT, link_subvolume
 from cloudless.agent.state.volumes import CLAIM_DATA, STAGING_PREFIX, VolumeStore, volume_path
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
-from cloudless.core import keys
 from cloudless.core.model import HeldVolume
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.volumes.names import is_claim, is_valid_name
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
 
@@ -63,7 +63,7 @@ class PooledVolumes:
 
     async def clone(self, snapshot: Path, directory: HeldVolume) -> None:
         """Create a writable volume from a snapshot. Raises Conflict if the ID is in use for other data."""
-        has_valid_ids = all(map(keys.NAME_PATTERN.fullmatch, (directory.id, directory.namespace)))
+        has_valid_ids = all(map(NAME_PATTERN.fullmatch, (directory.id, directory.namespace)))
         if not has_valid_ids or not is_valid_name(directory.name):
             raise InvalidSpec([Problem("directory", "must have a valid ID, namespace and name")])
         await self.pool.require()

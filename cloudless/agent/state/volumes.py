@@ -36,8 +36,8 @@ from cloudless.adapters.host.durable_files import sync_directory, sync_filesyste
 from cloudless.adapters.host.permissions import restrict_directory
 from cloudless.agent.state.leftovers import discard_leftovers
 from cloudless.agent.state.pool_layout import is_pooled, remove_volume_directory
-from cloudless.core import keys
 from cloudless.core.model import HeldVolume, TaskDesired, Volume
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.volumes.names import NODE_VOLUMES_MAX, build_volume_name, is_claim
 from cloudless.errors import Conflict, NotFound, PermanentError, TemporaryError
 
@@ -483,6 +483,6 @@ def decode_metadata(document: dict[str, Any]) -> VolumeMetadata:
         name=str(document["name"]),
         created_at_ms=int(document["created_at_ms"]),
     )
-    if not all(map(keys.NAME_PATTERN.fullmatch, (volume_info.id, volume_info.namespace))):
+    if not all(map(NAME_PATTERN.fullmatch, (volume_info.id, volume_info.namespace))):
         raise ValueError("the volume metadata contains an invalid volume ID or namespace")
     return VolumeMetadata(volume_info, bool(document["made"]))

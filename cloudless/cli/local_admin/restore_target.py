@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from cloudless.core.keys import NAME_PATTERN
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.text.setting_parsers import parse_address
 from cloudless.errors import InvalidSpec, Problem
 from cloudless.offline.backup_restore import RestoreTarget

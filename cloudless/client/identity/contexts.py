@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any
 
 from cloudless.adapters.host.durable_files import write_durably
-from cloudless.core.keys import NAME_PATTERN
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.errors import BadCredentials, InvalidSpec, NotFound, Problem
 
 _FORMAT = 1

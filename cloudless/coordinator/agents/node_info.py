@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import dataclasses
 
-from cloudless.core import keys
 from cloudless.core.model import HeldVolume, NodeCondition, NodeInfo, NodeNetwork
 from cloudless.core.model.service_fault import FAULT_TASKS_MAX, SERVICE_FAULTS_MAX, ServiceFault
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.volumes.names import NODE_TRASH_MAX, NODE_VOLUMES_MAX, is_valid_name
 from cloudless.errors import InvalidSpec, Problem
 
@@ -24,13 +24,13 @@ CONDITIONS_MAX = 32
 
 
 def _is_valid_volume(volume: HeldVolume) -> bool:
-    return is_valid_name(volume.name) and all(map(keys.NAME_PATTERN.fullmatch, (volume.id, volume.namespace)))
+    return is_valid_name(volume.name) and all(map(NAME_PATTERN.fullmatch, (volume.id, volume.namespace)))
 
 
 def validate_node_info(info: NodeInfo) -> None:
     """Validate node information, and raise InvalidSpec with a list of all problems."""
     problems = []
-    if not keys.NAME_PATTERN.fullmatch(info.id):
+    if not NAME_PATTERN.fullmatch(info.id):
         problems.append(Problem("info.id", "must consist of 1 to 63 characters from a-z, 0-9, '-' and '.'"))
     amounts = info.capacity
     if min(amounts.cpu_millicores, amounts.memory_mb, amounts.storage_mb, amounts.bandwidth_mbps, amounts.gpus) < 0:

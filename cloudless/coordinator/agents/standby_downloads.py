@@ -6,12 +6,13 @@ from collections.abc import Iterable
 
 from cloudless.coordinator.agents.agent_session import AgentSession
 from cloudless.core.keys import Kind
+from cloudless.core.model import VolumeStandby
 from cloudless.core.state import Applied, View
 
 
 def mark_downloads_due(view: View, applied: Applied, sessions: Iterable[AgentSession]) -> None:
     """Wake the sessions whose downloads may have changed."""
-    affects_standbys = view.entries_of(Kind.VOLUME_STANDBY) and applied.kinds & {Kind.WORKLOAD, Kind.VOLUME}
+    affects_standbys = view.entries_of(VolumeStandby) and applied.kinds & {Kind.WORKLOAD, Kind.VOLUME}
     if not affects_standbys and Kind.VOLUME_STANDBY not in applied.kinds:
         return
     from cloudless.core.standbys.downloads import map_takeovers
@@ -28,7 +29,7 @@ def refresh_downloads(view: View, session: AgentSession) -> None:
     if not (session.primary and session.downloads_due):
         return
     session.downloads_due = False
-    if session.downloads or view.entries_of(Kind.VOLUME_STANDBY):
+    if session.downloads or view.entries_of(VolumeStandby):
         from cloudless.core.standbys.downloads import list_standby_downloads
 
         if (downloads := list_standby_downloads(view, session.node_id)) != session.downloads:

@@ -30,8 +30,8 @@ from cloudless.core.identity.enrollment import EnrollmentRequest, check_renewal_
 from cloudless.core.identity.identity_uri import Identity, IdentityKind, kind_of
 from cloudless.core.identity.join_tokens import Token, choose_name, parse_token
 from cloudless.core.identity.rate_limit import AttemptLimiter
-from cloudless.core.keys import NAME_PATTERN
 from cloudless.core.model import AuthorityPurpose, IdentityRecord, Role
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.state import View
 from cloudless.errors import (
     BadCredentials,

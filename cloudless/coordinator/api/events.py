@@ -14,7 +14,7 @@ from typing import Any
 
 from cloudless.coordinator.api.state_access import StateAccess, deadline_s
 from cloudless.coordinator.identity.caller import allowed_namespaces, is_viewer, manages_identities
-from cloudless.core.keys import CONFIDENTIAL_KINDS, Kind
+from cloudless.core.keys import Kind
 from cloudless.core.manifest import redact_record
 from cloudless.core.model import EventRecord
 from cloudless.core.state import Applied, Transition, View
@@ -175,7 +175,7 @@ def _find_namespace(view: View, subject: str) -> str:
 
 
 def _parse_kinds(request: pb.WatchRequest) -> frozenset[Kind]:
-    known = {kind.value: kind for kind in Kind if kind not in CONFIDENTIAL_KINDS}
+    known = {kind.value: kind for kind in Kind if kind.declaration.is_watchable}
     if len(request.kinds) > len(Kind):
         raise InvalidSpec(
             [
@@ -194,7 +194,7 @@ def _parse_kinds(request: pb.WatchRequest) -> frozenset[Kind]:
         raise Denied(
             "only admins may watch identities", hint="remove `identity` from the `kinds` field of the watch request"
         )
-    return frozenset(known[name] for name in request.kinds) or frozenset(Kind) - CONFIDENTIAL_KINDS - {Kind.REQUEST}
+    return frozenset(known[name] for name in request.kinds) or frozenset(known.values()) - {Kind.REQUEST}
 
 
 def _parse_keepalive_interval(request: pb.WatchRequest) -> float:

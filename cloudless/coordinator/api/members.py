@@ -21,6 +21,7 @@ from cloudless.core.membership.member_status import (
 from cloudless.core.membership.membership_queries import autopilot_of, autopilot_status_of, joins_of, replacements_of
 from cloudless.core.membership.replacement import find_join_progress, next_step
 from cloudless.core.model import ReplacementRecord
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
 from cloudless.core.text.setting_parsers import parse_address
@@ -273,7 +274,7 @@ def _check_replacement(request: pb.ReplaceMemberRequest) -> None:
     for field in ("coordinator_id", "new_coordinator_id"):
         value = getattr(request, field)
         optional = field == "new_coordinator_id"
-        if not (optional and not value) and not keys.NAME_PATTERN.fullmatch(value):
+        if not (optional and not value) and not NAME_PATTERN.fullmatch(value):
             problems.append(Problem(field, "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'"))
     if request.cancel and request.new_coordinator_id:
         problems.append(Problem("new_coordinator_id", "cannot be combined with cancel"))
@@ -294,7 +295,7 @@ def _check_member(id_field: str, coordinator_id: str, raft_address: str) -> str:
     Raises InvalidSpec with all problems found.
     """
     problems = []
-    if not keys.NAME_PATTERN.fullmatch(coordinator_id):
+    if not NAME_PATTERN.fullmatch(coordinator_id):
         problems.append(Problem(id_field, "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'"))
     address = raft_address
     try:

@@ -9,9 +9,10 @@ from typing import Any
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, check_revision, serialize_request
 from cloudless.core import keys
 from cloudless.core.identity.privileges import LEVEL, get_namespace_settings
-from cloudless.core.keys import Kind
 from cloudless.core.manifest import PRIORITY_MAX
 from cloudless.core.membership.membership_queries import revision_of
+from cloudless.core.model import NamespaceRecord
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import feature_level_of
@@ -36,14 +37,14 @@ class NamespaceHandlers:
     async def ListNamespaces(self, request: pb.ListNamespacesRequest, context: Any) -> pb.ListNamespacesResponse:
         view = await self._access.read_view(request.read, context)
         workloads = Counter(namespace for namespace, _ in view.workloads)
-        names = {*workloads, *(name for (name,) in view.entries_of(Kind.NAMESPACE))}
+        names = {*workloads, *(name for (name,) in view.entries_of(NamespaceRecord))}
         selected = sorted(names) if not request.namespace else [request.namespace]
         namespaces = [_to_message(view, name, workloads[name]) for name in selected]
         return pb.ListNamespacesResponse(header=self._access.header(), namespaces=namespaces)
 
     async def SetNamespace(self, request: pb.SetNamespaceRequest, context: Any) -> pb.SetNamespaceResponse:
         name = request.namespace
-        if not keys.NAME_PATTERN.fullmatch(name):
+        if not NAME_PATTERN.fullmatch(name):
             raise InvalidSpec(
                 [Problem("namespace", "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'")]
             )

@@ -27,6 +27,7 @@ from cloudless.core.manifest.names import LABEL_DESCRIPTION, LABEL_LENGTH_MAX, i
 from cloudless.core.model import NodeInfo, NodeSpec, TaskDesired
 from cloudless.core.model.node import REBOOT_LABEL
 from cloudless.core.model.storage.standby_download import redact_download_failure
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.orchestration import summarize_node
 from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.plan import Change, Precondition, PutRecord
@@ -263,7 +264,7 @@ def _build_spec(spec: NodeSpec, request: pb.UpdateNodeRequest, now_ms: int, leve
 def check_node_request(request: pb.UpdateNodeRequest) -> None:
     """Validate a node update request, and raise InvalidSpec with all problems found."""
     problems = check_taints(request.set_taints, request.remove_taints, TAINTS_MAX)
-    if request.create and not keys.NAME_PATTERN.fullmatch(request.node_id):
+    if request.create and not NAME_PATTERN.fullmatch(request.node_id):
         problems.append(Problem("node_id", "must consist of 1 to 63 characters from a-z, 0-9, '-' and '.'"))
     if len(request.set_labels) > LABELS_MAX:
         problems.append(Problem("set_labels", f"must have at most {LABELS_MAX} labels"))

@@ -29,6 +29,7 @@ from cloudless.coordinator.state.idempotency_record_buffer import UnrecordedRequ
 from cloudless.core import keys
 from cloudless.core.membership.membership_queries import revision_of
 from cloudless.core.model import AutopilotRecord, EventRecord, RequestRecord, SchedulerRecord, Severity
+from cloudless.core.name_patterns import REQUEST_ID_PATTERN
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state import View
@@ -220,7 +221,7 @@ class StateAccess:
         `decide` may be called several times and may raise UserError. Raises the same errors as `Committer.commit`.
         """
         request_id = options.request_id or self.ids.new()
-        if not keys.REQUEST_ID_PATTERN.fullmatch(request_id):
+        if not REQUEST_ID_PATTERN.fullmatch(request_id):
             raise InvalidSpec(
                 [
                     Problem(

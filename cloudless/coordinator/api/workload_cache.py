@@ -29,19 +29,7 @@ from cloudless.core.state import Applied, Transition, View, Workload
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import workload_pb2 as pb
 
-_IRRELEVANT_KINDS = frozenset(
-    (
-        *(Kind.COORDINATOR, Kind.ELECTION, Kind.SUSPICION, Kind.EVENT, Kind.REQUEST),
-        *(Kind.REVISION, Kind.ROLLOUT, Kind.NAMESPACE, Kind.SECRET, Kind.CONFIG, Kind.REGISTRY_LOGIN),
-        *(Kind.RECOVERY_KEY, Kind.BACKUP_TARGET, Kind.BACKUP_POLICY, Kind.BACKUP_REPOSITORY),
-        *keys.NOTIFICATION_KINDS,
-        *keys.SIGN_IN_KINDS,
-        *(Kind.ISSUED_CERTIFICATE, Kind.OWN_CERTIFICATE, Kind.CERTIFICATE_ISSUER),
-        *(Kind.AUTOPILOT, Kind.AUTOPILOT_STATUS, Kind.SCHEDULER, Kind.JOIN, Kind.REPLACEMENT),
-        *(Kind.AUTHORITY, Kind.TOKEN, Kind.IDENTITY, Kind.KEY_ROTATION, Kind.BACKUP_SETTINGS, Kind.BACKUP_STATUS),
-        *(Kind.CLAIMS, Kind.NETWORK, Kind.SERVICE_ADDRESS, Kind.VOLUME, Kind.ARTIFACT, Kind.PROJECT, Kind.RELEASE),
-    )
-)
+_RELEVANT_KINDS = frozenset({None, *(kind for kind in Kind if kind.declaration.affects_workloads)})
 
 
 class WorkloadMessageCache:
@@ -99,7 +87,7 @@ class WorkloadMessageCache:
 
     def _on_applied(self, applied: Applied) -> None:
         for transition in applied.transitions:
-            if transition.kind not in _IRRELEVANT_KINDS and (self._names or self._unredacted or self._redacted):
+            if transition.kind in _RELEVANT_KINDS and (self._names or self._unredacted or self._redacted):
                 self._invalidate_for(transition)
 
     def _invalidate_for(self, transition: Transition) -> None:

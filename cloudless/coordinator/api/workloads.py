@@ -50,6 +50,7 @@ from cloudless.core.manifest import (
 from cloudless.core.manifest.defaults import recorded_level
 from cloudless.core.manifest_completion import CompletedManifest, complete_manifest
 from cloudless.core.model import WorkloadMode, WorkloadRecord
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.orchestration import SpecChange, change_spec, count_planned, explain_workload
 from cloudless.core.orchestration.etcd_nospace_cleanup import force_delete_workload
 from cloudless.core.orchestration.start_order.conditions import describe_missing_dependencies
@@ -539,7 +540,7 @@ def find_workload(view: View, namespace: str, name: str) -> Workload:
 
 
 def _quarantined_error(view: View, namespace: str, name: str) -> NotFound | None:
-    key = keys.workload(namespace, name) if keys.NAME_PATTERN.fullmatch(name) else ""
+    key = keys.workload(namespace, name) if NAME_PATTERN.fullmatch(name) else ""
     quarantined = view.quarantined.get(key)
     return NotFound(f"workload {name} cannot be read: {quarantined.reason}") if quarantined else None
 

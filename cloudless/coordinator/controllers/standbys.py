@@ -12,7 +12,7 @@ from cloudless.coordinator.standbys.outage_timer import OutageTimer
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.core.keys import Kind
-from cloudless.core.model import VolumeRecord
+from cloudless.core.model import VolumeRecord, VolumeStandby
 from cloudless.core.state import Applied
 from cloudless.ports import Clock
 
@@ -50,7 +50,7 @@ class StandbyController:
         machine = self._replica.machine
         directories = (directory for node in machine.nodes.values() if node.info for directory in node.info.volumes)
         may_have_snapshots = any(directory.pooled for directory in directories)
-        if may_have_snapshots or machine.entries_of(Kind.VOLUME_STANDBY) or self._has_volumes():
+        if may_have_snapshots or machine.entries_of(VolumeStandby) or self._has_volumes():
             return
         stop_listening = self._replica.listen(on_applied)
         try:
@@ -59,5 +59,5 @@ class StandbyController:
             stop_listening()
 
     def _has_volumes(self) -> bool:
-        records = (entry.record for entry in self._replica.machine.entries_of(Kind.VOLUME).values())
+        records = (entry.record for entry in self._replica.machine.entries_of(VolumeRecord).values())
         return any(isinstance(record, VolumeRecord) and (record.protection or record.switch) for record in records)

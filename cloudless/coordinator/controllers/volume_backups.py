@@ -8,7 +8,7 @@ from collections.abc import Callable
 from cloudless.coordinator.controllers.controller import Controller
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
-from cloudless.core.keys import Kind
+from cloudless.core.model import RecoveryKeyRecord
 
 
 class VolumeBackupController:
@@ -27,4 +27,4 @@ class VolumeBackupController:
         await self._build_reconciler().run(term, committer)
 
     def _is_in_use(self) -> bool:
-        return bool(self._replica.machine.entries_of(Kind.RECOVERY_KEY))
+        return bool(self._replica.machine.entries_of(RecoveryKeyRecord))

@@ -27,7 +27,6 @@ from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core import keys
 from cloudless.core.disaster_recovery import state_backups as schedule
 from cloudless.core.disaster_recovery.state_checks import record_check, record_failed_check
-from cloudless.core.keys import Kind
 from cloudless.core.model import BackupTargetRecord, StateBackupStatus
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.volume_backups import catalog
@@ -224,7 +223,7 @@ class StateBackups:
         view = self._replica.machine
         changes = [
             Change(deletes=(entry.key,), reason=f"backup target {name} was deleted")
-            for (name,), entry in view.entries_of(Kind.STATE_BACKUP).items()
+            for (name,), entry in view.entries_of(StateBackupStatus).items()
             if catalog.find_target(view, name) is None
         ]
         await commit_changes(committer, self._replica, changes)

@@ -11,8 +11,6 @@ from __future__ import annotations
 import hashlib
 
 from cloudless.coordinator.identity.caller import is_viewer
-from cloudless.core.keys import Kind
-from cloudless.core.model import AuthorityRecord
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.versions import has_reached
@@ -22,6 +20,8 @@ KEYED_LEVEL = "0.4"
 
 Older coordinators return the plain digest, so a viewer's `cluster doctor` would report diverged states.
 """
+SECRET_KEY_LEVEL = "0.12"
+"""Minimum feature level at which the key is secret. Older coordinators use an empty key, and all must agree."""
 
 
 def format_digest(view: View, digest: int) -> str:
@@ -31,6 +31,6 @@ def format_digest(view: View, digest: int) -> str:
     plain = f"{digest:032x}"
     if not is_viewer() or not has_reached(feature_level_of(view), KEYED_LEVEL):
         return plain
-    records = (entry.record for entry in view.entries_of(Kind.AUTHORITY).values())
-    secret = b"".join(sorted(record.sealed_key for record in records if isinstance(record, AuthorityRecord)))
+    authorities = view.authorities.values() if has_reached(feature_level_of(view), SECRET_KEY_LEVEL) else ()
+    secret = b"".join(sorted(authority.record.sealed_key for authority in authorities))
     return hashlib.blake2b(plain.encode(), key=hashlib.blake2b(secret).digest(), digest_size=16).hexdigest()

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 
 from cloudless.coordinator.notifications.dependencies import NotifierDependencies
-from cloudless.core.keys import Kind
+from cloudless.core.model import NotificationDestination
 
 PERIOD_S = 5.0
 
@@ -18,7 +18,7 @@ async def run_notifier(dependencies: NotifierDependencies) -> None:
     async with asyncio.TaskGroup() as group:
         while True:
             loops = {name: task for name, task in loops.items() if not task.done()}
-            for (name,) in dependencies.replica.machine.entries_of(Kind.NOTIFICATION_DESTINATION):
+            for (name,) in dependencies.replica.machine.entries_of(NotificationDestination):
                 if name not in loops:
                     from cloudless.coordinator.notifications.delivery_loop import DeliveryLoop
 

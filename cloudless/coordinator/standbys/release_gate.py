@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cloudless.core.keys import Kind
 from cloudless.core.model import VolumeRecord
 from cloudless.core.orchestration import WorkloadPlan
 from cloudless.core.state import View
@@ -24,7 +23,7 @@ class ReleaseGate:
 
     def plan_delays(self, view: View, refs: Sequence[Ref], now_s: float) -> dict[Ref, WorkloadPlan]:
         """Return an empty plan for each workload that must wait, including jobs that a release only restarts."""
-        records = (entry.record for entry in view.entries_of(Kind.VOLUME).values())
+        records = (entry.record for entry in view.entries_of(VolumeRecord).values())
         namespaces = {record.namespace for record in records if isinstance(record, VolumeRecord) and record.protection}
         self._waits = {namespace: wait for namespace, wait in self._waits.items() if namespace in namespaces}
         if not namespaces:

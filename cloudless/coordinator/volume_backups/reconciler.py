@@ -21,7 +21,7 @@ from cloudless.coordinator.volume_backups.job_steps import cancel_step
 from cloudless.coordinator.volume_backups.pruning_job import prune
 from cloudless.coordinator.volume_backups.verification_job import verify
 from cloudless.core.backup_methods.pool_conversion import plan_conversions
-from cloudless.core.keys import VOLUME_BACKUP_KINDS, Kind
+from cloudless.core.keys import Kind
 from cloudless.core.model import BackupAttempt, BackupRepository
 from cloudless.core.reason_codes import Reason
 from cloudless.core.volume_backups.attempts import drop_attempt, record_interruption, record_result, stores_attempts
@@ -37,7 +37,10 @@ PROGRESS_PERIOD_MAX_S = 15.0
 PROGRESS_PERIOD_GROWTH = 1.05
 """Long jobs store their progress less often, because every update rewrites the whole record."""
 
-_RELEVANT_KINDS = frozenset({*VOLUME_BACKUP_KINDS, Kind.CLUSTER, Kind.VOLUME, Kind.NODE_STATUS})
+_RELEVANT_KINDS = frozenset(
+    {Kind.RECOVERY_KEY, Kind.BACKUP_TARGET, Kind.BACKUP_POLICY, Kind.BACKUP_REPOSITORY}
+    | {Kind.CLUSTER, Kind.VOLUME, Kind.NODE_STATUS}
+)
 _JOB_FUNCTIONS = {Operation.BACKUP: back_up, Operation.VERIFICATION: verify, Operation.PRUNING: prune}
 
 

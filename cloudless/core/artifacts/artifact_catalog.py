@@ -6,7 +6,6 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 
 from cloudless.core import keys
-from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind, ArtifactRecord, ArtifactVersion
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View
@@ -44,7 +43,7 @@ class StoredArtifact:
 
 def find_artifact(view: View, namespace: str, kind: ArtifactKind, name: str) -> StoredArtifact | None:
     key = keys.parse(keys.artifact(namespace, kind.value, name))
-    entry = view.entries_of(Kind.ARTIFACT).get(key.parts) if key is not None else None
+    entry = view.entries_of(ArtifactRecord).get(key.parts) if key is not None else None
     if entry is None or not isinstance(entry.record, ArtifactRecord) or not entry.record.versions:
         return None
     return StoredArtifact(entry.record, entry.mod_revision)
@@ -52,7 +51,7 @@ def find_artifact(view: View, namespace: str, kind: ArtifactKind, name: str) -> 
 
 def list_artifacts(view: View, namespace: str = "") -> Iterator[StoredArtifact]:
     """Yield the artifacts of a namespace in sorted order. An empty `namespace` selects all namespaces."""
-    entries = view.entries_of(Kind.ARTIFACT)
+    entries = view.entries_of(ArtifactRecord)
     for parts in sorted(entries):
         record = entries[parts].record
         if namespace in ("", parts[0]) and isinstance(record, ArtifactRecord) and record.versions:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from cloudless.core import keys
 from cloudless.core.model import ArtifactKind
+from cloudless.core.name_patterns import NAME_PATTERN, PLAIN_NAME, PLAIN_NAME_DESCRIPTION
 from cloudless.core.tasks.image_name import find_image_name_error
 from cloudless.core.tasks.image_name import normalize_image as normalize_image
 from cloudless.errors import InvalidSpec, Problem
@@ -15,7 +15,7 @@ SHORT_DIGEST_LENGTH = 12
 def parse_artifact_name(kind: ArtifactKind, namespace: str, name: str) -> str:
     """Validate an artifact name and return its canonical form. Raises InvalidSpec."""
     problems = []
-    if not keys.NAME_PATTERN.fullmatch(namespace):
+    if not NAME_PATTERN.fullmatch(namespace):
         problems.append(Problem("namespace", "must be 1 to 63 characters from a-z, 0-9, '-' and '.'"))
     if problem := _find_image_problem(name) if kind is ArtifactKind.IMAGE else _find_folder_problem(name):
         problems.append(Problem("name", problem))
@@ -38,4 +38,4 @@ def _find_image_problem(name: str) -> str:
 
 
 def _find_folder_problem(name: str) -> str:
-    return "" if keys.PLAIN_NAME.fullmatch(name) else f"must be {keys.PLAIN_NAME_DESCRIPTION}"
+    return "" if PLAIN_NAME.fullmatch(name) else f"must be {PLAIN_NAME_DESCRIPTION}"

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from cloudless.core.keys import Kind
 from cloudless.core.model import BackupSettings, BackupStatus
 from cloudless.core.state import View
 
 
 def find_settings(view: View) -> BackupSettings | None:
     """Return the backup settings, or None if they have never been set."""
-    record = next((entry.record for entry in view.entries_of(Kind.BACKUP_SETTINGS).values()), None)
+    record = next((entry.record for entry in view.entries_of(BackupSettings).values()), None)
     return record if isinstance(record, BackupSettings) else None
 
 
@@ -20,7 +19,7 @@ def settings_of(view: View) -> BackupSettings:
 
 def find_status(view: View) -> BackupStatus | None:
     """Return the status of the scheduled backups, or None before the first attempt."""
-    record = next((entry.record for entry in view.entries_of(Kind.BACKUP_STATUS).values()), None)
+    record = next((entry.record for entry in view.entries_of(BackupStatus).values()), None)
     return record if isinstance(record, BackupStatus) else None
 
 

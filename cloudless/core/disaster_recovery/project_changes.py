@@ -35,6 +35,6 @@ def _list_change_times_ms(view: View, namespace: str) -> Iterator[int]:
     for artifact in list_artifacts(view, namespace):
         yield from (version.pushed_at_ms for version in artifact.record.versions)
     for kind in (Kind.SECRET, Kind.CONFIG):
-        for record in (entry.record for entry in view.entries_of(kind).values()):
+        for record in (entry.record for entry in view.entries_of(kind.declaration.record_class).values()):
             if isinstance(record, SecretRecord) and record.namespace == namespace:
                 yield from (version.created_at_ms for version in record.versions)

@@ -11,7 +11,6 @@ from cloudless.core.artifacts.references import find_uses, map_uses
 from cloudless.core.backup.file_names import BackupName
 from cloudless.core.backup.retention import RetentionPolicy, plan_prune
 from cloudless.core.disaster_recovery.project_changes import has_due_project
-from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactVersion, BackupTargetRecord, StateBackupStatus
 from cloudless.core.state.cluster_view import View
 from cloudless.core.versions import has_reached
@@ -56,7 +55,7 @@ def list_retained_versions(view: View) -> dict[str, list[RetainedVersion]]:
 
 def get_status(view: View, target: BackupTargetRecord) -> StateBackupStatus:
     """Return the status of a target. The status starts over if the target has a new location."""
-    entry = view.entries_of(Kind.STATE_BACKUP).get((target.name,))
+    entry = view.entries_of(StateBackupStatus).get((target.name,))
     if entry is not None and isinstance(entry.record, StateBackupStatus) and entry.record.url == target.url:
         return entry.record
     return StateBackupStatus(target=target.name, url=target.url)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from cloudless.core.keys import Key, Kind
+from cloudless.core.keys import Key
 from cloudless.core.model import (
     ArtifactRecord,
     BackupRepository,
@@ -32,11 +32,6 @@ from cloudless.core.volumes.restore_state import (
     is_undoing,
     is_undone,
     mark_failed,
-)
-
-DISCARDED_KINDS = frozenset(
-    {Kind.NODE_INFO, Kind.NODE_STATUS, Kind.JOIN, Kind.REPLACEMENT, Kind.AUTOPILOT_STATUS, Kind.TOKEN}
-    | {Kind.BACKUP_STATUS, Kind.STATE_BACKUP, Kind.VOLUME_STANDBY}
 )
 
 
@@ -92,7 +87,7 @@ def rewrite_record(rewrite: StateRewrite, key: Key, record: Record) -> Record | 
             return replace(record, runs=tuple(map(_stop_pending_run, record.runs)))
         case ArtifactRecord():
             return replace(record, versions=tuple(replace(version, holders=()) for version in record.versions))
-    return None if key.kind in DISCARDED_KINDS else record
+    return None if key.kind.declaration.host_bound else record
 
 
 def _detach_volume(record: VolumeRecord) -> VolumeRecord:

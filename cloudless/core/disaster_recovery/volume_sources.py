@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from itertools import combinations
 
-from cloudless.core.keys import Kind
 from cloudless.core.model import BackupRepository, VolumeRecord
 from cloudless.core.orchestration.restores.backup_selection import Backup, explain_skipped
 from cloudless.core.orchestration.restores.requests import plan_restore
@@ -23,7 +22,7 @@ from cloudless.errors import Conflict
 
 def list_recovery_volumes(view: View) -> list[VolumeRecord]:
     """Return the volumes that have data or are waiting for a restore to provide it."""
-    records = (entry.record for _, entry in sorted(view.entries_of(Kind.VOLUME).items()))
+    records = (entry.record for _, entry in sorted(view.entries_of(VolumeRecord).items()))
     volumes = (record for record in records if isinstance(record, VolumeRecord))
     return [volume for volume in volumes if volume.node_id or has_unfinished_restore(volume)]
 

@@ -14,7 +14,7 @@ import zlib
 from dataclasses import dataclass
 
 from cloudless.core.discovery.seeds import parse_seed
-from cloudless.core.keys import NAME_PATTERN
+from cloudless.core.name_patterns import NAME_PATTERN
 
 SCHEME = "clci1"
 KEY_BYTES = 32

@@ -13,8 +13,8 @@ from cloudless.core import keys
 from cloudless.core.identity.authorization import CI_ROLES, has_expired
 from cloudless.core.identity.credential_lifecycle import NAMES_MAX
 from cloudless.core.identity.identity_uri import IdentityKind
-from cloudless.core.keys import NAME_PATTERN
 from cloudless.core.model import IdentityRecord
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.errors import AlreadyExists, Conflict, Problem

@@ -9,8 +9,8 @@ from cloudless.core import keys
 from cloudless.core.identity.enrollment import is_creator_revoked
 from cloudless.core.identity.identity_uri import kind_of
 from cloudless.core.identity.join_tokens import TTL_MAX_S, USES_MAX
-from cloudless.core.keys import NAME_PATTERN
 from cloudless.core.model import AuthorityRecord, ClusterRecord, IdentityRecord, Role, TokenRecord
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import Enrolment, Token, View
 from cloudless.errors import Conflict, Denied, NotFound, Problem

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import TYPE_CHECKING
 
-from cloudless.core.keys import NAME_PATTERN
+from cloudless.core.name_patterns import NAME_PATTERN
 
 if TYPE_CHECKING:
     from cloudless.core.model import IdentityRecord, Role
@@ -75,8 +75,7 @@ def kind_of(role: Role) -> IdentityKind:
 
 
 def kind_of_record(record: IdentityRecord) -> IdentityKind:
-    """Return the type of a stored identity. CI credentials have user roles, but they are the only type that expires."""
-    return IdentityKind.CI if record.expires_at_ms else kind_of(record.role)
+    return IdentityKind(record.kind_name)
 
 
 def parse_identity_uri(uri: str) -> Identity | None:

@@ -20,28 +20,22 @@ another key.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from enum import Enum
 
 from cloudless.core import keys
+from cloudless.core.encrypted_fields import list_ciphertexts
 from cloudless.core.identity.identity_uri import IdentityKind
-from cloudless.core.keys import Kind
 from cloudless.core.model import (
     AuthorityRecord,
-    BackupTargetRecord,
-    CertificateIssuer,
-    IssuedCertificate,
     KeyPhase,
     KeyRotationRecord,
-    NotificationDestination,
-    OidcProvider,
-    OwnCertificate,
-    RecoveryKeyRecord,
-    RegistryLogin,
-    SecretRecord,
+    Record,
 )
 from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.record_kinds import ENCRYPTED_KINDS
 from cloudless.core.state.cluster_view import Enrolment, View
+from cloudless.core.state.store_events import StoredEntry
 from cloudless.errors import Conflict, Unavailable
 
 DISTRIBUTION_TIMEOUT_MS = 60_000
@@ -64,7 +58,7 @@ class KeyStep(Enum):
 
 def find_key_rotation(view: View) -> KeyRotationRecord | None:
     """Return the record of the latest key rotation, or None if the key has never been rotated."""
-    record = next((entry.record for entry in view.entries_of(Kind.KEY_ROTATION).values()), None)
+    record = next((entry.record for entry in view.entries_of(KeyRotationRecord).values()), None)
     return record if isinstance(record, KeyRotationRecord) else None
 
 
@@ -90,40 +84,20 @@ def keys_in_use(view: View) -> frozenset[str]:
 
     The set contains "" if some data is not encrypted yet.
     """
-    names = {entry.record.sealed_with for entry in view.authorities.values()}
-    secret_kinds = (Kind.SECRET, Kind.REGISTRY_LOGIN, Kind.NOTIFICATION_DESTINATION, Kind.OIDC_PROVIDER)
-    for kind in (*secret_kinds, *keys.CERTIFICATE_KINDS, *keys.BACKUP_SECRET_KINDS):
-        for entry in view.entries_of(kind).values():
-            match entry.record:
-                case SecretRecord(versions=versions):
-                    names.update(version.sealed_with for version in versions)
-                case RecoveryKeyRecord(secret=secret) | BackupTargetRecord(secret=secret) if secret is not None:
-                    names.add(secret.sealed_with)
-                case OidcProvider(secret=secret) if secret is not None:
-                    names.add(secret.sealed_with)
-                case RegistryLogin(password=password):
-                    names.add(password.sealed_with)
-                case OwnCertificate() | CertificateIssuer():
-                    names.add(entry.record.key.sealed_with)
-                case NotificationDestination(sealed_with=sealed_with):
-                    names.add(sealed_with)
-                case IssuedCertificate(key=key, next_key=next_key):
-                    names.update(private_key.sealed_with for private_key in (key, next_key) if private_key is not None)
-    return frozenset(names)
+    entries = list_encrypted_entries(view)
+    return frozenset(value.key_name for entry in entries for value in list_ciphertexts(entry.parsed, entry.record))
+
+
+def list_encrypted_entries(view: View) -> Iterator[StoredEntry[Record]]:
+    for kind in ENCRYPTED_KINDS:
+        entries = view.entries_of(kind.declaration.record_class)
+        yield from (entries[parts] for parts in sorted(entries))
 
 
 def obsolete_keys(view: View, own_keys: Iterable[str], now_ms: int) -> frozenset[str]:
     """Return the cluster keys that a coordinator still stores but no longer needs."""
     rotation = find_key_rotation(view)
-    encrypted_prefixes = (
-        keys.AUTHORITIES,
-        keys.SECRETS,
-        keys.REGISTRY_LOGINS,
-        keys.NOTIFICATION_DESTINATIONS,
-        keys.CERTIFICATES,
-        keys.OIDC_PROVIDER,
-        keys.VOLUME_BACKUPS,
-    )
+    encrypted_prefixes = tuple(kind.declaration.prefix for kind in ENCRYPTED_KINDS)
     unreadable = any(key.startswith(encrypted_prefixes) for key in view.quarantined)
     if (
         rotation is None
@@ -236,7 +210,7 @@ def key_rotation_unchanged(view: View) -> Precondition:
     """Return a transaction precondition that guards against a concurrent cluster key rotation. The precondition fails
     if a rotation starts or advances before the commit.
     """
-    entry = view.entries_of(Kind.KEY_ROTATION).get(())
+    entry = view.entries_of(KeyRotationRecord).get(())
     return Precondition(keys.KEY_ROTATION, entry.mod_revision if entry else 0)
 
 

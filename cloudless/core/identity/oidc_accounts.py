@@ -44,7 +44,7 @@ def build_account(view: View, issuer: str, claims: Mapping[str, object], now_ms:
 
 def find_account(view: View, account_id: str) -> OidcAccount | None:
     """Return an account. Its `user` is empty if that user was revoked or enrolled again after the role was granted."""
-    entry = view.entries_of(keys.Kind.OIDC_ACCOUNT).get((account_id,))
+    entry = view.entries_of(OidcAccount).get((account_id,))
     if entry is None or not isinstance(account := entry.record, OidcAccount):
         return None
     user = find_user(view, account.user)
@@ -64,7 +64,7 @@ def get_account(view: View, account_id: str) -> OidcAccount:
 
 def list_accounts(view: View) -> list[OidcAccount]:
     """Return all accounts, oldest first."""
-    accounts = (get_account(view, parts[0]) for parts in view.entries_of(keys.Kind.OIDC_ACCOUNT))
+    accounts = (get_account(view, parts[0]) for parts in view.entries_of(OidcAccount))
     return sorted(accounts, key=lambda account: (account.created_at_ms, account.id))
 
 
@@ -102,5 +102,5 @@ def plan_account_deletion(view: View, account: OidcAccount, now_ms: int) -> Revo
 
 
 def _require_unchanged(view: View, account_id: str) -> Precondition:
-    entry = view.entries_of(keys.Kind.OIDC_ACCOUNT).get((account_id,))
+    entry = view.entries_of(OidcAccount).get((account_id,))
     return Precondition(keys.oidc_account(account_id), entry.mod_revision if entry else 0)

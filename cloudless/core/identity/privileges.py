@@ -25,7 +25,6 @@ from collections.abc import Iterable
 
 from cloudless.core.identity.authorization import Allowed, Caller, Forbidden
 from cloudless.core.identity.network_access import check_network_access
-from cloudless.core.keys import Kind
 from cloudless.core.manifest.declarations import SPEC
 from cloudless.core.manifest.fields.declaration import LocatedField, Privilege, locate_fields
 from cloudless.core.manifest.fields.writer import write_value
@@ -57,7 +56,7 @@ def find_privileges(spec: WorkloadSpec | TaskSpec) -> tuple[str, ...]:
 
 def get_namespace_settings(view: View, namespace: str) -> NamespaceRecord:
     """Return the settings of a namespace, or the defaults if no admin has configured it."""
-    entry = view.entries_of(Kind.NAMESPACE).get((namespace,))
+    entry = view.entries_of(NamespaceRecord).get((namespace,))
     return entry.record if entry and isinstance(entry.record, NamespaceRecord) else NamespaceRecord(name=namespace)
 
 

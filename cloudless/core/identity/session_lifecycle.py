@@ -147,5 +147,5 @@ def touch_session(view: View, session_id: str) -> Change:
 
 
 def _require_unchanged(view: View, session_id: str) -> Precondition:
-    entry = view.entries_of(keys.Kind.CONSOLE_SESSION).get((session_id,))
+    entry = view.entries_of(ConsoleSession).get((session_id,))
     return Precondition(keys.console_session(session_id), entry.mod_revision if entry else 0)

@@ -17,6 +17,7 @@ from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.core.identity.session_lifecycle import plan_invitation_deletion
 from cloudless.core.identity.sessions import find_user
 from cloudless.core.model import IdentityRecord, Role
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, Precondition, PutRecord, merge_changes
 from cloudless.core.state.cluster_view import View
 from cloudless.errors import AlreadyExists, Conflict, InvalidSpec, NotFound, Problem
@@ -45,9 +46,9 @@ def parse_grant(name: str, role: Role | None, namespaces: Sequence[str]) -> Gran
     problems = check_token_lists((), namespaces) or [
         Problem("namespaces", f"{namespace[:70]!r} is not a valid namespace name")
         for namespace in namespaces
-        if not keys.NAME_PATTERN.fullmatch(namespace)
+        if not NAME_PATTERN.fullmatch(namespace)
     ]
-    if not keys.NAME_PATTERN.fullmatch(name):
+    if not NAME_PATTERN.fullmatch(name):
         problems.append(Problem("name", "must be 1 to 63 lowercase letters or digits, with '.' or '-' between them"))
     if role in (Role.AGENT, Role.COORDINATOR) or (role is None and namespaces):
         problems.append(Problem("role", "must be viewer, operator or admin"))

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from cloudless.core.keys import NAME_PATTERN
 from cloudless.core.manifest.declarations import METADATA
 from cloudless.core.manifest.defaults import find_omitted_defaults
 from cloudless.core.manifest.fields.reader import read_record
@@ -13,6 +12,7 @@ from cloudless.core.manifest.file_format_detection import detect_foreign_format
 from cloudless.core.manifest.spec import read_spec
 from cloudless.core.manifest.unsupported_fields import reject_unsupported
 from cloudless.core.model import WorkloadSpec
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.text.field_reader import Fields, Problems, describe, quote
 from cloudless.errors import InvalidSpec, Problem
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from cloudless.core.keys import SECRET_PATTERN
 from cloudless.core.model import ConfigFile
+from cloudless.core.name_patterns import SECRET_PATTERN
 from cloudless.core.text.field_reader import Fields, quote
 
 CONTENT_LENGTH_MAX = 65_536

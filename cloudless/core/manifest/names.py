@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-from cloudless.core.keys import NAME_PATTERN, PLAIN_NAME, PLAIN_NAME_DESCRIPTION
 from cloudless.core.manifest.fields.value_types import TEXT, Custom, TextMap
+from cloudless.core.name_patterns import NAME_PATTERN, PLAIN_NAME, PLAIN_NAME_DESCRIPTION
 from cloudless.core.text.field_reader import Fields, describe, quote
 from cloudless.errors import InvalidSpec, Problem
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from ipaddress import IPv4Address
 
-from cloudless.core.keys import NAME_PATTERN, PLAIN_NAME
 from cloudless.core.manifest.fields.value_types import TextMap
 from cloudless.core.manifest.names import NETWORKS_MAX
 from cloudless.core.model import WorkloadSpec
+from cloudless.core.name_patterns import NAME_PATTERN, PLAIN_NAME
 from cloudless.core.text.field_reader import Fields, describe
 
 SHARED_NETWORK = re.compile(rf"[A-Za-z0-9][A-Za-z0-9_.-]{{0,254}}|{NAME_PATTERN.pattern}/{PLAIN_NAME.pattern}")

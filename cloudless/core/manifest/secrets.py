@@ -7,9 +7,9 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 
-from cloudless.core.keys import SECRET_PATTERN
 from cloudless.core.manifest.files import PATH_LENGTH_MAX, is_container_path
 from cloudless.core.model import SecretUse
+from cloudless.core.name_patterns import SECRET_PATTERN
 from cloudless.core.text.field_reader import Fields, quote
 
 _OPTION = re.compile(r"[a-z0-9-]{1,32}\.[A-Za-z0-9_.-]{1,63}")

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import re
 
-from cloudless.core.keys import PLAIN_NAME, PLAIN_NAME_DESCRIPTION
 from cloudless.core.manifest.fields.value_types import TextMap
 from cloudless.core.manifest.names import check_unique_name
 from cloudless.core.model import Volume
 from cloudless.core.model.storage.protection_limits import check_max_lag
+from cloudless.core.name_patterns import PLAIN_NAME, PLAIN_NAME_DESCRIPTION
 from cloudless.core.redaction import is_secret_name
 from cloudless.core.tasks.network_drives import LOCAL, SLOT, find_flags
 from cloudless.core.text.field_reader import Fields, quote

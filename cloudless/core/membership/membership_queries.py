@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from cloudless.core import keys
-from cloudless.core.keys import Kind
 from cloudless.core.model import AutopilotRecord, AutopilotStatus, JoinRecord, ReplacementRecord, Role
 from cloudless.core.state import View
 
@@ -27,13 +26,13 @@ class PendingReplacement:
 
 def autopilot_of(view: View) -> AutopilotRecord:
     """Return the autopilot settings, or the defaults if none are stored."""
-    record = next((entry.record for entry in view.entries_of(Kind.AUTOPILOT).values()), None)
+    record = next((entry.record for entry in view.entries_of(AutopilotRecord).values()), None)
     return record if isinstance(record, AutopilotRecord) else AutopilotRecord()
 
 
 def autopilot_status_of(view: View) -> AutopilotStatus:
     """Return the stored autopilot status, or an empty status if the leader has not written one."""
-    record = next((entry.record for entry in view.entries_of(Kind.AUTOPILOT_STATUS).values()), None)
+    record = next((entry.record for entry in view.entries_of(AutopilotStatus).values()), None)
     return record if isinstance(record, AutopilotStatus) else AutopilotStatus()
 
 
@@ -54,7 +53,7 @@ def joins_of(view: View) -> dict[str, JoinRequest]:
     """Return the pending join requests by coordinator ID."""
     return {
         entry.record.id: JoinRequest(entry.record, entry.create_revision, entry.mod_revision)
-        for entry in view.entries_of(Kind.JOIN).values()
+        for entry in view.entries_of(JoinRecord).values()
         if isinstance(entry.record, JoinRecord)
     }
 
@@ -63,7 +62,7 @@ def replacements_of(view: View) -> dict[str, PendingReplacement]:
     """Return the pending coordinator replacements, keyed by the ID of the old coordinator."""
     return {
         entry.record.id: PendingReplacement(entry.record, entry.mod_revision)
-        for entry in view.entries_of(Kind.REPLACEMENT).values()
+        for entry in view.entries_of(ReplacementRecord).values()
         if isinstance(entry.record, ReplacementRecord)
     }
 
@@ -71,5 +70,5 @@ def replacements_of(view: View) -> dict[str, PendingReplacement]:
 def revision_of(view: View, key: str) -> int:
     """Return the modification revision of the record at `key`, or 0 if the record does not exist."""
     parsed = keys.parse(key)
-    entry = view.entries_of(parsed.kind).get(parsed.parts) if parsed else None
+    entry = view.entries_of(parsed.kind.declaration.record_class).get(parsed.parts) if parsed else None
     return entry.mod_revision if entry else 0

@@ -141,6 +141,7 @@ from cloudless.core.model.task import (
     TaskSpec,
     TaskState,
 )
+from cloudless.core.model.unknown_fields import Record
 from cloudless.core.model.workload import (
     ExecutorKind,
     ImagePullPolicy,
@@ -152,63 +153,6 @@ from cloudless.core.model.workload import (
     WorkloadRecord,
     WorkloadSpec,
 )
-
-Record = (
-    ClusterRecord
-    | CoordinatorRecord
-    | LeaderRecord
-    | Suspicion
-    | AutopilotRecord
-    | AutopilotStatus
-    | SchedulerRecord
-    | JoinRecord
-    | ReplacementRecord
-    | NodeSpec
-    | NodeInfo
-    | NodeStatus
-    | WorkloadRecord
-    | TaskDesired
-    | TaskObserved
-    | EventRecord
-    | RequestRecord
-    | BackupSettings
-    | BackupStatus
-    | StateBackupStatus
-    | AuthorityRecord
-    | TokenRecord
-    | ConsoleSession
-    | OidcProvider
-    | OidcAccount
-    | IdentityRecord
-    | KeyRotationRecord
-    | RevisionRecord
-    | RolloutRecord
-    | RunHistory
-    | NamespaceRecord
-    | NotificationDestination
-    | NotificationStatus
-    | SilenceList
-    | SecretRecord
-    | ConfigRecord
-    | RegistryLogin
-    | IssuedCertificate
-    | OwnCertificate
-    | CertificateIssuer
-    | VolumeRecord
-    | RecoveryKeyRecord
-    | BackupTargetRecord
-    | BackupPolicy
-    | BackupRepository
-    | VolumeStandby
-    | ArtifactRecord
-    | ClaimsMark
-    | NetworkRecord
-    | PublishedConsole
-    | ServiceAddress
-    | ComposeProjectRecord
-    | ReleaseRecord
-)
-"""The union of all record types that can be stored in etcd."""
 
 __all__ = [
     "CAPABILITIES",

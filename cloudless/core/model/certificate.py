@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from cloudless.core.model.secret import SecretVersion
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Evolving, Record
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,7 +53,7 @@ class CertificateOrder(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class IssuedCertificate(Evolving):
+class IssuedCertificate(Record):
     """The certificate that the leader has obtained for a host name.
 
     `issuer` is an ACME directory URL or "internal". `next_key` is the private key for `order`. `duplicates_ms` lists
@@ -75,7 +75,7 @@ class IssuedCertificate(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class OwnCertificate(Evolving):
+class OwnCertificate(Record):
     """A certificate that a user has uploaded for the routes of a namespace."""
 
     namespace: str
@@ -85,7 +85,7 @@ class OwnCertificate(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class CertificateIssuer(Evolving):
+class CertificateIssuer(Record):
     """The private key of the cluster's ACME account or of its internal CA.
 
     `root_pem` is the root certificate of the internal CA.

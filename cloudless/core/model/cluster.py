@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Record
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ClusterRecord(Evolving):
+class ClusterRecord(Record):
     """The cluster's identity, which the first leader writes once.
 
     `id` is a random identifier for users and agents, and differs from etcd's own cluster ID. `feature_level` is the
@@ -34,7 +34,7 @@ class ClusterRecord(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class CoordinatorRecord(Evolving):
+class CoordinatorRecord(Record):
     """The addresses and version of a running coordinator.
 
     The record is attached to the coordinator's session lease, so it is deleted when the coordinator stops. Each address
@@ -55,7 +55,7 @@ class CoordinatorRecord(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class LeaderRecord(Evolving):
+class LeaderRecord(Record):
     """A coordinator's entry in the election queue.
 
     The entry with the lowest create revision belongs to the leader, and that revision is the leader's term.
@@ -66,7 +66,7 @@ class LeaderRecord(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Suspicion(Evolving):
+class Suspicion(Record):
     """A coordinator's report that it has lost contact with the leader of `term`.
 
     The leader is deposed when a majority of the coordinators report this.

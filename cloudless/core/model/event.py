@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Record
 
 DATA_LOSS_EVENTS = frozenset(
     {
@@ -38,7 +38,7 @@ class Severity(Enum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class EventRecord(Evolving):
+class EventRecord(Record):
     """An event that occurred in the cluster.
 
     `kind` is a stable CamelCase name. `subject` identifies the affected object, such as `node/x`, `workload/ns/name` or

@@ -6,11 +6,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Record
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RequestRecord(Evolving):
+class RequestRecord(Record):
     """The stored result of a request that modified the cluster state.
 
     The record is written in the same transaction as the change, so both have the same revision. `fingerprint` is a hash

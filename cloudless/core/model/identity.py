@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Evolving, Record
 
 
 class Role(Enum):
@@ -68,7 +68,7 @@ class Endorsement(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class AuthorityRecord(Evolving):
+class AuthorityRecord(Record):
     """A certificate authority (CA) of the cluster.
 
     `sealed_key` is the private key, encrypted with the cluster key named `sealed_with`. `pin` is the hash of the public
@@ -93,7 +93,7 @@ class AuthorityRecord(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class TokenRecord(Evolving):
+class TokenRecord(Record):
     """A stored join token, which contains a hash of the secret instead of the secret itself.
 
     `secret_hash` is the hexadecimal SHA-256 hash of the ID and the secret. `names` restricts the names that can enroll
@@ -119,7 +119,7 @@ class TokenRecord(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class IdentityRecord(Evolving):
+class IdentityRecord(Record):
     """An enrolled coordinator, agent or user, or a CI credential.
 
     `key_hashes` identifies the identity's public keys, newest first. No other key is accepted for this identity.
@@ -142,6 +142,13 @@ class IdentityRecord(Evolving):
     last_used_at_ms: int = 0
     console_only: bool = False
 
+    @property
+    def kind_name(self) -> str:
+        """The type of the identity in its key. CI credentials have user roles, but are the only type that expires."""
+        if self.expires_at_ms:
+            return "ci"
+        return self.role.name.lower() if self.role in (Role.COORDINATOR, Role.AGENT) else "person"
+
 
 class KeyPhase(Enum):
     """The phase of a cluster key rotation. See `cloudless.core.identity.key_rotation`.
@@ -157,7 +164,7 @@ class KeyPhase(Enum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class KeyRotationRecord(Evolving):
+class KeyRotationRecord(Record):
     """The state of the most recent cluster key rotation.
 
     `key` is the name of the new key. It is empty in the WANTED phase.

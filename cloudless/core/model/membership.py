@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Evolving, Record
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class AutopilotRecord(Evolving):
+class AutopilotRecord(Record):
     """Settings for the autopilot, which manages the cluster's members on the leader.
 
     The defaults apply if the record does not exist. Durations are in seconds, measured on the leader's clock.
@@ -47,7 +47,7 @@ class AutopilotWait(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class AutopilotStatus(Evolving):
+class AutopilotStatus(Record):
     """The autopilot's current action and the conditions that it is waiting for.
 
     The leader of `term` writes the record whenever the status changes. It is stored so that every coordinator can
@@ -66,7 +66,7 @@ class AutopilotStatus(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class JoinRecord(Evolving):
+class JoinRecord(Record):
     """A coordinator's pending request to join the cluster.
 
     The leader deletes the record when the coordinator becomes a voter or stops responding.
@@ -80,7 +80,7 @@ class JoinRecord(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ReplacementRecord(Evolving):
+class ReplacementRecord(Record):
     """An operator's request to permanently replace a dead voter.
 
     `new_id` is the replacement. If it is empty, the next coordinator that requests to join is used. `voters` is the

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from cloudless.core.model.storage.standby import VolumeProtection
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Record
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class NamespaceRecord(Evolving):
+class NamespaceRecord(Record):
     """The settings of one namespace.
 
     A namespace can be used without a record, and no record is stored if all settings have their default values.

@@ -16,7 +16,7 @@ from cloudless.core.model.resources import Resources
 from cloudless.core.model.service import NodeNetwork
 from cloudless.core.model.storage.volume import HeldVolume, TrashedVolume
 from cloudless.core.model.taint import Taint
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Record
 
 NODE_LABEL, HOSTNAME_LABEL = "cloudless.io/node", "cloudless.io/hostname"
 """Built-in labels that contain the ID and the name of each node.
@@ -56,7 +56,7 @@ class Reachability(Enum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class NodeSpec(Evolving):
+class NodeSpec(Record):
     """The desired state of a node, as set by operators.
 
     A node without this record accepts tasks and has no additional labels or taints.
@@ -80,7 +80,7 @@ class NodeSpec(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class NodeInfo(Evolving):
+class NodeInfo(Record):
     """The information that an agent reports about its node.
 
     - `address` is the `host:port` of the agent's gRPC server, which serves task logs.
@@ -128,7 +128,7 @@ class NodeInfo(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class NodeStatus(Evolving):
+class NodeStatus(Record):
     """The reachability of a node, as determined by the leader.
 
     The record is written only when the status changes, and `since_ms` is the time of that change. `reliability` is 1.0

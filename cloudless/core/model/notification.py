@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Evolving, Record
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class NotificationDestination(Evolving):
+class NotificationDestination(Record):
     """A URL that receives notifications, or periodic requests if `heartbeat` is true.
 
     The URL is encrypted with the cluster key `sealed_with`, and the encryption label is the record's etcd key. `uid`
@@ -56,7 +56,7 @@ class NotifiedImage(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class NotificationStatus(Evolving):
+class NotificationStatus(Record):
     """The delivery state of one destination.
 
     `pending_events` contains the text of undelivered events, because the events themselves expire. `event_ids` lists
@@ -92,7 +92,7 @@ class Silence(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SilenceList(Evolving):
+class SilenceList(Record):
     """All silences of the cluster. Each write removes those that have expired."""
 
     silences: tuple[Silence, ...] = ()

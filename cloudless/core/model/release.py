@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Evolving, Record
 from cloudless.core.model.workload import WorkloadRecord
 
 SAFE_RELEASES_LEVEL = "0.12"
@@ -152,7 +152,7 @@ class PulledTag(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ComposeProjectRecord(Evolving):
+class ComposeProjectRecord(Record):
     """The Compose project in a namespace and its retained releases, oldest first. There is at least one release.
 
     `safe_releases` is the default for `safeReleases`. It depends on the feature level of the first deployment.
@@ -166,7 +166,7 @@ class ComposeProjectRecord(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ReleaseRecord(Evolving):
+class ReleaseRecord(Record):
     """All services of one release, sorted by name. A stopped service is stored as it would be after a start.
 
     The specs are pinned to the versions of images, folders, secrets and configs that the release used.

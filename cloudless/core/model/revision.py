@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Record
 from cloudless.core.model.workload import WorkloadSpec
 
 
@@ -31,7 +31,7 @@ class RolloutPhase(Enum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RevisionRecord(Evolving):
+class RevisionRecord(Record):
     """An earlier workload specification whose template has been replaced.
 
     `generation` is the generation of that template. `replaced_at_ms` and `reason` record when and why it was replaced.
@@ -47,7 +47,7 @@ class RevisionRecord(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RolloutRecord(Evolving):
+class RolloutRecord(Record):
     """The state of a workload's latest rollout, which the leader maintains.
 
     - `rollout` is the workload's `rollout_generation` that this record describes.

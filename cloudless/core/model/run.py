@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Evolving, Record
 
 
 class OverlapPolicy(Enum):
@@ -112,7 +112,7 @@ class Run(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RunHistory(Evolving):
+class RunHistory(Record):
     """The recent runs of a workload, oldest first. The record is deleted with the workload.
 
     - `schedule` identifies the cron expression and time zone that are in effect, or is "" if there is none.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Record
 
 COST_LABEL = "cloudless.io/cost"
 """The node label that contains the cost of the node. The number can use any unit that is the same for all nodes."""
@@ -13,7 +13,7 @@ NETWORK_PENALTY_LABEL = "cloudless.io/network-penalty"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SchedulerRecord(Evolving):
+class SchedulerRecord(Record):
     """The weights that the scheduler uses to choose between eligible nodes.
 
     Each weight is between 0 and 1000, and 0 disables the criterion. Each criterion gives a node a penalty between 0 and

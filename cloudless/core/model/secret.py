@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Evolving, Record
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,7 +31,7 @@ class SecretVersion(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SecretRecord(Evolving):
+class SecretRecord(Record):
     """A secret and its retained versions. There is always at least one version.
 
     The last version is the newest. A project rollback moves the restored version to the end.
@@ -96,7 +96,7 @@ class ConfigFile(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RegistryLogin(Evolving):
+class RegistryLogin(Record):
     """The registry credentials for the workloads in `namespace`.
 
     If `namespace` is empty, the login applies to all namespaces that do not have their own login. If `helper` is set,

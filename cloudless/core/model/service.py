@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 from cloudless.core.model.service_fault import ServiceFault
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Evolving, Record
 
 DRAIN_TIMEOUT_S = 30.0
 """The default for `drainTimeout`."""
@@ -147,7 +147,7 @@ def resolve_drain_timeout_s(stored_s: float | None) -> float:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class NetworkRecord(Evolving):
+class NetworkRecord(Record):
     """The cluster's settings for service addresses, proxies and certificates.
 
     Service addresses are allocated from `service_range`. Hosts in `trusted_ranges` can reach private ports, just like
@@ -203,7 +203,7 @@ class NodeNetwork(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ServiceAddress(Evolving):
+class ServiceAddress(Record):
     """The service address that the leader has allocated to a workload.
 
     `released_at_ms` is the time at which the workload stopped needing the address, or 0 if the address is in use.
@@ -216,7 +216,7 @@ class ServiceAddress(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ClaimsMark(Evolving):
+class ClaimsMark(Record):
     """A marker record that is written whenever a workload claims a host name, a port or an alias.
 
     Only the revision of the record is used.

@@ -22,7 +22,7 @@ from cloudless.core.model.secret import ConfigFile, SecretUse
 from cloudless.core.model.security import SecurityContext
 from cloudless.core.model.storage.standby import VolumeFence
 from cloudless.core.model.storage.volume import Volume
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Evolving, Record
 from cloudless.core.model.workload import ExecutorKind, ImagePullPolicy, KillMode, RestartPolicy
 
 
@@ -122,7 +122,7 @@ class PrefetchStatus(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class TaskDesired(Evolving):
+class TaskDesired(Record):
     """The desired state and node assignment of a task, as decided by the leader.
 
     - `slot` is the zero-based index of the replica that the task fills.
@@ -209,7 +209,7 @@ class CrashHistory(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class TaskObserved(Evolving):
+class TaskObserved(Record):
     """The agent's latest status report for a task.
 
     `sequence` is incremented with every report for the task, so that a delayed report cannot overwrite a newer report.

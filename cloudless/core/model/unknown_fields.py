@@ -19,3 +19,8 @@ class Evolving:
     """
 
     unknown_fields: bytes = field(default=b"", repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Record(Evolving):
+    """A value that is stored under its own etcd key. `core.record_kinds` declares each subclass."""

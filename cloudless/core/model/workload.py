@@ -22,7 +22,7 @@ from cloudless.core.model.security import SecurityContext
 from cloudless.core.model.service import ServiceSpec
 from cloudless.core.model.start_order import StartAfter
 from cloudless.core.model.storage.volume import Volume
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Evolving, Record
 
 
 class ExecutorKind(Enum):
@@ -163,7 +163,7 @@ class WorkloadSpec(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class WorkloadRecord(Evolving):
+class WorkloadRecord(Record):
     """The stored record of a workload.
 
     `uid` distinguishes a workload from an earlier workload with the same name. `generation` is incremented with each

@@ -15,7 +15,6 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import TYPE_CHECKING, NamedTuple
 
 from cloudless.core import keys
-from cloudless.core.keys import Kind
 from cloudless.core.model import ServiceAddress
 from cloudless.core.network.settings import LEVEL, network_of
 from cloudless.core.plan import Change, Precondition, PutRecord
@@ -39,7 +38,7 @@ class AddressPlan(NamedTuple):
 
 def find_address(view: View, namespace: str, name: str) -> str:
     """Return the workload's service address, or "" if it has none."""
-    entry = view.entries_of(Kind.SERVICE_ADDRESS).get((namespace, name))
+    entry = view.entries_of(ServiceAddress).get((namespace, name))
     record = entry.record if entry else None
     return record.address if isinstance(record, ServiceAddress) and not record.released_at_ms else ""
 
@@ -85,7 +84,7 @@ def _list_records(view: View) -> list[ServiceAddress]:
 
     If two records have the same address, the older record keeps it.
     """
-    entries = sorted(view.entries_of(Kind.SERVICE_ADDRESS).values(), key=lambda entry: (entry.mod_revision, entry.key))
+    entries = sorted(view.entries_of(ServiceAddress).values(), key=lambda entry: (entry.mod_revision, entry.key))
     return [entry.record for entry in entries if isinstance(entry.record, ServiceAddress)]
 
 
@@ -133,7 +132,7 @@ def _delete(view: View, record: ServiceAddress) -> Change:
 
 def _unchanged(view: View, record: ServiceAddress) -> Precondition:
     key = keys.service_address(record.namespace, record.name)
-    existing = view.entries_of(Kind.SERVICE_ADDRESS).get((record.namespace, record.name)) or view.quarantined.get(key)
+    existing = view.entries_of(ServiceAddress).get((record.namespace, record.name)) or view.quarantined.get(key)
     return Precondition(key, existing.mod_revision if existing else 0)
 
 

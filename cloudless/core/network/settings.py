@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cloudless.core.keys import Kind
 from cloudless.core.model import NetworkRecord
 
 if TYPE_CHECKING:
@@ -18,7 +17,7 @@ LOAD_BALANCER_LEVEL = "0.7"
 
 def network_of(view: View) -> NetworkRecord:
     """Return the stored network settings, or the defaults."""
-    record = next((entry.record for entry in view.entries_of(Kind.NETWORK).values()), None)
+    record = next((entry.record for entry in view.entries_of(NetworkRecord).values()), None)
     return record if isinstance(record, NetworkRecord) else NetworkRecord()
 
 

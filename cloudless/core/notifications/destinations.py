@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import re
 
-from cloudless.core import keys
-from cloudless.core.keys import Kind
 from cloudless.core.model import NotificationDestination, NotificationStatus
+from cloudless.core.name_patterns import PLAIN_NAME, PLAIN_NAME_DESCRIPTION
 from cloudless.core.state.cluster_view import View
 from cloudless.errors import InvalidSpec, NotFound, Problem
 
@@ -16,13 +15,13 @@ URL_LENGTH_MAX = 4096
 
 
 def find_destination(view: View, name: str) -> NotificationDestination | None:
-    entry = view.entries_of(Kind.NOTIFICATION_DESTINATION).get((name,))
+    entry = view.entries_of(NotificationDestination).get((name,))
     return entry.record if entry is not None and isinstance(entry.record, NotificationDestination) else None
 
 
 def get_destination(view: View, name: str) -> NotificationDestination:
     if (destination := find_destination(view, name)) is None:
-        shown = f" {name}" if keys.PLAIN_NAME.fullmatch(name) else ""  # an invalid name may be a secret URL
+        shown = f" {name}" if PLAIN_NAME.fullmatch(name) else ""  # an invalid name may be a secret URL
         raise NotFound(
             f"the notification destination{shown} does not exist",
             hint="run `cloudless notify list` to see the available names",
@@ -31,11 +30,11 @@ def get_destination(view: View, name: str) -> NotificationDestination:
 
 
 def list_destinations(view: View) -> list[NotificationDestination]:
-    return [get_destination(view, name) for (name,) in sorted(view.entries_of(Kind.NOTIFICATION_DESTINATION))]
+    return [get_destination(view, name) for (name,) in sorted(view.entries_of(NotificationDestination))]
 
 
 def status_of(view: View, name: str) -> NotificationStatus:
-    entry = view.entries_of(Kind.NOTIFICATION_STATUS).get((name,))
+    entry = view.entries_of(NotificationStatus).get((name,))
     return entry.record if entry is not None and isinstance(entry.record, NotificationStatus) else NotificationStatus()
 
 
@@ -46,8 +45,8 @@ def is_paused(view: View) -> bool:
 def check_destination(name: str, url: str, *, heartbeat: bool) -> None:
     """Raise InvalidSpec if the name or the general form of the URL is invalid. The error quotes neither value."""
     problems = []
-    if not keys.PLAIN_NAME.fullmatch(name):
-        problems.append(Problem("name", f"must be {keys.PLAIN_NAME_DESCRIPTION}"))
+    if not PLAIN_NAME.fullmatch(name):
+        problems.append(Problem("name", f"must be {PLAIN_NAME_DESCRIPTION}"))
     if len(url) > URL_LENGTH_MAX or not url.isprintable():
         problems.append(Problem("url", f"must be one line of at most {URL_LENGTH_MAX} characters"))
     elif heartbeat and not re.fullmatch(r"https?://[^/?#\s]\S*", url):

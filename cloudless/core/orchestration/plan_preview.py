@@ -12,15 +12,14 @@ from dataclasses import dataclass
 from typing import Any, cast
 
 from cloudless.core import keys
-from cloudless.core.keys import Kind
-from cloudless.core.model import Desired, RolloutRecord, TaskDesired, WorkloadRecord
+from cloudless.core.model import Desired, Record, RolloutRecord, TaskDesired, WorkloadRecord
 from cloudless.core.orchestration.revisions import SpecChange
 from cloudless.core.orchestration.status_summary import stored_downtimes
 from cloudless.core.orchestration.workload_planner import OrchestrationPlan, WorkloadPlan, plan_workloads
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.scheduling import FreeCapacity
 from cloudless.core.state.cluster_view import View, Workload
-from cloudless.core.state.store_events import StoredEntry
+from cloudless.core.state.store_events import R, StoredEntry
 
 Ref = tuple[str, str]
 
@@ -72,16 +71,16 @@ class _OverlayView:
         self.workloads: Mapping[Ref, Workload] = dict(view.workloads) | {
             (record.namespace, record.name): self._as_workload(record) for record in self.changed_records
         }
-        self._entries: dict[Kind, dict[tuple[str, ...], StoredEntry]] = {Kind.REVISION: {}, Kind.ROLLOUT: {}}
+        self._entries: dict[type[Record], dict[tuple[str, ...], StoredEntry[Any]]] = {}
         for change in changed:
             self._apply_puts(change.puts)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._view, name)
 
-    def entries_of(self, kind: Kind) -> Mapping[tuple[str, ...], StoredEntry]:
-        overrides = self._entries.get(kind)
-        return {**self._view.entries_of(kind), **overrides} if overrides else self._view.entries_of(kind)
+    def entries_of(self, record_class: type[R]) -> Mapping[tuple[str, ...], StoredEntry[R]]:
+        stored, overrides = self._view.entries_of(record_class), self._entries.get(record_class)
+        return {**stored, **overrides} if overrides else stored
 
     def apply_rollout_writes(self, plan: OrchestrationPlan) -> bool:
         """Apply a plan's rollout updates to the simulated cluster state of a dry run. Return whether the plan contained
@@ -96,7 +95,8 @@ class _OverlayView:
             parsed = keys.parse(put.key)
             assert parsed is not None, f"unrecognized store key: {put.key}"
             revision = self._view.revision
-            self._entries[parsed.kind][parsed.parts] = StoredEntry(put.key, parsed, put.record, revision, revision, 0)
+            entries = self._entries.setdefault(type(put.record), {})
+            entries[parsed.parts] = StoredEntry(put.key, parsed, put.record, revision, revision, 0)
 
     def _as_workload(self, record: WorkloadRecord) -> Workload:
         existing = self._view.workloads.get((record.namespace, record.name))

@@ -15,8 +15,15 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from cloudless.core import keys
-from cloudless.core.keys import Kind
-from cloudless.core.model import RevisionRecord, RolloutPhase, RolloutRecord, TaskSpec, WorkloadRecord, WorkloadSpec
+from cloudless.core.model import (
+    RevisionRecord,
+    RolloutPhase,
+    RolloutRecord,
+    RunHistory,
+    TaskSpec,
+    WorkloadRecord,
+    WorkloadSpec,
+)
 from cloudless.core.plan import PutRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.task_template import build_task_spec, same_task_template, with_template
@@ -137,7 +144,7 @@ def _change_template(
 
 def find_revision(view: View, record: WorkloadRecord, generation: int) -> RevisionRecord | None:
     """Return the stored template of an earlier generation, or None if it is not in the history."""
-    stored = view.entries_of(Kind.REVISION).get((record.namespace, record.name, str(generation)))
+    stored = view.entries_of(RevisionRecord).get((record.namespace, record.name, str(generation)))
     value = stored.record if stored is not None else None
     if isinstance(value, RevisionRecord) and value.workload_uid == record.uid:
         return value
@@ -157,7 +164,7 @@ def find_rollout(view: View, record: WorkloadRecord) -> StoredRollout | None:
 
     The record describes the previous rollout until the leader has written one for the newest rollout.
     """
-    stored = view.entries_of(Kind.ROLLOUT).get((record.namespace, record.name))
+    stored = view.entries_of(RolloutRecord).get((record.namespace, record.name))
     value = stored.record if stored is not None else None
     if stored is not None and isinstance(value, RolloutRecord) and value.workload_uid == record.uid:
         return StoredRollout(value, stored.mod_revision)
@@ -190,9 +197,9 @@ def related_keys(view: View, record: WorkloadRecord) -> tuple[str, ...]:
     """
     namespace, name = record.namespace, record.name
     revisions = (keys.revision(namespace, name, generation) for generation in record.history)
-    rollout = (keys.rollout(namespace, name),) if (namespace, name) in view.entries_of(Kind.ROLLOUT) else ()
+    rollout = (keys.rollout(namespace, name),) if (namespace, name) in view.entries_of(RolloutRecord) else ()
     runs = keys.runs(namespace, name)
-    has_runs = (namespace, name) in view.entries_of(Kind.RUNS) or runs in view.quarantined
+    has_runs = (namespace, name) in view.entries_of(RunHistory) or runs in view.quarantined
     return (*revisions, *rollout, *([runs] if has_runs else []))
 
 

@@ -381,7 +381,7 @@ def _write_status(view: View, workload: Workload, status: RolloutRecord, stamp: 
     """
     record = workload.record
     key = keys.rollout(record.namespace, record.name)
-    existing = view.entries_of(keys.Kind.ROLLOUT).get((record.namespace, record.name))
+    existing = view.entries_of(RolloutRecord).get((record.namespace, record.name))
     return Change(
         puts=(PutRecord(key, replace(status, term=stamp.term, at_ms=stamp.now_ms)),),
         preconditions=(

@@ -24,8 +24,7 @@ import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from cloudless.core.keys import Kind
-from cloudless.core.model import RestartPolicy, TaskState, WorkloadRecord
+from cloudless.core.model import RestartPolicy, RevisionRecord, TaskState, WorkloadRecord
 from cloudless.core.orchestration.condition_evictions import UNAFFECTED, Eviction, plan_eviction, runtime_grace_s
 from cloudless.core.orchestration.node_downtime import node_downtime_s, return_grace_s, runtime_downtime_s
 from cloudless.core.orchestration.readiness import available_in_s
@@ -246,7 +245,7 @@ def _precedes_retry(view: View, record: WorkloadRecord, task: Task) -> bool:
     if not (is_retried and is_reused and record.history):
         return False
     # The newest revision was written by the change that started the current rollout.
-    revision = view.entries_of(Kind.REVISION).get((record.namespace, record.name, str(record.history[-1])))
+    revision = view.entries_of(RevisionRecord).get((record.namespace, record.name, str(record.history[-1])))
     return revision is not None and task.observed_revision <= revision.mod_revision
 
 

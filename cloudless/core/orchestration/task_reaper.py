@@ -87,9 +87,9 @@ def plan_event_reap(view: View, now_ms: int, keep: int = 5_000) -> tuple[Change,
 
 def _select_queued_events(view: View, event_ids: set[str]) -> set[str]:
     """Return the events that every notification destination has queued or received."""
-    for name, destination in view.entries_of(keys.Kind.NOTIFICATION_DESTINATION).items():
+    for name, destination in view.entries_of(NotificationDestination).items():
         if isinstance(destination.record, NotificationDestination) and not destination.record.heartbeat:
-            status = view.entries_of(keys.Kind.NOTIFICATION_STATUS).get(name)
+            status = view.entries_of(NotificationStatus).get(name)
             if status is None or not isinstance(status.record, NotificationStatus):
                 return set()
             event_ids = event_ids.intersection(status.record.event_ids)

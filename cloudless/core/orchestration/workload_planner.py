@@ -15,7 +15,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core import keys
-from cloudless.core.model import RolloutPhase, WorkloadMode, WorkloadSpec
+from cloudless.core.model import RolloutPhase, VolumeStandby, WorkloadMode, WorkloadSpec
 from cloudless.core.orchestration.condition_evictions import describe_condition
 from cloudless.core.orchestration.groups.group_placement import evict_separated_tasks
 from cloudless.core.orchestration.node_downtime import REMOVED_S, describe_downtime, node_downtime_s
@@ -122,7 +122,7 @@ def sort_by_priority(view: View, refs: Iterable[tuple[str, str]]) -> list[tuple[
 
     Within a priority, workloads that have failed over come first, so that they get the resources reserved for them.
     """
-    if view.entries_of(keys.Kind.VOLUME_STANDBY):
+    if view.entries_of(VolumeStandby):
         refs = sorted(refs, key=lambda ref: not has_failed_over(view, *ref))
     return sorted(dict.fromkeys(refs), key=lambda ref: -priority_of(view, ref))
 

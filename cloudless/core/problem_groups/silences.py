@@ -6,7 +6,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from cloudless.core.cluster_problem import CRITICAL, ClusterProblem
-from cloudless.core.keys import Kind
 from cloudless.core.model import Silence, SilenceList
 from cloudless.core.problem_groups.faults import is_worse, key_of
 from cloudless.core.problem_groups.grouping import ProblemGroup
@@ -24,7 +23,7 @@ OUTAGES_MAX = 2000
 
 def read_silences(view: View, now_ms: int) -> SilenceList:
     """Return the stored record without the silences that have expired."""
-    entry = view.entries_of(Kind.SILENCES).get(())
+    entry = view.entries_of(SilenceList).get(())
     stored = entry.record if entry is not None and isinstance(entry.record, SilenceList) else SilenceList()
     return replace(stored, silences=tuple(silence for silence in stored.silences if silence.until_ms > now_ms))
 

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from cloudless.core.external_access.routes import list_routes
-from cloudless.core.keys import Kind
 from cloudless.core.model import FailoverMode, TaskDesired, VolumeRecord
 from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.catalog import join_names
@@ -119,7 +118,7 @@ class ContentsIndex:
     @cached_property
     def _volumes_by_node(self) -> dict[str, list[VolumeRecord]]:
         volumes: dict[str, list[VolumeRecord]] = {}
-        for entry in self._view.entries_of(Kind.VOLUME).values():
+        for entry in self._view.entries_of(VolumeRecord).values():
             if isinstance(entry.record, VolumeRecord):
                 volumes.setdefault(entry.record.node_id, []).append(entry.record)
         return volumes

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.core.cluster_problem import ClusterProblem
-from cloudless.core.keys import Kind
 from cloudless.core.model import NotificationStatus
 from cloudless.core.problem_actions import build_action
 from cloudless.core.problems.catalog import build_problem
@@ -15,7 +14,7 @@ NOTIFICATION_FAILING = "notification-failing"
 
 
 def find_notification_problems(view: View) -> Iterator[ClusterProblem]:
-    for (name,), entry in sorted(view.entries_of(Kind.NOTIFICATION_STATUS).items()):
+    for (name,), entry in sorted(view.entries_of(NotificationStatus).items()):
         if isinstance(status := entry.record, NotificationStatus) and status.last_error:
             test, add = build_action("notify test", name=name), build_action("notify add", name=name, arguments="")
             yield build_problem(

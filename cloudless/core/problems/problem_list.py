@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core.cluster_problem import WARNING, ClusterProblem
-from cloudless.core.keys import Kind
+from cloudless.core.model import PublishedConsole, RecoveryKeyRecord, RunHistory
 from cloudless.core.model.node_condition import DISK_PRESSURE, INODE_PRESSURE, SHUTTING_DOWN
 from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.status_summary import stored_downtimes
@@ -93,7 +93,7 @@ def find_workload_problems(
 
     problems = [problem for ref in refs for problem in guard.run(analyze_workload, ref)]
     problems += suspects.mixed_versions
-    if view.entries_of(Kind.RUNS):
+    if view.entries_of(RunHistory):
         from cloudless.core.problems.run_problems import find_run_problems
 
         problems += guard.run(find_run_problems, view, suspects.blockers, now_ms)
@@ -164,7 +164,7 @@ def list_problems(
     ]
     problems = guard.run(link_workload_causes, view, problems) or problems
     problems += guard.run(find_route_problems, view, problems, now_ms, may_see, observed.self_reported)
-    if view.entries_of(Kind.PUBLISHED_CONSOLE) and not restricted:
+    if view.entries_of(PublishedConsole) and not restricted:
         from cloudless.core.problems.console_problems import find_console_problems
 
         problems += guard.run(find_console_problems, view, now_ms)
@@ -176,7 +176,7 @@ def list_problems(
 
 
 def _find_volume_backup_problems(view: View, now_ms: int, may_see: Callable[[str], bool]) -> list[ClusterProblem]:
-    if not view.entries_of(Kind.RECOVERY_KEY):  # a cluster without volume backups does not load their code
+    if not view.entries_of(RecoveryKeyRecord):  # a cluster without volume backups does not load their code
         return []
     from cloudless.core.problems.restore_problems import find_restore_problems
     from cloudless.core.problems.volume_backup_problems import find_volume_backup_problems

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator, Sequence
 
 from cloudless.core.cluster_problem import ERROR, WARNING, ClusterProblem
 from cloudless.core.compose_labels import SERVICE_ANNOTATION
-from cloudless.core.keys import Kind
 from cloudless.core.model import (
     AutoRollback,
     AutoRollbackState,
@@ -41,7 +40,7 @@ def find_release_problems(view: View, may_see: Callable[[str], bool]) -> Iterato
         if may_see(project.namespace) and (problem := _find_release_problem(view, project)):
             covered.update(problem.workloads)
             yield problem
-    rollouts = (entry.record for entry in view.entries_of(Kind.ROLLOUT).values())
+    rollouts = (entry.record for entry in view.entries_of(RolloutRecord).values())
     refs = [(r.namespace, r.workload) for r in rollouts if isinstance(r, RolloutRecord) and _has_failed(r)]
     for ref in sorted(refs):
         is_listed = ref in view.workloads and may_see(ref[0]) and "/".join(ref) not in covered

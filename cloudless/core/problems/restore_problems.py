@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from cloudless.core.cluster_problem import ERROR, WARNING, ClusterProblem
-from cloudless.core.keys import Kind
 from cloudless.core.model import RestorePhase, VolumeRecord
 from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.catalog import build_problem
@@ -15,7 +14,7 @@ from cloudless.core.volumes.restore_state import build_retry_action, is_data_ava
 
 
 def find_restore_problems(view: View, may_see: Callable[[str], bool]) -> Iterator[ClusterProblem]:
-    for entry in view.entries_of(Kind.VOLUME).values():
+    for entry in view.entries_of(VolumeRecord).values():
         record = entry.record
         if not isinstance(record, VolumeRecord) or (restore := record.restore) is None or not may_see(record.namespace):
             continue

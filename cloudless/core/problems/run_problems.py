@@ -6,8 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.external_access.host_port_conflicts import matches_placement
-from cloudless.core.keys import Kind
-from cloudless.core.model import WorkloadRecord
+from cloudless.core.model import RunHistory, WorkloadRecord
 from cloudless.core.model.run import Run, RunState
 from cloudless.core.orchestration.runs import status
 from cloudless.core.orchestration.runs.due_times import CLOCK_ERROR_MS
@@ -30,7 +29,7 @@ STALL_MIN_MS = 300_000
 
 
 def find_run_problems(view: View, blockers: Blockers, now_ms: int) -> Iterator[ClusterProblem]:
-    for namespace, name in sorted(view.entries_of(Kind.RUNS)):
+    for namespace, name in sorted(view.entries_of(RunHistory)):
         workload = view.workloads.get((namespace, name))
         if workload is not None and workload.record.spec.replicas and not workload.record.deleted_at_ms:
             yield from filter(None, _RunAnalysis(view, workload.record, blockers, now_ms).list_findings())

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from cloudless.core.keys import Kind
 from cloudless.core.model import VolumeRecord, VolumeStandby
 from cloudless.core.state.cluster_view import Task, View
 
@@ -31,8 +30,8 @@ def has_failed_over(view: View, namespace: str, workload: str) -> bool:
 
 
 def _list_complete_standbys(view: View) -> Iterator[tuple[VolumeRecord, VolumeStandby]]:
-    for ref, entry in view.entries_of(Kind.VOLUME_STANDBY).items():
-        stored = view.entries_of(Kind.VOLUME).get(ref)
+    for ref, entry in view.entries_of(VolumeStandby).items():
+        stored = view.entries_of(VolumeRecord).get(ref)
         match stored.record if stored is not None else None, entry.record:
             case VolumeRecord() as volume, VolumeStandby() as standby:
                 if standby.snapshot_id and standby.source_id == volume.id:

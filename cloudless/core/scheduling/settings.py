@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from cloudless.core.keys import Kind
 from cloudless.core.model import SchedulerRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.errors import Problem
@@ -18,7 +17,7 @@ The minimum gives a reconnected agent time to report its tasks (see `orchestrati
 
 def get_scheduler_settings(view: View) -> SchedulerRecord:
     """Return the stored scheduler settings, or the defaults if none are stored."""
-    record = next((entry.record for entry in view.entries_of(Kind.SCHEDULER).values()), None)
+    record = next((entry.record for entry in view.entries_of(SchedulerRecord).values()), None)
     return record if isinstance(record, SchedulerRecord) else SchedulerRecord()
 
 

@@ -9,8 +9,9 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 
 from cloudless.core import keys
-from cloudless.core.keys import SECRET_PATTERN, Kind
+from cloudless.core.keys import Kind
 from cloudless.core.model import SecretRecord, SecretVersion
+from cloudless.core.name_patterns import SECRET_PATTERN
 from cloudless.core.secret_size_limits import LIMITS
 from cloudless.core.secrets.references import find_versions
 from cloudless.core.state.cluster_view import View
@@ -40,7 +41,7 @@ def key_of(kind: Kind, namespace: str, name: str) -> str:
 
 
 def find_secret(view: View, namespace: str, name: str, kind: Kind = Kind.SECRET) -> StoredSecret | None:
-    stored = view.entries_of(kind).get((namespace, name))
+    stored = view.entries_of(kind.declaration.record_class).get((namespace, name))
     if stored is None or not isinstance(stored.record, SecretRecord) or not stored.record.versions:
         return None
     return StoredSecret(stored.record, stored.mod_revision)
@@ -61,7 +62,7 @@ def require_readable(view: View, namespace: str, name: str, kind: Kind = Kind.SE
 
 def list_secrets(view: View, namespace: str = "", kind: Kind = Kind.SECRET) -> Iterator[StoredSecret]:
     """Yield the secrets or configs of a namespace in sorted order. An empty `namespace` selects all namespaces."""
-    for record_namespace, name in sorted(view.entries_of(kind)):
+    for record_namespace, name in sorted(view.entries_of(kind.declaration.record_class)):
         if (
             namespace in ("", record_namespace)
             and (stored := find_secret(view, record_namespace, name, kind)) is not None
@@ -74,7 +75,7 @@ def encryption_label(namespace: str, name: str, number: int) -> str:
 
     The string binds the ciphertext to that version of the secret.
     """
-    return f"secret/{namespace}/{name}/{number}"
+    return Kind.SECRET.declaration.build_label(namespace, name, number=number)
 
 
 def require_valid_name(name: str) -> None:

@@ -10,8 +10,15 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from cloudless.core.keys import Kind
-from cloudless.core.model import ExecutorKind, ImagePullPolicy, TaskSpec, VolumeRecord, WorkloadRecord, WorkloadSpec
+from cloudless.core.model import (
+    ExecutorKind,
+    ImagePullPolicy,
+    TaskSpec,
+    VolumeRecord,
+    VolumeStandby,
+    WorkloadRecord,
+    WorkloadSpec,
+)
 from cloudless.core.model.storage.standby_download import StandbyDownload
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.registry_digests import build_reference, get_pull_policy
@@ -23,7 +30,7 @@ from cloudless.core.volumes.volume_lookup import find_move, find_volume
 def map_takeovers(view: View) -> dict[str, list[VolumeRecord]]:
     """Return the protected volumes that each node must be ready to take over."""
     takeovers: dict[str, list[VolumeRecord]] = {}
-    for namespace, name in sorted(view.entries_of(Kind.VOLUME_STANDBY)):
+    for namespace, name in sorted(view.entries_of(VolumeStandby)):
         if (stored := find_volume(view, namespace, name)) is not None:
             for target in (find_standby(view, stored.record), find_move(stored.record)):
                 if target is not None and target.node_id:

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from cloudless.core.keys import Kind
 from cloudless.core.model import HeldVolume, TaskState, VolumeProtection, VolumeRecord, VolumeStandby
 from cloudless.core.model.node_condition import find_shutdown
 from cloudless.core.orchestration.volumes.colocation import partition_colocated_names
@@ -83,7 +82,7 @@ def list_namespace_groups(view: View, namespace: str) -> list[VolumeGroup]:
 
 
 def list_volume_records(view: View) -> list[VolumeRecord]:
-    records = (entry.record for _, entry in sorted(view.entries_of(Kind.VOLUME).items()))
+    records = (entry.record for _, entry in sorted(view.entries_of(VolumeRecord).items()))
     return [record for record in records if isinstance(record, VolumeRecord)]
 
 

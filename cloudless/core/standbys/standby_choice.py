@@ -6,7 +6,6 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
-from cloudless.core.keys import Kind
 from cloudless.core.model import NodeInfo, Resources, VolumeStandby
 from cloudless.core.model.node_condition import POOL_FULL
 from cloudless.core.orchestration.restores.destination import REASONS_MAX, build_dependent_requests
@@ -85,7 +84,7 @@ def _rank_nodes(view: View, group: VolumeGroup, avoid: Collection[str]) -> list[
     infos = {node_id: node.info for node_id, node in view.nodes.items() if node.info is not None}
     primary = infos.pop(group.node_id, None)
     zone = (primary.region, primary.zone) if primary is not None else None
-    records = (entry.record for entry in view.entries_of(Kind.VOLUME_STANDBY).values())
+    records = (entry.record for entry in view.entries_of(VolumeStandby).values())
     counts = Counter(
         record.node_id for record in records if isinstance(record, VolumeStandby) and record.source_id not in group.ids
     )

@@ -11,7 +11,6 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.core import keys
-from cloudless.core.keys import Kind
 from cloudless.core.model import RetiredStandby, SwitchKind, VolumeRecord, VolumeStandby
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.standbys.groups import VolumeGroup
@@ -22,13 +21,13 @@ from cloudless.core.volumes.volume_lookup import find_volume
 
 
 def list_standbys(view: View) -> list[VolumeStandby]:
-    records = (entry.record for _, entry in sorted(view.entries_of(Kind.VOLUME_STANDBY).items()))
+    records = (entry.record for _, entry in sorted(view.entries_of(VolumeStandby).items()))
     return [record for record in records if isinstance(record, VolumeStandby)]
 
 
 def build_current_standby(view: View, record: VolumeRecord) -> VolumeStandby:
     """Return the stored standby of a volume's current directory, or a new record without a node."""
-    entry = view.entries_of(Kind.VOLUME_STANDBY).get((record.namespace, record.name))
+    entry = view.entries_of(VolumeStandby).get((record.namespace, record.name))
     if entry is None or not isinstance(entry.record, VolumeStandby):
         return VolumeStandby(namespace=record.namespace, name=record.name, source_id=record.id)
     if entry.record.source_id == record.id:
@@ -147,7 +146,7 @@ def write_standbys(view: View, standbys: Iterable[VolumeStandby], reason: str) -
 
 
 def build_standby_precondition(view: View, namespace: str, name: str) -> Precondition:
-    entry = view.entries_of(Kind.VOLUME_STANDBY).get((namespace, name))
+    entry = view.entries_of(VolumeStandby).get((namespace, name))
     return Precondition(keys.volume_standby(namespace, name), entry.mod_revision if entry is not None else 0)
 
 

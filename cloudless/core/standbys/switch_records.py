@@ -8,7 +8,6 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.core import keys
-from cloudless.core.keys import Kind
 from cloudless.core.model import (
     BackupRepository,
     SwitchKind,
@@ -33,7 +32,7 @@ FAILOVERS_MAX = 20
 def list_active_switches(view: View) -> list[VolumeGroup]:
     """Return the volumes of each active switch."""
     switches: dict[tuple[str, str], list[StoredVolume]] = {}
-    for _, entry in sorted(view.entries_of(Kind.VOLUME).items()):
+    for _, entry in sorted(view.entries_of(VolumeRecord).items()):
         record = entry.record
         if isinstance(record, VolumeRecord) and (switch := find_switch(record)) is not None:
             switches.setdefault((record.namespace, switch.order), []).append(StoredVolume(record, entry.mod_revision))
@@ -155,7 +154,7 @@ def _give_up_tasks(view: View, group: VolumeGroup, now_ms: int) -> Change:
 def _move_backups(view: View, group: VolumeGroup) -> Change:
     new_ids = {record.id: get_switch(record).id for record in group.records}
     puts, preconditions = [], []
-    for _, entry in sorted(view.entries_of(Kind.BACKUP_REPOSITORY).items()):
+    for _, entry in sorted(view.entries_of(BackupRepository).items()):
         if isinstance(entry.record, BackupRepository) and entry.record.volume_id in new_ids:
             puts.append(PutRecord(entry.key, replace(entry.record, volume_id=new_ids[entry.record.volume_id])))
             preconditions.append(Precondition(entry.key, entry.mod_revision))

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from cloudless.core import keys
 from cloudless.core.model import RetiredStandby, VolumeRecord, VolumeStandby
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change
 from cloudless.core.standbys.standby_records import is_only_data, list_standbys, write_standbys
 from cloudless.core.state.cluster_view import View
@@ -28,7 +28,7 @@ def plan_standby_recovery(view: View, found: RetiredStandby, label: str) -> Chan
     """Record a snapshot that would otherwise be deleted. Return None if the snapshot is not the only remaining data."""
     node_id, _, full_name = label.partition("/")
     namespace, _, name = full_name.partition("/")
-    is_valid = keys.NAME_PATTERN.fullmatch(namespace) and is_valid_name(name)
+    is_valid = NAME_PATTERN.fullmatch(namespace) and is_valid_name(name)
     if node_id != found.node_id or not is_valid or not is_only_data(view, found.source_id):
         return None
     existing = (standby for standby in list_standbys(view) if (standby.namespace, standby.name) == (namespace, name))

@@ -10,7 +10,6 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
-from cloudless.core.keys import Kind
 from cloudless.core.model import (
     HOSTNAME_LABEL,
     NODE_LABEL,
@@ -37,7 +36,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.model.node import REBOOT_LABEL
 from cloudless.core.model.node_condition import RUNTIME_FAILURES
-from cloudless.core.state.store_events import StoredEntry
+from cloudless.core.state.store_events import R, StoredEntry
 from cloudless.core.tasks.state_transitions import is_final
 
 
@@ -242,10 +241,10 @@ class View(Protocol):
         """
         ...
 
-    def entries_of(self, kind: Kind) -> Mapping[tuple[str, ...], StoredEntry]:
+    def entries_of(self, record_class: type[R]) -> Mapping[tuple[str, ...], StoredEntry[R]]:
         """Return all stored records of one kind. The result is keyed by the identifiers in each record's store key.
 
-        Use this method for kinds that have no dedicated index.
+        Nodes, workloads, tasks, events, the cluster, coordinators and the election have only their dedicated indexes.
         """
         ...
 
@@ -264,6 +263,18 @@ class View(Protocol):
     def suspicions(self, term: int) -> Mapping[str, Suspicion]:
         """Return the coordinators that have reported the leader of `term` as unreachable, keyed by ID."""
         ...
+
+
+def find_record(view: View, record_class: type[R], *parts: str) -> R | None:
+    """Return the record with the given key components, or None."""
+    entry = view.entries_of(record_class).get(parts)
+    return entry.record if entry is not None else None
+
+
+def list_records(view: View, record_class: type[R]) -> list[R]:
+    """Return all records of one kind, sorted by their key components."""
+    entries = view.entries_of(record_class)
+    return [entries[parts].record for parts in sorted(entries)]
 
 
 def find_runtime_failure(view: View, task: Task) -> NodeCondition | None:

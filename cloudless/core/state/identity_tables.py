@@ -5,7 +5,7 @@ The state machine stores each record with its modification revision.
 
 from __future__ import annotations
 
-from cloudless.core.model import AuthorityRecord, IdentityRecord, TokenRecord
+from cloudless.core.model import AuthorityRecord, IdentityRecord, Record, TokenRecord
 from cloudless.core.state.cluster_view import Authority, Enrolment, Token
 from cloudless.core.state.store_events import StoredEntry
 
@@ -18,7 +18,7 @@ class TrustTables:
         self.tokens: dict[str, Token] = {}
         self.identities: dict[tuple[str, str], Enrolment] = {}
 
-    def index(self, entry: StoredEntry) -> None:
+    def index(self, entry: StoredEntry[Record]) -> None:
         match entry.record:
             case AuthorityRecord() as authority:
                 self.authorities[authority.id] = Authority(authority, entry.mod_revision)
@@ -28,7 +28,7 @@ class TrustTables:
                 kind, name = entry.parsed.parts
                 self.identities[kind, name] = Enrolment(identity, entry.mod_revision)
 
-    def unindex(self, entry: StoredEntry) -> None:
+    def unindex(self, entry: StoredEntry[Record]) -> None:
         match entry.record:
             case AuthorityRecord() as authority:
                 self.authorities.pop(authority.id, None)

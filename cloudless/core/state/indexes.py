@@ -1,15 +1,15 @@
 """Build and index in-memory objects, such as nodes and tasks, from etcd entries.
 
-Each kind of entry has one method that adds it to the indexes and one that removes it. The tables at the end of the
-module list these methods. The indexes always match the entries exactly, and `state_machine` decides which entries
-exist.
+A kind with a dedicated index has one method that adds an entry and one that removes it. The tables at the end of the
+module list these methods, and all other kinds are indexed by their keys. The indexes always match the entries exactly,
+and `state_machine` decides which entries exist.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from cloudless.core import keys
 from cloudless.core.keys import Kind
@@ -21,6 +21,7 @@ from cloudless.core.model import (
     NodeInfo,
     NodeSpec,
     NodeStatus,
+    Record,
     Suspicion,
     TaskDesired,
     TaskObserved,
@@ -37,9 +38,9 @@ from cloudless.core.state.cluster_view import (
     Workload,
 )
 from cloudless.core.state.identity_tables import TrustTables
-from cloudless.core.state.store_events import MalformedEntry, StoredEntry
+from cloudless.core.state.store_events import MalformedEntry, R, StoredEntry
 
-Entry = StoredEntry | MalformedEntry
+Entry = StoredEntry[Record] | MalformedEntry
 IndexKey = TypeVar("IndexKey")
 
 
@@ -60,7 +61,7 @@ class Indexes:
         self._quarantined: dict[str, Quarantined] = {}
         self._candidates: dict[str, Candidate] = {}
         self._suspicions: dict[int, dict[str, Suspicion]] = {}
-        self._by_kind: dict[Kind, dict[tuple[str, ...], StoredEntry]] = {}
+        self._by_kind: dict[type[Record], dict[tuple[str, ...], StoredEntry[Any]]] = {}
         self._tasks_of: dict[tuple[str, str], dict[str, None]] = {}
         self._tasks_on: dict[str, dict[str, None]] = {}
 
@@ -128,8 +129,8 @@ class Indexes:
     def suspicions(self, term: int) -> Mapping[str, Suspicion]:
         return self._suspicions.get(term, {})
 
-    def entries_of(self, kind: Kind) -> Mapping[tuple[str, ...], StoredEntry]:
-        return self._by_kind.get(kind, {})
+    def entries_of(self, record_class: type[R]) -> Mapping[tuple[str, ...], StoredEntry[R]]:
+        return self._by_kind.get(record_class, {})
 
     def keys(self) -> Collection[str]:
         """Return all store keys, including keys whose values could not be decoded."""
@@ -142,40 +143,40 @@ class Indexes:
 
     # --- one pair of methods per kind ---
 
-    def _index_cluster(self, entry: StoredEntry) -> None:
+    def _index_cluster(self, entry: StoredEntry[Record]) -> None:
         assert isinstance(entry.record, ClusterRecord)
         self._cluster = entry.record
 
-    def _unindex_cluster(self, entry: StoredEntry) -> None:
+    def _unindex_cluster(self, entry: StoredEntry[Record]) -> None:
         self._cluster = None
 
-    def _index_coordinator(self, entry: StoredEntry) -> None:
+    def _index_coordinator(self, entry: StoredEntry[Record]) -> None:
         assert isinstance(entry.record, CoordinatorRecord)
         self._coordinators[entry.parsed.parts[0]] = entry.record
 
-    def _unindex_coordinator(self, entry: StoredEntry) -> None:
+    def _unindex_coordinator(self, entry: StoredEntry[Record]) -> None:
         self._coordinators.pop(entry.parsed.parts[0], None)
 
-    def _index_candidate(self, entry: StoredEntry) -> None:
+    def _index_candidate(self, entry: StoredEntry[Record]) -> None:
         assert isinstance(entry.record, LeaderRecord)
         self._candidates[entry.key] = Candidate(entry.key, entry.record, entry.create_revision)
 
-    def _unindex_candidate(self, entry: StoredEntry) -> None:
+    def _unindex_candidate(self, entry: StoredEntry[Record]) -> None:
         self._candidates.pop(entry.key, None)
 
-    def _index_suspicion(self, entry: StoredEntry) -> None:
+    def _index_suspicion(self, entry: StoredEntry[Record]) -> None:
         assert isinstance(entry.record, Suspicion)
         term, coordinator_id = entry.parsed.parts
         self._suspicions.setdefault(int(term), {})[coordinator_id] = entry.record
 
-    def _unindex_suspicion(self, entry: StoredEntry) -> None:
+    def _unindex_suspicion(self, entry: StoredEntry[Record]) -> None:
         term, coordinator_id = int(entry.parsed.parts[0]), entry.parsed.parts[1]
         suspicions = self._suspicions.get(term, {})
         suspicions.pop(coordinator_id, None)
         if not suspicions:
             self._suspicions.pop(term, None)
 
-    def _index_node(self, entry: StoredEntry) -> None:
+    def _index_node(self, entry: StoredEntry[Record]) -> None:
         node_id = entry.parsed.parts[0]
         node = self._nodes.get(node_id) or Node(node_id)
         match entry.record:
@@ -187,7 +188,7 @@ class Indexes:
                 node = replace(node, status=status, status_revision=entry.mod_revision)
         self._nodes[node_id] = node
 
-    def _unindex_node(self, entry: StoredEntry) -> None:
+    def _unindex_node(self, entry: StoredEntry[Record]) -> None:
         node_id = entry.parsed.parts[0]
         node = self._nodes[node_id]
         match entry.parsed.kind:
@@ -202,7 +203,7 @@ class Indexes:
         else:
             del self._nodes[node_id]
 
-    def _index_workload(self, entry: StoredEntry) -> None:
+    def _index_workload(self, entry: StoredEntry[Record]) -> None:
         assert isinstance(entry.record, WorkloadRecord)
         namespace, name = entry.parsed.parts
         self._workloads[namespace, name] = Workload(entry.record, entry.create_revision, entry.mod_revision)
@@ -211,12 +212,12 @@ class Indexes:
         else:
             self._aliased.pop((namespace, name), None)
 
-    def _unindex_workload(self, entry: StoredEntry) -> None:
+    def _unindex_workload(self, entry: StoredEntry[Record]) -> None:
         namespace, name = entry.parsed.parts
         self._workloads.pop((namespace, name), None)
         self._aliased.pop((namespace, name), None)
 
-    def _index_task_desired(self, entry: StoredEntry) -> None:
+    def _index_task_desired(self, entry: StoredEntry[Record]) -> None:
         desired = entry.record
         assert isinstance(desired, TaskDesired)
         task_id = entry.parsed.parts[0]
@@ -238,7 +239,7 @@ class Indexes:
             return entry.record, entry.mod_revision
         return None, 0
 
-    def _unindex_task_desired(self, entry: StoredEntry) -> None:
+    def _unindex_task_desired(self, entry: StoredEntry[Record]) -> None:
         task_id = entry.parsed.parts[0]
         task = self._tasks.pop(task_id)
         self._remove_task_from_indexes(task.desired)
@@ -249,7 +250,7 @@ class Indexes:
         _remove_from_index(self._tasks_of, (desired.namespace, desired.workload), desired.id)
         _remove_from_index(self._tasks_on, desired.node_id, desired.id)
 
-    def _index_task_observed(self, entry: StoredEntry) -> None:
+    def _index_task_observed(self, entry: StoredEntry[Record]) -> None:
         assert isinstance(entry.record, TaskObserved)
         task_id = entry.parsed.parts[0]
         task = self._tasks.get(task_id)
@@ -259,36 +260,33 @@ class Indexes:
             desired = task.desired, task.desired_revision, task.desired_create_revision
             self._tasks[task_id] = Task(*desired, entry.record, entry.mod_revision)
 
-    def _unindex_task_observed(self, entry: StoredEntry) -> None:
+    def _unindex_task_observed(self, entry: StoredEntry[Record]) -> None:
         task_id = entry.parsed.parts[0]
         self._stray_observed.pop(task_id, None)
         task = self._tasks.get(task_id)
         if task is not None:
             self._tasks[task_id] = task._replace(observed=None, observed_revision=0)
 
-    def _index_event(self, entry: StoredEntry) -> None:
+    def _index_event(self, entry: StoredEntry[Record]) -> None:
         assert isinstance(entry.record, EventRecord)
         self._events[entry.parsed.parts[0]] = entry.record
 
-    def _unindex_event(self, entry: StoredEntry) -> None:
+    def _unindex_event(self, entry: StoredEntry[Record]) -> None:
         self._events.pop(entry.parsed.parts[0], None)
 
-    def _index_trust(self, entry: StoredEntry) -> None:
+    def _index_trust(self, entry: StoredEntry[Record]) -> None:
         self._trust.index(entry)
+        self._index_by_kind(entry)
 
-    def _unindex_trust(self, entry: StoredEntry) -> None:
+    def _unindex_trust(self, entry: StoredEntry[Record]) -> None:
         self._trust.unindex(entry)
+        self._unindex_by_kind(entry)
 
-    def _index_by_kind(self, entry: StoredEntry) -> None:
-        self._by_kind.setdefault(entry.parsed.kind, {})[entry.parsed.parts] = entry
+    def _index_by_kind(self, entry: StoredEntry[Record]) -> None:
+        self._by_kind.setdefault(entry.parsed.kind.declaration.record_class, {})[entry.parsed.parts] = entry
 
-    def _unindex_by_kind(self, entry: StoredEntry) -> None:
-        self._by_kind[entry.parsed.kind].pop(entry.parsed.parts, None)
-
-    def _index_nothing(self, entry: StoredEntry) -> None:
-        """Skip indexing for a record kind that has no index. Request records are not watched, but the dispatch tables
-        need an entry for every kind.
-        """
+    def _unindex_by_kind(self, entry: StoredEntry[Record]) -> None:
+        self._by_kind[entry.parsed.kind.declaration.record_class].pop(entry.parsed.parts, None)
 
 
 def _remove_from_index(index: dict[IndexKey, dict[str, None]], key: IndexKey, task_id: str) -> None:
@@ -299,26 +297,10 @@ def _remove_from_index(index: dict[IndexKey, dict[str, None]], key: IndexKey, ta
             del index[key]
 
 
-_Fold = Callable[[Indexes, StoredEntry], None]
-
-_GENERIC_KINDS = (
-    *(Kind.AUTOPILOT, Kind.AUTOPILOT_STATUS, Kind.SCHEDULER, Kind.JOIN, Kind.REPLACEMENT, Kind.KEY_ROTATION),
-    *(Kind.BACKUP_SETTINGS, Kind.BACKUP_STATUS, Kind.STATE_BACKUP, Kind.REVISION, Kind.ROLLOUT, Kind.NAMESPACE),
-    Kind.RUNS,
-    *(Kind.CONSOLE_SESSION, Kind.OIDC_PROVIDER, Kind.OIDC_ACCOUNT),
-    *(Kind.RECOVERY_KEY, Kind.BACKUP_TARGET, Kind.BACKUP_POLICY, Kind.BACKUP_REPOSITORY),
-    *(Kind.ISSUED_CERTIFICATE, Kind.OWN_CERTIFICATE, Kind.CERTIFICATE_ISSUER),
-    *(Kind.SECRET, Kind.CONFIG, Kind.REGISTRY_LOGIN, Kind.VOLUME, Kind.VOLUME_STANDBY),
-    *(Kind.ARTIFACT, Kind.PROJECT, Kind.RELEASE),
-    Kind.CLAIMS,
-    Kind.PUBLISHED_CONSOLE,
-    Kind.NETWORK,
-    *(Kind.NOTIFICATION_DESTINATION, Kind.NOTIFICATION_STATUS, Kind.SILENCES),
-    Kind.SERVICE_ADDRESS,
-)
-"""Kinds that need no dedicated index, because their objects are few or are looked up individually."""
+_Fold = Callable[[Indexes, StoredEntry[Record]], None]
 
 INDEX: dict[Kind, _Fold] = {
+    **dict.fromkeys(Kind, Indexes._index_by_kind),
     Kind.CLUSTER: Indexes._index_cluster,
     Kind.COORDINATOR: Indexes._index_coordinator,
     Kind.ELECTION: Indexes._index_candidate,
@@ -330,13 +312,12 @@ INDEX: dict[Kind, _Fold] = {
     Kind.TASK_DESIRED: Indexes._index_task_desired,
     Kind.TASK_OBSERVED: Indexes._index_task_observed,
     Kind.EVENT: Indexes._index_event,
-    Kind.REQUEST: Indexes._index_nothing,
     Kind.AUTHORITY: Indexes._index_trust,
     Kind.TOKEN: Indexes._index_trust,
     Kind.IDENTITY: Indexes._index_trust,
-    **dict.fromkeys(_GENERIC_KINDS, Indexes._index_by_kind),
 }
 UNINDEX: dict[Kind, _Fold] = {
+    **dict.fromkeys(Kind, Indexes._unindex_by_kind),
     Kind.CLUSTER: Indexes._unindex_cluster,
     Kind.COORDINATOR: Indexes._unindex_coordinator,
     Kind.ELECTION: Indexes._unindex_candidate,
@@ -348,9 +329,7 @@ UNINDEX: dict[Kind, _Fold] = {
     Kind.TASK_DESIRED: Indexes._unindex_task_desired,
     Kind.TASK_OBSERVED: Indexes._unindex_task_observed,
     Kind.EVENT: Indexes._unindex_event,
-    Kind.REQUEST: Indexes._index_nothing,
     Kind.AUTHORITY: Indexes._unindex_trust,
     Kind.TOKEN: Indexes._unindex_trust,
     Kind.IDENTITY: Indexes._unindex_trust,
-    **dict.fromkeys(_GENERIC_KINDS, Indexes._unindex_by_kind),
 }

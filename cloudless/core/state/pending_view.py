@@ -11,11 +11,10 @@ from dataclasses import replace
 from typing import Any, cast
 
 from cloudless.core import keys
-from cloudless.core.keys import Kind
-from cloudless.core.model import SecretRecord, WorkloadRecord
+from cloudless.core.model import ConfigRecord, SecretRecord, WorkloadRecord
 from cloudless.core.plan import PutRecord
 from cloudless.core.state.cluster_view import View
-from cloudless.core.state.store_events import StoredEntry
+from cloudless.core.state.store_events import R, StoredEntry
 
 
 def with_pending_writes(view: View, puts: Iterable[PutRecord]) -> View:
@@ -26,19 +25,21 @@ def with_pending_writes(view: View, puts: Iterable[PutRecord]) -> View:
 class _PendingView:
     def __init__(self, view: View, puts: Iterable[PutRecord]) -> None:
         self._view = view
-        self._entries = {kind: dict(view.entries_of(kind)) for kind in (Kind.SECRET, Kind.CONFIG)}
+        self._entries: dict[type[Any], dict[tuple[str, ...], StoredEntry[Any]]] = {
+            record_class: dict(view.entries_of(record_class)) for record_class in (SecretRecord, ConfigRecord)
+        }
         self.workloads = dict(view.workloads)
         for put in puts:
             record = put.record
             if isinstance(record, WorkloadRecord) and (ref := (record.namespace, record.name)) in self.workloads:
                 self.workloads[ref] = replace(self.workloads[ref], record=record)
             elif isinstance(record, SecretRecord) and (key := keys.parse(put.key)):
-                entry = self._entries[key.kind].get(key.parts) or StoredEntry(put.key, key, record, 0, 0, 0)
-                self._entries[key.kind][key.parts] = entry._replace(record=record)
+                entry = self._entries[type(record)].get(key.parts) or StoredEntry(put.key, key, record, 0, 0, 0)
+                self._entries[type(record)][key.parts] = entry._replace(record=record)
         self.aliased = {ref: self.workloads[ref] for ref in view.aliased}
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._view, name)
 
-    def entries_of(self, kind: Kind) -> Mapping[tuple[str, ...], StoredEntry]:
-        return self._entries[kind] if kind in self._entries else self._view.entries_of(kind)
+    def entries_of(self, record_class: type[R]) -> Mapping[tuple[str, ...], StoredEntry[R]]:
+        return self._entries[record_class] if record_class in self._entries else self._view.entries_of(record_class)

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL
-from cloudless.core.keys import Kind
 from cloudless.core.model import ComposeProjectRecord, ReleaseRecord, ReleaseSummary, WorkloadRecord
 from cloudless.core.model.release import SAFE_RELEASES_LEVEL
 from cloudless.core.state.cluster_view import View, feature_level_of
@@ -26,24 +25,24 @@ def is_compose_service(record: WorkloadRecord) -> bool:
 
 
 def find_project(view: View, namespace: str) -> ComposeProjectRecord | None:
-    entry = view.entries_of(Kind.PROJECT).get((namespace,))
+    entry = view.entries_of(ComposeProjectRecord).get((namespace,))
     record = entry.record if entry is not None else None
     return record if isinstance(record, ComposeProjectRecord) and record.releases else None
 
 
 def list_projects(view: View) -> list[ComposeProjectRecord]:
-    projects = (find_project(view, namespace) for (namespace,) in sorted(view.entries_of(Kind.PROJECT)))
+    projects = (find_project(view, namespace) for (namespace,) in sorted(view.entries_of(ComposeProjectRecord)))
     return [project for project in projects if project is not None]
 
 
 def find_release(view: View, namespace: str, number: int) -> ReleaseRecord | None:
-    entry = view.entries_of(Kind.RELEASE).get((namespace, str(number)))
+    entry = view.entries_of(ReleaseRecord).get((namespace, str(number)))
     return entry.record if entry is not None and isinstance(entry.record, ReleaseRecord) else None
 
 
 def list_released_services(view: View, namespace: str = "") -> Iterator[WorkloadRecord]:
     """Yield the services of every stored release. An empty `namespace` selects all namespaces."""
-    for entry in view.entries_of(Kind.RELEASE).values():
+    for entry in view.entries_of(ReleaseRecord).values():
         if isinstance(entry.record, ReleaseRecord) and namespace in ("", entry.record.namespace):
             yield from entry.record.services
 

@@ -42,7 +42,7 @@ class Sandbox(Snapshot):
                 with suppress(KeyError):  # The key does not exist.
                     UNINDEX[entry.parsed.kind](self, entry)
 
-    def _build_entry(self, key: str, record: Record) -> StoredEntry:
+    def _build_entry(self, key: str, record: Record) -> StoredEntry[Record]:
         parsed = keys.parse(key)
         assert parsed is not None, f"unrecognized store key: {key}"
         return StoredEntry(key, parsed, record, self._get_create_revision(parsed), self.revision, 0)
@@ -52,5 +52,5 @@ class Sandbox(Snapshot):
             return task.desired_create_revision
         if key.kind is Kind.WORKLOAD and (workload := self.workloads.get((key.parts[0], key.parts[1]))) is not None:
             return workload.create_revision
-        existing = self.entries_of(key.kind).get(key.parts)
+        existing = self.entries_of(key.kind.declaration.record_class).get(key.parts)
         return existing.create_revision if existing is not None else self.revision

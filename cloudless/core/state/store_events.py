@@ -6,18 +6,20 @@ Values are decoded before they reach this package. A value that cannot be decode
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Generic, NamedTuple, TypeVar
 
 from cloudless.core.keys import Key
 from cloudless.core.model import Record
 
+R = TypeVar("R", bound=Record)
 
-class StoredEntry(NamedTuple):
+
+class StoredEntry(NamedTuple, Generic[R]):
     """A record that was written to `key` at `mod_revision`."""
 
     key: str
     parsed: Key
-    record: Record
+    record: R
     create_revision: int
     mod_revision: int
     fingerprint: int
@@ -40,4 +42,4 @@ class Removed(NamedTuple):
     mod_revision: int
 
 
-StateEvent = StoredEntry | MalformedEntry | Removed
+StateEvent = StoredEntry[Record] | MalformedEntry | Removed

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from cloudless.core.keys import NAME_PATTERN
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.tasks import network_drives
 from cloudless.core.tasks.node_feature_warnings import BE_REACHED as BE_REACHED
 from cloudless.core.tasks.node_feature_warnings import LIMIT_CPU as LIMIT_CPU

@@ -12,7 +12,7 @@ from ipaddress import IPv4Network
 
 from cloudless.core.discovery.addresses import join_address, split_address
 from cloudless.core.discovery.seeds import parse_seeds
-from cloudless.core.keys import NAME_PATTERN
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.text.quantities import parse_duration_s
 
 ENROL_PORT = 8070

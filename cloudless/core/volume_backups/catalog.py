@@ -146,7 +146,7 @@ def repository_key(repository: BackupRepository) -> str:
 def record_unchanged(view: View, key: str) -> Precondition:
     """Return the precondition that a volume or backup record is still the same as in `view`."""
     parsed = keys.parse(key)
-    entry = view.entries_of(parsed.kind).get(parsed.parts) if parsed is not None else None
+    entry = view.entries_of(parsed.kind.declaration.record_class).get(parsed.parts) if parsed is not None else None
     return Precondition(key, entry.mod_revision if entry is not None else 0)
 
 
@@ -157,10 +157,10 @@ def plan_repository_update(view: View, repositories: Iterable[BackupRepository],
 
 
 def _find(view: View, kind: Kind, record_class: type[R], *parts: str) -> R | None:
-    entry = view.entries_of(kind).get(parts)
+    entry = view.entries_of(kind.declaration.record_class).get(parts)
     return entry.record if entry is not None and isinstance(entry.record, record_class) else None
 
 
 def _list(view: View, kind: Kind, record_class: type[R]) -> list[R]:
-    records = (entry.record for _, entry in sorted(view.entries_of(kind).items()))
+    records = (entry.record for _, entry in sorted(view.entries_of(kind.declaration.record_class).items()))
     return [record for record in records if isinstance(record, record_class)]

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from cloudless.core.keys import Kind
+from cloudless.core.model import BackupRepository
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 
 
 def suggest_restore(view: View, namespace: str, name: str) -> str:
     """Return a clause that explains how to restore a volume, or "" if the volume has no usable backup."""
-    if not view.entries_of(Kind.BACKUP_REPOSITORY):
+    if not view.entries_of(BackupRepository):
         return ""
     from cloudless.core.volume_backups.catalog import list_repositories, list_restorable
 

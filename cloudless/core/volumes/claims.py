@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from cloudless.core.keys import Kind
 from cloudless.core.model import Volume, VolumeRecord, WorkloadRecord
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.volumes.names import is_claim, parse_name
@@ -63,7 +62,7 @@ def find_group(view: View, namespace: str, claims: Iterable[str]) -> ClaimGroup:
 
 def list_stored_volumes(view: View, namespace: str) -> Iterator[StoredVolume]:
     """Yield the volume records of a namespace, sorted by name."""
-    stored = view.entries_of(Kind.VOLUME)
+    stored = view.entries_of(VolumeRecord)
     for key in sorted(key for key in stored if key[0] == namespace):
         if isinstance(record := stored[key].record, VolumeRecord):
             yield StoredVolume(record, stored[key].mod_revision)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
-from cloudless.core.keys import Kind
 from cloudless.core.model import NamespaceRecord, VolumeProtection, WorkloadMode, WorkloadRecord
 from cloudless.core.state.cluster_view import Node, View
 from cloudless.core.tasks.node_features import PROTECT_VOLUMES
@@ -16,7 +15,7 @@ COORDINATORS_MIN = 3
 
 
 def map_protected_namespaces(view: View) -> dict[str, NamespaceRecord]:
-    records = (entry.record for _, entry in sorted(view.entries_of(Kind.NAMESPACE).items()))
+    records = (entry.record for _, entry in sorted(view.entries_of(NamespaceRecord).items()))
     return {record.name: record for record in records if isinstance(record, NamespaceRecord) and record.protected_at_ms}
 
 

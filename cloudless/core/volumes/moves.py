@@ -19,7 +19,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core import keys
-from cloudless.core.keys import Kind
 from cloudless.core.model import BackupRepository, VolumeMove, VolumeRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View
@@ -55,7 +54,7 @@ class MovePlan:
 def find_active_moves(view: View) -> dict[str, list[StoredVolume]]:
     """Group the volumes that are being moved by their move request. Each group is sorted by name."""
     moves: dict[str, list[StoredVolume]] = {}
-    for _, stored in sorted(view.entries_of(Kind.VOLUME).items()):
+    for _, stored in sorted(view.entries_of(VolumeRecord).items()):
         record = stored.record
         if isinstance(record, VolumeRecord) and (move := find_move(record)) is not None:
             moves.setdefault(move.order, []).append(StoredVolume(record, stored.mod_revision))
@@ -161,7 +160,7 @@ def switch_to_copies(view: View, volumes: Sequence[StoredVolume]) -> Change:
         puts.append(PutRecord(key, moved))
         preconditions.append(Precondition(key, volume.mod_revision))
         to_delete[record.id] = record.node_id
-        for _, entry in sorted(view.entries_of(Kind.BACKUP_REPOSITORY).items()):  # the backups follow the volume
+        for _, entry in sorted(view.entries_of(BackupRepository).items()):  # the backups follow the volume
             backups = entry.record
             if isinstance(backups, BackupRepository) and backups.volume_id == record.id:
                 puts.append(PutRecord(entry.key, replace(backups, volume_id=moved.id)))

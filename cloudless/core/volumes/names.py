@@ -9,8 +9,8 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
-from cloudless.core import keys
 from cloudless.core.model import Volume
+from cloudless.core.name_patterns import NAME_PATTERN
 
 NODE_VOLUMES_MAX = 1_000
 """The maximum number of persistent volumes on a node. The node's record lists all of them."""
@@ -64,4 +64,4 @@ def is_valid_name(name: str) -> bool:
     parsed = parse_name(name)
     if parsed is None:
         return is_claim(name)
-    return all(keys.NAME_PATTERN.fullmatch(part) for part in (parsed.workload, parsed.volume))
+    return all(NAME_PATTERN.fullmatch(part) for part in (parsed.workload, parsed.volume))

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
-from cloudless.core.keys import Kind
 from cloudless.core.model import (
     FailoverMode,
     SwitchKind,
@@ -29,7 +28,7 @@ _ACTIVITIES = {
 
 def find_standby(view: View, record: VolumeRecord) -> VolumeStandby | None:
     """Return the standby of a volume's current directory. The standby of an earlier directory is never returned."""
-    stored = view.entries_of(Kind.VOLUME_STANDBY).get((record.namespace, record.name))
+    stored = view.entries_of(VolumeStandby).get((record.namespace, record.name))
     if stored is None or not isinstance(stored.record, VolumeStandby) or stored.record.source_id != record.id:
         return None
     return stored.record

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from cloudless.core.keys import Kind
 from cloudless.core.model import VolumeFailover, VolumeMove, VolumeProtection, VolumeRecord, VolumeRestore, VolumeSwitch
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.volumes.data_directory_selection import COPY
@@ -48,7 +47,7 @@ def list_volumes(view: View) -> list[VolumeStatus]:
     recorded: list[VolumeStatus] = []
     records: dict[str, VolumeRecord] = {}
     arriving: set[str] = set()
-    for entry in view.entries_of(Kind.VOLUME).values():
+    for entry in view.entries_of(VolumeRecord).values():
         if isinstance(entry.record, VolumeRecord):
             recorded.append(describe_volume(view, entry.record, entry.mod_revision))
             records[entry.record.id] = entry.record

@@ -34,7 +34,7 @@ def plan_fence_updates(view: View) -> tuple[Change, ...]:
     """
     volumes = {
         entry.record.id: StoredVolume(entry.record, entry.mod_revision)
-        for entry in view.entries_of(keys.Kind.VOLUME).values()
+        for entry in view.entries_of(VolumeRecord).values()
         if isinstance(entry.record, VolumeRecord)
     }
     changes = []

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from cloudless.core.keys import Kind
 from cloudless.core.model import HeldVolume, VolumeMove, VolumeRecord
 from cloudless.core.state.cluster_view import View
 
@@ -29,7 +28,7 @@ class StoredVolume:
 
 def find_volume(view: View, namespace: str, name: str) -> StoredVolume | None:
     """Return a volume's record, or None if the record does not exist."""
-    stored = view.entries_of(Kind.VOLUME).get((namespace, name))
+    stored = view.entries_of(VolumeRecord).get((namespace, name))
     if stored is None or not isinstance(stored.record, VolumeRecord):
         return None
     return StoredVolume(stored.record, stored.mod_revision)
@@ -37,7 +36,7 @@ def find_volume(view: View, namespace: str, name: str) -> StoredVolume | None:
 
 def uses_standbys(view: View) -> bool:
     """Return whether any volume is protected or has an unacknowledged failover."""
-    records = (entry.record for entry in view.entries_of(Kind.VOLUME).values())
+    records = (entry.record for entry in view.entries_of(VolumeRecord).values())
     return any(isinstance(record, VolumeRecord) and (record.protection or record.failovers) for record in records)
 
 
@@ -54,7 +53,7 @@ def find_blocking_move(record: VolumeRecord) -> VolumeMove | None:
 
 def is_handing_over(view: View, node_id: str) -> bool:
     """Return whether a protected volume is being moved off a node."""
-    records = (entry.record for entry in view.entries_of(Kind.VOLUME).values())
+    records = (entry.record for entry in view.entries_of(VolumeRecord).values())
     moves = (find_move(record) for record in records if isinstance(record, VolumeRecord) and record.node_id == node_id)
     return any(move is not None and move.incremental for move in moves)
 

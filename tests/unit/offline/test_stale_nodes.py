@@ -42,5 +42,5 @@ async def test_a_restored_state_does_not_delete_a_backup_repository_again():
     fields = {"namespace": "shop", "id": "r1", "target": "offsite"}
     await store.txn(Txn(then=(Put(key, encode_record(BackupRepository(**fields, deleting=True))),)), timeout_s=1.0)
     await invalidate_outdated_records(store)
-    (stored,) = (await store.read_page(keys.VOLUME_BACKUPS)).kvs
+    (stored,) = (await store.read_page(keys.Kind.BACKUP_REPOSITORY.declaration.prefix)).kvs
     assert decode_record(keys.parse(key), stored.value) == BackupRepository(**fields)

@@ -10,7 +10,7 @@ from cloudless.errors import UserError
 def select_namespace(project: str | None) -> str:
     """Use `-n`, the argument, or the Compose file. Call this before `current()` applies the context's namespace."""
     from cloudless.core.compose.names import to_object_name
-    from cloudless.core.keys import NAME_PATTERN
+    from cloudless.core.name_patterns import NAME_PATTERN
 
     selection = ProjectOptions(namespace=given_options().namespace)
     if project and not given_options().namespace_option:

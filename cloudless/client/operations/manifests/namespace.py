@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from cloudless.client.identity.namespace_source import NamespaceSource
-from cloudless.core.keys import NAME_PATTERN
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
 
 if TYPE_CHECKING:

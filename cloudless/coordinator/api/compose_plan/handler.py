@@ -23,7 +23,6 @@ from cloudless.coordinator.api.compose_plan.response import add_services, finish
 from cloudless.coordinator.api.lazy_handlers import HandlerContext
 from cloudless.coordinator.identity.caller import current_actor, is_viewer
 from cloudless.coordinator.workers.fair_queue import FairQueue
-from cloudless.core import keys
 from cloudless.core.compose.names import to_object_name
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.observed_state import ObservedProject
@@ -38,6 +37,7 @@ from cloudless.core.compose.self_contained.inputs_and_outputs import (
     SubmittedProject,
 )
 from cloudless.core.compose.self_contained.virtual_directory import find_path_problems
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.state.cluster_view import View
 from cloudless.errors import Conflict, Denied, InvalidSpec, Problem, TooLarge
 from cloudless.rpc.v1 import compose_pb2 as pb
@@ -128,7 +128,7 @@ def _parse_request(request: pb.PlanComposeRequest) -> SubmittedProject:
     if not _PROJECT_NAME.fullmatch(request.project):
         rule = "must consist of 1 to 255 lowercase letters, digits, - and _, and must start with a letter or digit"
         problems.append(Problem("project", rule))
-    if request.namespace and not keys.NAME_PATTERN.fullmatch(request.namespace):
+    if request.namespace and not NAME_PATTERN.fullmatch(request.namespace):
         problems.append(Problem("namespace", "is not a valid namespace name"))
     if not request.compose_file:
         problems.append(Problem("compose_file", "is required"))

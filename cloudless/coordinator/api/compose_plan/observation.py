@@ -180,5 +180,7 @@ def list_foreign_users(view: View, observed: ObservedProject, requirement: Requi
     """Return the workloads outside the project that use a secret or config."""
     if requirement.kind not in ("secret", "config"):
         return []
-    users = map_users(view, observed.namespace, Kind(requirement.kind)).get((observed.namespace, requirement.name), {})
+    users = map_users(view, observed.namespace, Kind[requirement.kind.upper()]).get(
+        (observed.namespace, requirement.name), {}
+    )
     return [workload.record.name for workload in observed.foreign if workload.record.name in users]

@@ -14,7 +14,6 @@ from cloudless.coordinator.state.release_transactions import (
     build_rollback,
     merge,
 )
-from cloudless.core import keys
 from cloudless.core.compose.releases.history import plan_adoption, plan_history_deletion
 from cloudless.core.compose.releases.rollback import RollbackOptions, RollbackPlan, plan_rollback
 from cloudless.core.compose.releases.services import as_started, get_service_name, is_stopped, list_services
@@ -22,6 +21,7 @@ from cloudless.core.compose.releases.status import evaluate_release
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
 from cloudless.core.manifest import diff_values
 from cloudless.core.model import ComposeProjectRecord
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change
 from cloudless.core.state import View
 from cloudless.core.state.releases import defaults_to_safe_releases, find_project
@@ -109,7 +109,7 @@ class ReleaseHandlers:
 
 
 def parse_namespace(namespace: str) -> str:
-    if namespace and not keys.NAME_PATTERN.fullmatch(namespace):
+    if namespace and not NAME_PATTERN.fullmatch(namespace):
         message = "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'"
         raise InvalidSpec([Problem("namespace", message)])
     return namespace or "default"

@@ -13,7 +13,7 @@ from typing import Any
 
 from cloudless.coordinator.api.state_access import StateAccess, deadline_s
 from cloudless.core import keys
-from cloudless.core.model import TaskDesired, TaskObserved, WorkloadRecord
+from cloudless.core.model import RunHistory, TaskDesired, TaskObserved, WorkloadRecord
 from cloudless.core.orchestration import find_rollout
 from cloudless.core.orchestration.readiness import available_in_s
 from cloudless.core.state import Applied, Transition, View
@@ -75,7 +75,7 @@ def _has_changed(view: View, namespace: str, name: str, revision: int) -> bool:
 def _list_status_revisions(view: View, record: WorkloadRecord) -> Iterator[int]:
     if (rollout := find_rollout(view, record)) is not None:
         yield rollout.mod_revision
-    if (runs := view.entries_of(keys.Kind.RUNS).get((record.namespace, record.name))) is not None:
+    if (runs := view.entries_of(RunHistory).get((record.namespace, record.name))) is not None:
         yield runs.mod_revision
     for task_id in view.tasks_of(record.namespace, record.name):
         task = view.tasks[task_id]

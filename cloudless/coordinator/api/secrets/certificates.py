@@ -21,6 +21,7 @@ from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.coordinator.identity.secret_encryption import encrypt_private_key
 from cloudless.core import keys
 from cloudless.core.model import CertificateChain, OwnCertificate
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.network.certificates import certificate_operations
 from cloudless.core.network.certificates.certificate_catalog import (
     INTERNAL,
@@ -142,7 +143,7 @@ class CertificateHandlers:
 def _parse_certificate_ref(namespace: str, name: str) -> tuple[str, str]:
     values = {"namespace": namespace or "default", "name": name}
     message = "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'"
-    if problems := [Problem(field, message) for field, text in values.items() if not keys.NAME_PATTERN.fullmatch(text)]:
+    if problems := [Problem(field, message) for field, text in values.items() if not NAME_PATTERN.fullmatch(text)]:
         raise InvalidSpec(problems)
     return values["namespace"], name
 

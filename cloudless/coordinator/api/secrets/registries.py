@@ -15,6 +15,7 @@ from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.core import keys
 from cloudless.core.identity.authorization import Allowed, Caller, Forbidden
 from cloudless.core.model import RegistryLogin, Role, SecretVersion
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.registry_logins import (
     LEVEL,
@@ -143,7 +144,7 @@ class RegistryLoginHandlers:
 
 
 def _parse_namespace(namespace: str) -> str:
-    if namespace and not keys.NAME_PATTERN.fullmatch(namespace):
+    if namespace and not NAME_PATTERN.fullmatch(namespace):
         raise InvalidSpec(
             [Problem("namespace", "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'")]
         )

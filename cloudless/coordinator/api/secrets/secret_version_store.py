@@ -19,6 +19,7 @@ from cloudless.core.identity.privileges import authorize_workload_change
 from cloudless.core.keys import Kind
 from cloudless.core.manifest import DEFAULT_NAMESPACE
 from cloudless.core.model import ConfigRecord, SecretRecord, SecretVersion, WorkloadRecord
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.network.basic_auth import check_login_secret
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.secrets import (
@@ -97,7 +98,7 @@ class VersionedValues:
         Raises InvalidSpec.
         """
         namespace = namespace or DEFAULT_NAMESPACE
-        if not keys.NAME_PATTERN.fullmatch(namespace):
+        if not NAME_PATTERN.fullmatch(namespace):
             raise InvalidSpec(
                 [Problem("namespace", "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'")]
             )

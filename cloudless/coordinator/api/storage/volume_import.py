@@ -12,8 +12,8 @@ from typing import Any
 
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, deadline_s, serialize_request, with_puts
 from cloudless.coordinator.api.storage.volume_transfers import DiskUsage, VolumeTransfers
-from cloudless.core import keys
 from cloudless.core.model import HeldVolume
+from cloudless.core.name_patterns import NAME_PATTERN, REQUEST_ID_PATTERN
 from cloudless.core.plan import Change
 from cloudless.core.state import View
 from cloudless.core.volumes.deletions import schedule_deletion
@@ -138,9 +138,9 @@ def _validate_first_message(first: pb.ImportVolumeRequest) -> None:
                 "digits or hyphens",
             )
         )
-    if first.namespace and not keys.NAME_PATTERN.fullmatch(first.namespace):
+    if first.namespace and not NAME_PATTERN.fullmatch(first.namespace):
         problems.append(Problem("namespace", "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'"))
-    if first.options.request_id and not keys.REQUEST_ID_PATTERN.fullmatch(first.options.request_id):
+    if first.options.request_id and not REQUEST_ID_PATTERN.fullmatch(first.options.request_id):
         problems.append(
             Problem(
                 "options.request_id",

@@ -11,8 +11,8 @@ from typing import Any, Protocol
 
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, deadline_s, serialize_request, with_puts
 from cloudless.coordinator.api.storage.volumes import check_volume_revision, parse_volume_ref, to_volume_message
-from cloudless.core import keys
 from cloudless.core.model import HeldVolume
+from cloudless.core.name_patterns import NAME_PATTERN, REQUEST_ID_PATTERN
 from cloudless.core.state import View
 from cloudless.core.volumes.names import is_valid_name
 from cloudless.core.volumes.status import list_volumes
@@ -82,11 +82,11 @@ class VolumeUndeleteHandler:
                 "WORKLOAD.VOLUME"
             )
             problems.append(Problem("new_name", problem))
-        if not keys.NAME_PATTERN.fullmatch(namespace):
+        if not NAME_PATTERN.fullmatch(namespace):
             problems.append(
                 Problem("namespace", "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'")
             )
-        if not keys.REQUEST_ID_PATTERN.fullmatch(request_id):
+        if not REQUEST_ID_PATTERN.fullmatch(request_id):
             problems.append(
                 Problem(
                     "options.request_id",

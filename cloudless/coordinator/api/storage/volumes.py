@@ -17,7 +17,7 @@ from cloudless.coordinator.api.state_access import (
 )
 from cloudless.coordinator.api.storage.volume_sizes import Measurer, measure_sizes
 from cloudless.coordinator.identity.caller import may_see
-from cloudless.core import keys
+from cloudless.core.model import BackupRepository, VolumeRecord
 from cloudless.core.orchestration.volumes.move_requests import (
     VolumeMovePlan,
     can_move_incrementally,
@@ -243,12 +243,12 @@ def _find_by_name(view: View, namespace: str, name: str) -> list[VolumeStatus]:
 
 
 def check_volume_revision(view: View, namespace: str, name: str, request: Any) -> None:
-    stored = view.entries_of(keys.Kind.VOLUME).get((namespace, name))
+    stored = view.entries_of(VolumeRecord).get((namespace, name))
     check_revision(stored.mod_revision if stored else 0, request.options, f"volume {name}")
 
 
 def _add_backup_times(view: View, messages: list[pb.PersistentVolume]) -> None:
-    if view.entries_of(keys.Kind.BACKUP_REPOSITORY):  # other clusters do not load the backup code
+    if view.entries_of(BackupRepository):  # other clusters do not load the backup code
         from cloudless.coordinator.api.volume_backups.volume_ages import add_backup_times
 
         add_backup_times(view, messages)

@@ -21,6 +21,7 @@ from cloudless.core import keys
 from cloudless.core.backup_methods import method_notes, method_selection
 from cloudless.core.backup_methods.method_advice import Profiles
 from cloudless.core.model import BackupPolicy
+from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.standbys.switch_records import merge_changes
 from cloudless.core.state import View
@@ -147,7 +148,7 @@ class PolicyHandlers:
 
 def require_valid_names(namespace: str, volume: str | None) -> None:
     problems = []
-    if not keys.NAME_PATTERN.fullmatch(namespace):
+    if not NAME_PATTERN.fullmatch(namespace):
         problems.append(Problem("namespace", "must be the name of a namespace"))
     if volume is not None and not is_valid_name(volume):
         problems.append(Problem("volume", "must be a name from `cloudless volume list`, such as shop/db-data"))

@@ -24,6 +24,7 @@ from cloudless.core.disaster_recovery.state_backups import get_status
 from cloudless.core.disaster_recovery.state_checks import request_deletion
 from cloudless.core.identity.key_rotation import key_rotation_unchanged
 from cloudless.core.model import BackupRepository, BackupTargetRecord
+from cloudless.core.name_patterns import PLAIN_NAME, PLAIN_NAME_DESCRIPTION
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state import View
 from cloudless.core.volume_backups import catalog
@@ -180,8 +181,8 @@ def _parse_request(
         append_only=request.append_only or pruning is not None,
     )
     problems = validate_target(target, credentials, pruning)
-    if not keys.PLAIN_NAME.fullmatch(target.name):
-        problems.append(Problem("name", f"must be {keys.PLAIN_NAME_DESCRIPTION}"))
+    if not PLAIN_NAME.fullmatch(target.name):
+        problems.append(Problem("name", f"must be {PLAIN_NAME_DESCRIPTION}"))
     if problems:
         raise InvalidSpec(problems)
     return configure_checks(view, target, request.check_parts), credentials, pruning

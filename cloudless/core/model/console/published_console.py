@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from cloudless.core.model.service import RouteTls
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Evolving, Record
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -23,7 +23,7 @@ class ConsoleNode(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class PublishedConsole(Evolving):
+class PublishedConsole(Record):
     """The public address of the console, and the hosts that serve it.
 
     `port` is the port in the console's URL, or 0 for the HTTPS port of the proxies. Sessions are bound to

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from cloudless.core.model.secret import SecretVersion
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Record
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ConsoleSession(Evolving):
+class ConsoleSession(Record):
     """A browser session, or an unused one-time link if `pending` is true. See `core.identity.sessions`.
 
     `created_by` is the user who created the link. If that user had a session, `parent_id` is its ID and `limit_ms` is
@@ -34,7 +34,7 @@ class ConsoleSession(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class OidcProvider(Evolving):
+class OidcProvider(Record):
     """The OIDC settings. `uid` changes with the issuer. `secret` is None for a public client."""
 
     uid: str
@@ -44,7 +44,7 @@ class OidcProvider(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class OidcAccount(Evolving):
+class OidcAccount(Record):
     """An account at an OIDC provider. `id` is a hash of the issuer and subject. `user` is empty without a role."""
 
     id: str

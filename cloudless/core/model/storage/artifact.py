@@ -7,7 +7,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Evolving, Record
 
 
 class ArtifactKind(Enum):
@@ -44,7 +44,7 @@ class ArtifactVersion(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ArtifactRecord(Evolving):
+class ArtifactRecord(Record):
     """A pushed image or folder and its versions, ordered from oldest to newest.
 
     Users add versions, agents report which versions they store, and the leader removes old versions.

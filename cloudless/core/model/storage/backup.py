@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Record
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class BackupSettings(Evolving):
+class BackupSettings(Record):
     """User-defined settings for the automatic backups that the leader creates.
 
     `target` is the backup location. The default "" selects the `backups` directory in the leader's data directory. The
@@ -29,7 +29,7 @@ class BackupSettings(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class BackupStatus(Evolving):
+class BackupStatus(Record):
     """The results of automatic backups, which the leader writes after each attempt.
 
     Before the first attempt, all timestamps are 0 and all strings are empty. If `last_error` is set but
@@ -56,7 +56,7 @@ class BackupStatus(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class StateBackupStatus(Evolving):
+class StateBackupStatus(Record):
     """The results of storing the cluster state and the artifacts in one backup target. The leader writes the record.
 
     `failures` counts consecutive failed attempts. Maintenance checks the stored data and applies the retention policy.

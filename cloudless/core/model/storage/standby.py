@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Evolving, Record
 
 STANDBY_FEATURE_LEVEL = "0.10"
 WRITER_STOP_LEVEL = "0.12"
@@ -75,7 +75,7 @@ class WriterStop(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class VolumeStandby(Evolving):
+class VolumeStandby(Record):
     """The leader's record of a volume's standby on `node_id`, which is empty until a node has been chosen.
 
     `source_id` is the directory that is replicated. The standby can be promoted only while the volume still uses that

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 from cloudless.core.model.storage.standby import UndoSnapshot, VolumeFailover, VolumeProtection, VolumeSwitch
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Evolving, Record
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -145,7 +145,7 @@ class VolumeRestore(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class VolumeRecord(Evolving):
+class VolumeRecord(Record):
     """The record of a persistent volume, which identifies its directory and the disk that stores it.
 
     `name` encodes the owner of the volume (`core.volumes.names`). `id` identifies the directory and is never reused.

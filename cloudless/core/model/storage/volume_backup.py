@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from cloudless.core.model.secret import SecretVersion
-from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.model.unknown_fields import Evolving, Record
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RecoveryKeyRecord(Evolving):
+class RecoveryKeyRecord(Record):
     """The encrypted key that opens all repositories. Admins can read it until one of them has `confirmed` receipt."""
 
     secret: SecretVersion
@@ -17,7 +17,7 @@ class RecoveryKeyRecord(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class BackupTargetRecord(Evolving):
+class BackupTargetRecord(Record):
     """A storage location for backups. `secret` contains the encrypted credentials.
 
     If the target is `append_only`, the credentials of agents cannot delete data. Backups are then removed only if the
@@ -42,7 +42,7 @@ class BackupTargetRecord(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class BackupPolicy(Evolving):
+class BackupPolicy(Record):
     """The backup settings of a volume. The most specific policy applies.
 
     An empty `volume` selects all volumes of the namespace, and an empty `namespace` selects all namespaces. An empty
@@ -169,7 +169,7 @@ class BackupOperation(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class BackupRepository(Evolving):
+class BackupRepository(Record):
     """The backups of one volume in one target, oldest first.
 
     `id` is derived from the target and the volume's original ID. `volume_id` follows the volume when it moves.

@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 
 from cloudless.core import keys
-from cloudless.core.keys import Kind
 from cloudless.core.model import CertificateIssuer, IssuedCertificate, OwnCertificate
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View
@@ -15,22 +14,22 @@ INTERNAL = "internal"
 
 
 def find_issued(view: View, host: str) -> IssuedCertificate | None:
-    entry = view.entries_of(Kind.ISSUED_CERTIFICATE).get((host,))
+    entry = view.entries_of(IssuedCertificate).get((host,))
     return entry.record if entry is not None and isinstance(entry.record, IssuedCertificate) else None
 
 
 def list_issued(view: View) -> list[IssuedCertificate]:
-    records = (entry.record for _, entry in sorted(view.entries_of(Kind.ISSUED_CERTIFICATE).items()))
+    records = (entry.record for _, entry in sorted(view.entries_of(IssuedCertificate).items()))
     return [record for record in records if isinstance(record, IssuedCertificate)]
 
 
 def list_custom(view: View) -> list[OwnCertificate]:
-    records = (entry.record for _, entry in sorted(view.entries_of(Kind.OWN_CERTIFICATE).items()))
+    records = (entry.record for _, entry in sorted(view.entries_of(OwnCertificate).items()))
     return [record for record in records if isinstance(record, OwnCertificate)]
 
 
 def find_issuer(view: View, issuer_id: str) -> CertificateIssuer | None:
-    entry = view.entries_of(Kind.CERTIFICATE_ISSUER).get((issuer_id,))
+    entry = view.entries_of(CertificateIssuer).get((issuer_id,))
     return entry.record if entry is not None and isinstance(entry.record, CertificateIssuer) else None
 
 
@@ -56,7 +55,7 @@ def key_of(record: IssuedCertificate | OwnCertificate | CertificateIssuer) -> st
 def unchanged(view: View, key: str) -> Precondition:
     """Return a transaction precondition that fails if the record at `key` was modified after `view` was read."""
     parsed = keys.parse(key)
-    entry = view.entries_of(parsed.kind).get(parsed.parts) if parsed is not None else None
+    entry = view.entries_of(parsed.kind.declaration.record_class).get(parsed.parts) if parsed is not None else None
     return Precondition(key, entry.mod_revision if entry is not None else 0)
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from cloudless.core.identity.identity_uri import IdentityKind
-from cloudless.core.keys import Kind
 from cloudless.core.model import ConsoleNode, IdentityRecord, PublishedConsole
 from cloudless.core.network.settings import network_of
 from cloudless.core.text.urls import wildcard_of
@@ -20,7 +19,7 @@ HTTPS_PORT = 443
 
 
 def find_published_console(view: View) -> PublishedConsole | None:
-    entry = view.entries_of(Kind.PUBLISHED_CONSOLE).get(())
+    entry = view.entries_of(PublishedConsole).get(())
     return entry.record if entry is not None and isinstance(entry.record, PublishedConsole) else None
 
 

@@ -240,7 +240,7 @@ def _find_unpromoted_rollout(view: View, record: WorkloadRecord) -> RolloutRecor
 
     Canary rollouts are ignored, because canaries are meant to receive their share of traffic.
     """
-    entry = view.entries_of(Kind.ROLLOUT).get((record.namespace, record.name))
+    entry = view.entries_of(RolloutRecord).get((record.namespace, record.name))
     rollout = entry.record if entry and record.spec.rollout.strategy is RolloutStrategy.BLUE_GREEN else None
     return (
         rollout

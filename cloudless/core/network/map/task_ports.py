@@ -9,7 +9,6 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from cloudless.core.keys import Kind
 from cloudless.core.model import Port, RevisionRecord, WorkloadRecord
 from cloudless.core.network.map.service_map_entries import EarlierRoutePorts, MapEntry
 from cloudless.core.network.service_map import MappedPort, MappedService
@@ -24,7 +23,7 @@ def list_earlier_route_ports(view: View, record: WorkloadRecord) -> list[Earlier
     """Return an entry for each earlier template, oldest first, if any of them serves the routes on other ports."""
     entries = []
     for generation in record.history if record.spec.service.routes else ():
-        stored = view.entries_of(Kind.REVISION).get((record.namespace, record.name, str(generation)))
+        stored = view.entries_of(RevisionRecord).get((record.namespace, record.name, str(generation)))
         if stored is not None and isinstance(stored.record, RevisionRecord):
             names = match_route_ports(record.spec, stored.record.spec)
             entries.append(EarlierRoutePorts(generation=generation, names=names))

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
-from cloudless.core.keys import Kind
 from cloudless.core.model import NodeInfo, Resources, RestoreSource, VolumeRecord
 from cloudless.core.orchestration.placement_requests import build_placement_request
 from cloudless.core.orchestration.restores.disk_space import estimate_missing_bytes
@@ -128,7 +127,7 @@ def _check_nodes(
 def _reserve_other_restores(view: View, capacity: FreeCapacity) -> Counter[str]:
     """Account for the tasks that will follow other restores to a new node. Return each node's number of restores."""
     incoming: dict[tuple[str, str], list[str]] = {}
-    for (namespace, name), entry in sorted(view.entries_of(Kind.VOLUME).items()):
+    for (namespace, name), entry in sorted(view.entries_of(VolumeRecord).items()):
         if not isinstance(entry.record, VolumeRecord) or (restore := find_restore(entry.record)) is None:
             continue
         if restore.node_id in capacity.nodes and restore.agent_id != entry.record.agent_id:

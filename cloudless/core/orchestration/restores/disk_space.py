@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 
-from cloudless.core.keys import Kind
 from cloudless.core.model import RestoreSource, VolumeRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volume_backups.catalog import list_repositories
@@ -25,7 +24,7 @@ def estimate_missing_bytes(
     needed_bytes = sum(source.size_bytes for source in sources.values())
     needed_bytes += sum(_estimate_size(view, record) for record in related if record.name not in sources)
     remaining = dict(free_bytes)
-    for entry in view.entries_of(Kind.VOLUME).values():
+    for entry in view.entries_of(VolumeRecord).values():
         restore = find_restore(entry.record) if isinstance(entry.record, VolumeRecord) else None
         if restore is not None and restore.node_id in remaining:
             remaining[restore.node_id] -= restore.source.size_bytes - restore.restored_bytes

@@ -19,7 +19,6 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from cloudless.core import keys
-from cloudless.core.keys import Kind
 from cloudless.core.model import RestorePhase, VolumeRecord, VolumeRestore
 from cloudless.core.orchestration.restores.destination import choose_destination
 from cloudless.core.orchestration.restores.disk_space import UNMEASURED
@@ -44,7 +43,7 @@ class RestorePlan:
 def find_active_restores(view: View) -> dict[tuple[str, str], list[StoredVolume]]:
     """Group the volumes that are being restored by namespace and request. Each group is sorted by name."""
     restores: dict[tuple[str, str], list[StoredVolume]] = {}
-    for _, stored in sorted(view.entries_of(Kind.VOLUME).items()):
+    for _, stored in sorted(view.entries_of(VolumeRecord).items()):
         record = stored.record
         if isinstance(record, VolumeRecord) and (restore := find_restore(record)) is not None:
             restores.setdefault((record.namespace, restore.order), []).append(StoredVolume(record, stored.mod_revision))

@@ -36,7 +36,7 @@ def update_run(history: RunHistory, updated: Run) -> RunHistory:
 def store_history(view: View, workload: Workload, history: RunHistory, change: Change) -> Change:
     """Extend a change so that it also stores the history. Old entries are dropped unless a decision depends on them."""
     ref = history.namespace, history.workload
-    existing = view.entries_of(keys.Kind.RUNS).get(ref)
+    existing = view.entries_of(RunHistory).get(ref)
     steps = find_current_step(history, workload.record), find_rolled_back_step(history, workload.record)
     kept = (*history.runs[-HISTORY_MAX:], find_last_result(history), find_first_unsuccessful(history), *steps)
     runs = tuple(run for run in history.runs if run.active or run in kept)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from cloudless.core.keys import Kind
 from cloudless.core.model import ImagePullPolicy, WorkloadRecord
 from cloudless.core.model.run import Run, RunHistory, RunState, RunTrigger
 from cloudless.core.orchestration.node_downtime import REMOVED_S, node_downtime_s
@@ -20,12 +19,12 @@ LEVEL = "0.9"
 
 def uses_runs(view: View, record: WorkloadRecord) -> bool:
     spec = record.spec
-    return bool(spec.schedule or spec.pre_deploy) or (record.namespace, record.name) in view.entries_of(Kind.RUNS)
+    return bool(spec.schedule or spec.pre_deploy) or (record.namespace, record.name) in view.entries_of(RunHistory)
 
 
 def read_history(view: View, record: WorkloadRecord) -> RunHistory:
     """Return the workload's stored run history, or an empty history."""
-    stored = view.entries_of(Kind.RUNS).get((record.namespace, record.name))
+    stored = view.entries_of(RunHistory).get((record.namespace, record.name))
     if stored is not None and isinstance(stored.record, RunHistory) and stored.record.workload_uid == record.uid:
         return stored.record
     return RunHistory(namespace=record.namespace, workload=record.name, workload_uid=record.uid)

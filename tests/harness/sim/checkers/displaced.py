@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from cloudless.core.keys import Kind
 from cloudless.core.model import SchedulerRecord, Taint, TaintEffect, Toleration, WorkloadRecord
 from cloudless.core.state import StateMachine, Task
 from tests.harness.placement_rules import covers
@@ -21,7 +20,7 @@ def may_stay(tolerations: Iterable[Toleration], taints: Iterable[Taint]) -> bool
 
 def may_be_displaced(truth: StateMachine, workload: WorkloadRecord) -> bool:
     """Return whether the settings let a workload of higher priority, with fewer tasks than it wants, take its room."""
-    held = next((entry.record for entry in truth.entries_of(Kind.SCHEDULER).values()), None)
+    held = next((entry.record for entry in truth.entries_of(SchedulerRecord).values()), None)
     if not isinstance(held, SchedulerRecord) or not held.preemption:
         return False
     return any(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from cloudless.core.keys import Kind
 from cloudless.core.model import ServiceAddress
 from cloudless.core.network.map.service_map_builder import build_map
 from cloudless.core.network.service_addresses import find_address
@@ -21,7 +20,7 @@ class AddressesKept(Checker):
                 continue
             if isinstance(before, ServiceAddress) and before.address != after.address:
                 raise self.refuse(f"{key} was {before.address} and is {after.address}")
-            for other in self.world.truth.entries_of(Kind.SERVICE_ADDRESS).values():
+            for other in self.world.truth.entries_of(ServiceAddress).values():
                 if other.key != key and other.record.address == after.address:
                     raise self.refuse(f"{key} and {other.key} are both {after.address}")
 

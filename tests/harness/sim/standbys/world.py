@@ -9,7 +9,6 @@ from __future__ import annotations
 from signal import SIGKILL
 from typing import Any
 
-from cloudless.core.keys import Kind
 from cloudless.core.model import TaskDesired, VolumeRecord, VolumeStandby
 from cloudless.core.volumes.names import build_volume_name
 from tests.harness.sim.etcd.cluster import STORE
@@ -39,12 +38,12 @@ class StandbyWorld(World):
         self.listeners.append(self._track_data)
 
     def list_volumes(self) -> list[VolumeRecord]:
-        records = (entry.record for _, entry in sorted(self.truth.entries_of(Kind.VOLUME).items()))
+        records = (entry.record for _, entry in sorted(self.truth.entries_of(VolumeRecord).items()))
         return [record for record in records if isinstance(record, VolumeRecord)]
 
     def find_standby(self, volume: VolumeRecord) -> VolumeStandby | None:
         """Return the recorded standby of a volume's current directory, if its first copy is complete."""
-        entry = self.truth.entries_of(Kind.VOLUME_STANDBY).get((volume.namespace, volume.name))
+        entry = self.truth.entries_of(VolumeStandby).get((volume.namespace, volume.name))
         standby = entry.record if entry else None
         if isinstance(standby, VolumeStandby) and standby.source_id == volume.id and standby.snapshot_id:
             return standby

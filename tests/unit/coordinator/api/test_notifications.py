@@ -68,7 +68,8 @@ async def test_a_test_reports_the_real_result_and_the_url_is_never_disclosed(tmp
         assert [(info.name, info.service) for info in listed.destinations] == [("ops", "JSON")]
         assert TOKEN not in str(listed)
         assert not any(TOKEN.encode() in event.kv.value for event in api.service.cluster.memory.events_after(0))
-        assert keys.CONFIDENTIAL_KINDS.issuperset(keys.NOTIFICATION_KINDS)
+        kinds = (keys.Kind.NOTIFICATION_DESTINATION, keys.Kind.NOTIFICATION_STATUS, keys.Kind.SILENCES)
+        assert not any(kind.declaration.is_watchable for kind in kinds)
         set_current_caller(AuthenticatedCaller(Caller("eve", Role.VIEWER), None))
         assert int(format_digest(api.service.view, api.service.view.digest), 16) != api.service.view.digest
 

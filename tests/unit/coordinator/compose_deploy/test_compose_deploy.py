@@ -15,7 +15,7 @@ from cloudless.core.compose.project import Origin
 from cloudless.core.compose_labels import EDITS_ANNOTATION, PENDING_START_ANNOTATION, SOURCE_CONFIG
 from cloudless.core.keys import Kind
 from cloudless.core.manifest import to_manifest
-from cloudless.core.model import Role
+from cloudless.core.model import Role, SecretRecord
 from cloudless.core.plan import Change
 from cloudless.errors import Conflict, InvalidSpec, TooLarge
 from cloudless.rpc.v1.secret_pb2 import GetConfigRequest
@@ -49,7 +49,10 @@ async def test_one_audited_transaction_stores_the_whole_project(shop):
     assert list_actions(await shop.plan(SHOP, ENV)) == {"db": "create", "web": "create"}
     response = await shop.deploy(SHOP, ENV)
     kinds = (Kind.SECRET, Kind.CONFIG, Kind.PROJECT, Kind.RELEASE)
-    entries = [*shop.view.workloads.values(), *(e for kind in kinds for e in shop.view.entries_of(kind).values())]
+    entries = [
+        *shop.view.workloads.values(),
+        *(e for kind in kinds for e in shop.view.entries_of(kind.declaration.record_class).values()),
+    ]
     assert [entry.mod_revision for entry in entries] == [response.header.revision] * 8
     assert (response.release, shop.read_secret("key"), shop["db"].spec.secrets[0].version) == (1, "canary-1", 1)
     record = get_record(shop.view, "shop")
@@ -188,7 +191,7 @@ async def test_problems_have_a_line_and_prevent_all_writes(shop, setting):
     with pytest.raises(InvalidSpec):
         await shop.send(text, ENV, plan_token="any")
     assert not shop.view.workloads
-    assert not shop.view.entries_of(Kind.SECRET)
+    assert not shop.view.entries_of(SecretRecord)
 
 
 @pytest.mark.parametrize("text", ["services: {}", "# empty", "[", "a: 1", "- 1"])

@@ -26,7 +26,7 @@ from cloudless.core.model import (
     TaskDesired,
 )
 from cloudless.core.redaction import REDACTED
-from tests.harness.builders import build_task_template
+from tests.harness.builders import TestCluster, build_task_template
 from tests.unit.coordinator.httpapi.serving import AllowAllAuthorizer, serving
 from tests.unit.coordinator.httpapi.test_watches import events_of, next_with
 
@@ -231,23 +231,20 @@ async def test_a_viewer_cannot_move_a_hidden_word_to_where_it_would_be_shown():
         assert (status, "tiger" in json.dumps(plan)) == (200, False)
 
 
-@pytest.mark.parametrize(("level", "is_keyed"), [("0.3", False), ("0.4", True)])
-def test_a_viewer_gets_a_digest_that_is_keyed_with_a_secret(level, is_keyed):
+@pytest.mark.parametrize(("level", "distinct"), [("0.3", 1), ("0.11", 2), ("0.12", 3)])
+def test_a_viewer_gets_a_digest_that_is_keyed_with_a_secret(level, distinct):
     def digest_for(caller, sealed_key):
         authority = replace(AUTHORITY, sealed_key=sealed_key)
-        view = SimpleNamespace(
-            cluster=ClusterRecord(id="ours", feature_level=level),
-            entries_of=lambda kind: {("ca",): SimpleNamespace(record=authority)},
-        )
+        cluster = TestCluster()
+        cluster.put(keys.CLUSTER, ClusterRecord(id="ours", feature_level=level))
+        cluster.put(keys.authority(authority.id), authority)
         context = copy_context()
         context.run(set_current_caller, AuthenticatedCaller(caller, SimpleNamespace()))
-        return context.run(format_digest, view, 7)
+        return context.run(format_digest, cluster.machine, 7)
 
     assert digest_for(OPERATOR, b"a") == f"{7:032x}"
     assert digest_for(VIEWER, b"a") == digest_for(VIEWER, b"a")
-    assert len({digest_for(OPERATOR, b"a"), digest_for(VIEWER, b"a"), digest_for(VIEWER, b"b")}) == (
-        3 if is_keyed else 1
-    )
+    assert len({digest_for(OPERATOR, b"a"), digest_for(VIEWER, b"a"), digest_for(VIEWER, b"b")}) == (distinct)
 
 
 async def test_a_restricted_user_gets_only_the_events_of_their_namespaces():

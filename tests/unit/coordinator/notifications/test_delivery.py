@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cloudless.core import keys
-from cloudless.core.model import BackupStatus, ClusterRecord, TaskState
+from cloudless.core.model import BackupStatus, ClusterRecord, NotificationStatus, TaskState
 from cloudless.core.notifications.destinations import status_of
 from cloudless.core.notifications.planner import DELAY_S
 from cloudless.ports import Delete, Txn
@@ -197,7 +197,7 @@ async def test_a_destination_that_is_deleted_during_a_delivery_leaves_no_status(
         await CLOCK.sleep(DELAY_S + 20)
         await cluster.memory.txn(Txn(then=(Delete(keys.notification_destination("ops")),)), timeout_s=1)
         await cluster.settle()
-        assert not cluster.service.view.entries_of(keys.Kind.NOTIFICATION_STATUS)
+        assert not cluster.service.view.entries_of(NotificationStatus)
 
 
 @virtually

@@ -8,8 +8,7 @@ from cloudless.core.artifacts.image_references import list_registry_images, list
 from cloudless.core.artifacts.replication import plan_replication
 from cloudless.core.compose.plan.manifests import as_stopped
 from cloudless.core.identity.authorization import Caller
-from cloudless.core.keys import Kind
-from cloudless.core.model import Role
+from cloudless.core.model import ComposeProjectRecord, ReleaseRecord, Role
 from cloudless.core.state.releases import find_project, find_release
 from cloudless.errors import Conflict
 from cloudless.rpc.v1 import objects_pb2, release_pb2
@@ -34,7 +33,7 @@ async def test_a_partial_deployment_stores_a_complete_release_in_the_transaction
         be(Caller("ann", Role.OPERATOR))
         response = await shop.up(build_manifest("web", env={"PASSWORD": "hunter2"}), wait_s=0)
         assert response.release == 2
-        assert shop.view.entries_of(Kind.RELEASE)["shop", "2"].mod_revision == response.header.revision
+        assert shop.view.entries_of(ReleaseRecord)["shop", "2"].mod_revision == response.header.revision
         assert {name: dict(spec.env) for name, spec in list_released(shop, 2).items()} == {
             "web": {"PASSWORD": "hunter2"},
             "worker": {},
@@ -97,7 +96,7 @@ async def test_ten_releases_are_retained_including_the_last_healthy_release(tmp_
         for attempt in range(11):
             await shop.up(build_manifest("web", env={"MODE": "slow", "TRY": str(attempt)}), wait_s=0)
         assert shop.list_statuses() == {1: "HEALTHY", **dict.fromkeys(range(4, 12), "INTERRUPTED"), 12: "DEPLOYING"}
-        assert {int(number) for _, number in shop.view.entries_of(Kind.RELEASE)} == shop.list_statuses().keys()
+        assert {int(number) for _, number in shop.view.entries_of(ReleaseRecord)} == shop.list_statuses().keys()
 
 
 @virtually
@@ -111,7 +110,7 @@ async def test_nothing_is_stored_below_the_feature_level_and_adoption_restarts_n
             with pytest.raises(Conflict, match=r"require feature level 0\.6") as caught:
                 await request
             assert "cloudless cluster upgrade --finish" in caught.value.hint
-        assert not shop.view.entries_of(Kind.PROJECT)
+        assert not shop.view.entries_of(ComposeProjectRecord)
         await shop.set_level("0.6")
         (adopted,) = await shop.list_releases()
         assert (adopted.kind, adopted.status) == (objects_pb2.RELEASE_KIND_ADOPTION, objects_pb2.RELEASE_STATUS_HEALTHY)
@@ -184,4 +183,4 @@ async def test_a_different_project_in_the_namespace_does_not_inherit_the_history
 
 
 def test_watches_never_deliver_the_specs_of_a_release():
-    assert keys.parse(keys.release("shop", 1)).kind in keys.CONFIDENTIAL_KINDS
+    assert not keys.parse(keys.release("shop", 1)).kind.declaration.is_watchable

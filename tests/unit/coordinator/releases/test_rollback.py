@@ -10,7 +10,7 @@ from cloudless.core import keys
 from cloudless.core.compose.names import STOPPED_ANNOTATION
 from cloudless.core.compose.plan.manifests import as_stopped
 from cloudless.core.identity.authorization import Caller
-from cloudless.core.model import NODE_LABEL, ArtifactKind, Role
+from cloudless.core.model import NODE_LABEL, ArtifactKind, Role, VolumeRecord
 from cloudless.core.volumes.names import IMAGE_VOLUME
 from cloudless.errors import Conflict, Denied, NotFound, TooLarge
 from cloudless.rpc.v1 import workload_pb2
@@ -92,7 +92,7 @@ async def test_a_service_that_was_rolled_back_automatically_is_not_restarted(tmp
 async def test_a_renamed_service_is_restored_after_its_successor_has_released_the_volume(tmp_path):
     async with run_shop(tmp_path) as shop:
         await shop.up(build_manifest("db", volumes=mount("data")))
-        volume = shop.view.entries_of(keys.Kind.VOLUME)["shop", "data"]
+        volume = shop.view.entries_of(VolumeRecord)["shop", "data"]
         await shop.remove("db")
         await shop.up(build_manifest("postgres", volumes=mount("data")))
         response = await shop.roll_back(wait_s=0)
@@ -103,7 +103,7 @@ async def test_a_renamed_service_is_restored_after_its_successor_has_released_th
         assert shop.get_record("db").spec.replicas == 0
         await CLOCK.sleep(40)
         assert list(shop.map_running()) == ["db"]
-        assert shop.view.entries_of(keys.Kind.VOLUME)["shop", "data"].record.id == volume.record.id
+        assert shop.view.entries_of(VolumeRecord)["shop", "data"].record.id == volume.record.id
 
 
 @virtually
@@ -241,7 +241,7 @@ async def test_a_different_or_empty_volume_must_be_accepted(tmp_path, old_volume
             await shop.roll_back()
         await shop.roll_back(accepted_volume_changes=[expected])
         assert shop.get_record("db").spec.volumes[0].claim == "old"
-        assert ("shop", "new") in shop.view.entries_of(keys.Kind.VOLUME)
+        assert ("shop", "new") in shop.view.entries_of(VolumeRecord)
 
 
 @virtually
@@ -330,7 +330,7 @@ async def test_a_mount_that_hides_an_image_volume_must_be_accepted(tmp_path, mou
     async with run_shop(tmp_path) as shop:
         await shop.up(build_manifest("db", volumes=mount("old", mount_path)))
         await shop.up(build_manifest("db"))
-        volume, name = shop.view.entries_of(keys.Kind.VOLUME)["shop", "old"].record, f"db.{IMAGE_VOLUME}.0"
+        volume, name = shop.view.entries_of(VolumeRecord)["shop", "old"].record, f"db.{IMAGE_VOLUME}.0"
         await shop.put(keys.volume("shop", name), replace(volume, name=name, id="image-volume"))
         for task in list(shop.view.tasks.values()):
             await shop.put(keys.task_observed(task.id), replace(task.observed, declared_paths=declared_paths))

@@ -45,7 +45,7 @@ async def test_backups_follow_a_failover():
         await cluster.cluster.put(keys.backup_repository("default", backups.id), backups)
         await cluster.set_online("n1", False)
         await cluster.wait_for_task("n3")
-        (entry,) = cluster.view.entries_of(keys.Kind.BACKUP_REPOSITORY).values()
+        (entry,) = cluster.view.entries_of(BackupRepository).values()
         assert entry.record.volume_id == cluster.volume.id
 
 

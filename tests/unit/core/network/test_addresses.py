@@ -6,7 +6,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cloudless.core import keys
-from cloudless.core.keys import Kind
 from cloudless.core.model import ClusterRecord, NetworkRecord, Port, ServiceAddress
 from cloudless.core.network.service_addresses import REUSE_COOLDOWN_MS, find_address, name_server_of, plan_addresses
 from tests.harness.builders import TestCluster, build_malformed, build_workload
@@ -62,7 +61,7 @@ def test_a_released_address_rests_and_is_forgotten_then():
     add(cluster, "bcde")
     assert former not in settle(cluster).values()
     settle(cluster, REUSE_COOLDOWN_MS + 1)
-    assert len(cluster.machine.entries_of(Kind.SERVICE_ADDRESS)) == 4
+    assert len(cluster.machine.entries_of(ServiceAddress)) == 4
 
 
 def test_a_cluster_restored_from_before_a_workload_gives_it_the_same_address():

@@ -9,8 +9,15 @@ from typing import Any
 import pytest
 
 from cloudless.core import keys
-from cloudless.core.keys import Kind
-from cloudless.core.model import Resources, Rollout, RolloutPhase, RolloutRecord, RolloutStrategy, TaskState
+from cloudless.core.model import (
+    Resources,
+    RevisionRecord,
+    Rollout,
+    RolloutPhase,
+    RolloutRecord,
+    RolloutStrategy,
+    TaskState,
+)
 from cloudless.core.orchestration import change_spec, explain_workload, find_revision, plan_workload
 from cloudless.core.orchestration.revisions import HISTORY_MAX
 from tests.harness.builders import build_malformed
@@ -51,8 +58,8 @@ def test_a_workload_that_never_changed_has_no_notes() -> None:
     stage = Stage.of(3)
     stage.cluster.update_workload(replicas=5)
     stage.go_on()
-    assert not stage.cluster.machine.entries_of(Kind.ROLLOUT)
-    assert not stage.cluster.machine.entries_of(Kind.REVISION)
+    assert not stage.cluster.machine.entries_of(RolloutRecord)
+    assert not stage.cluster.machine.entries_of(RevisionRecord)
 
 
 def test_a_new_task_counts_once_it_has_been_ready_for_long_enough() -> None:
@@ -455,7 +462,7 @@ def test_the_history_is_bounded_and_keeps_the_rollback_targets() -> None:
         stage.plan()
     assert len(stage.record.history) == HISTORY_MAX
     assert stage.record.history[0] == 1
-    held = {int(parts[2]) for parts in stage.cluster.machine.entries_of(Kind.REVISION)}
+    held = {int(parts[2]) for parts in stage.cluster.machine.entries_of(RevisionRecord)}
     assert held == set(stage.record.history)
 
 

@@ -2,8 +2,16 @@
 
 import pytest
 
-from cloudless.core.keys import Kind
-from cloudless.core.model import ContainerSettings, OverlapPolicy, Placement, Port, RunSchedule, SidecarOf, StartAfter
+from cloudless.core.model import (
+    ContainerSettings,
+    OverlapPolicy,
+    Placement,
+    Port,
+    RunHistory,
+    RunSchedule,
+    SidecarOf,
+    StartAfter,
+)
 from cloudless.core.model.node import NODE_LABEL
 from cloudless.core.network.map.service_map_entry_builder import build_task_entry
 from cloudless.core.orchestration import plan_workload
@@ -198,7 +206,7 @@ def test_the_history_is_bounded_and_deleted_with_the_workload():
     assert set(stage.view.tasks) == {run.task_id for run in stage.runs}
     stage.cluster.mark_deleted()
     stage.go_on()
-    assert not any((stage.view.workloads, stage.view.tasks, stage.view.entries_of(Kind.RUNS)))
+    assert not any((stage.view.workloads, stage.view.tasks, stage.view.entries_of(RunHistory)))
 
 
 def test_adding_and_removing_a_schedule_stops_and_starts_the_replica():

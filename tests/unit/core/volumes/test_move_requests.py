@@ -23,7 +23,7 @@ def build(replicas=1, volume=DATA):
 
 
 def records(stage):
-    entries = stage.cluster.machine.entries_of(keys.Kind.VOLUME).values()
+    entries = stage.cluster.machine.entries_of(VolumeRecord).values()
     return [entry.record for entry in entries if isinstance(entry.record, VolumeRecord)]
 
 

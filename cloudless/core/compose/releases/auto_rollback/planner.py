@@ -20,8 +20,14 @@ from cloudless.core.compose.releases.rollback import RollbackOptions, RollbackPl
 from cloudless.core.compose.releases.service_state import Failure, ServiceState, observe_services
 from cloudless.core.compose.releases.services import as_started, map_released, stays_stopped
 from cloudless.core.compose.releases.status import describe_failure, evaluate_release
-from cloudless.core.keys import Kind
-from cloudless.core.model import AutoRollback, AutoRollbackState, ComposeProjectRecord, ReleaseStatus, ReleaseSummary
+from cloudless.core.model import (
+    AutoRollback,
+    AutoRollbackState,
+    ComposeProjectRecord,
+    ReleaseStatus,
+    ReleaseSummary,
+    RunHistory,
+)
 from cloudless.core.orchestration.task_transactions import build_task_id, newest_by_slot
 from cloudless.core.plan import Precondition
 from cloudless.core.state.cluster_view import View
@@ -150,7 +156,7 @@ def _require_same_tasks(view: View, changed: Iterable[ServiceState]) -> Iterator
     for state in changed:
         ref = state.record.namespace, state.record.name
         if state.record.spec.pre_deploy:
-            runs = view.entries_of(Kind.RUNS).get(ref)
+            runs = view.entries_of(RunHistory).get(ref)
             yield Precondition(keys.runs(*ref), runs.mod_revision if runs is not None else 0)
         if not state.is_job and not has_writable_volume(state):
             continue
