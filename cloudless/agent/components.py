@@ -90,10 +90,11 @@ from cloudless.agent.usage_history.recorder import UsageRecorder
 from cloudless.agent.usage_history.resource_sampler import ResourceSampler
 from cloudless.agent.usage_history.route_sampler import RouteSampler
 from cloudless.agent.volume_backups.crash_recovery import clean_up_capture
+from cloudless.core import feature_gates
 from cloudless.core.discovery.addresses import split_address
 from cloudless.core.discovery.seeds import parse_seed
 from cloudless.core.model import NodeCondition
-from cloudless.core.model.node_condition import CONDITIONS_LEVEL, RUNTIME_FAILURES
+from cloudless.core.model.node_condition import RUNTIME_FAILURES
 from cloudless.core.model.storage.standby_download import StandbyDownload
 from cloudless.core.tasks.node_features import (
     CONFIGS,
@@ -213,7 +214,7 @@ class Components:
 
         async def report_condition(condition: NodeCondition) -> bool:
             is_stored = await self._node.announce_shutdown(self._links, condition)
-            return is_stored and has_reached(self._gate.feature_level, CONDITIONS_LEVEL)
+            return is_stored and has_reached(self._gate.feature_level, feature_gates.NODE_CONDITIONS)
 
         await HostShutdown(
             runner=self.runner,

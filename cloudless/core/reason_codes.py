@@ -11,11 +11,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
-from cloudless.core import legacy_messages
+from cloudless.core import feature_gates, legacy_messages
 from cloudless.core.versions import has_reached
-
-LEVEL = "0.12"
-"""The feature level from which reason codes are stored in etcd."""
 
 
 class ReasonCode(StrEnum):
@@ -105,4 +102,4 @@ class Reason:
 
 def to_stored_code(reason_code: str, feature_level: str) -> str:
     """Return the value to store in etcd, which is empty while older coordinators may be running."""
-    return reason_code if reason_code and has_reached(feature_level, LEVEL) else ""
+    return reason_code if reason_code and has_reached(feature_level, feature_gates.REASON_CODES) else ""

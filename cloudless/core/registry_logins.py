@@ -18,8 +18,6 @@ from cloudless.core.tasks.image_name import find_registry, registry_of
 from cloudless.core.text.field_reader import quote
 from cloudless.errors import InvalidSpec, Problem
 
-LEVEL = "0.3"
-"""The feature level that registry logins require. Older coordinators do not support them."""
 LOGINS_MAX = 1_000
 PASSWORD_BYTES_MAX = 16 * 1024
 

@@ -29,6 +29,7 @@ from cloudless.agent.logs.archive_format import (
 from cloudless.agent.logs.attempt_reader import AttemptReader
 from cloudless.agent.tasks.log_hooks import LogHooks
 from cloudless.agent.tasks.runner import TaskRunner
+from cloudless.core import feature_gates
 from cloudless.core.model import TaskDesired, TaskState
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.core.tasks.state_transitions import is_final
@@ -36,8 +37,6 @@ from cloudless.core.versions import has_reached
 from cloudless.errors import ExecutorUnavailable, NotFound, TemporaryError
 from cloudless.ports import Clock
 
-ARCHIVE_LEVEL = "0.5"
-"""The feature level from which agents retain logs."""
 COPIES_MAX = 3
 COPY_FAILURES_MAX = 3
 COPY_RETRY_S = 2.0
@@ -60,7 +59,7 @@ class _LowDiskError(Exception):
 
 
 class LogRetention(LogHooks):
-    """Maintains the log archive. `enabled` is true once the cluster has reached `ARCHIVE_LEVEL`."""
+    """Maintains the log archive. `enabled` is true once the cluster has reached `LOG_HISTORY`."""
 
     def __init__(self, archive: LogArchive, get_runner: Callable[[], TaskRunner], clock: Clock) -> None:
         self.archive = archive
@@ -81,7 +80,7 @@ class LogRetention(LogHooks):
     def set_feature_level(self, level: str) -> None:
         if self.enabled:
             return
-        if not has_reached(level, ARCHIVE_LEVEL):
+        if not has_reached(level, feature_gates.LOG_HISTORY):
             self._was_below_level = True
             return
         self.enabled = True

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 from cloudless.adapters.btrfs.support import check_pool_support
 from cloudless.agent.state.pool_layout import has_pool
+from cloudless.core import feature_gates
 from cloudless.core.model.node_condition import POOL_BROKEN, POOL_FULL
-from cloudless.core.model.storage.standby import STANDBY_FEATURE_LEVEL
 from cloudless.core.tasks.node_features import PROTECT_VOLUMES
 from cloudless.core.versions import has_reached
 
@@ -81,7 +81,7 @@ class PoolLoader:
         await asyncio.gather(self._wait_for_support(), self._maintain())
 
     def set_feature_level(self, level: str) -> None:
-        if not self._has_feature_level and has_reached(level, STANDBY_FEATURE_LEVEL):
+        if not self._has_feature_level and has_reached(level, feature_gates.STANDBYS):
             self._has_feature_level = True
             self._on_change()
 

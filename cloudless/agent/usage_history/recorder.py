@@ -10,8 +10,9 @@ from loguru import logger
 from cloudless.agent.usage_history.history_file import load_history, save_history
 from cloudless.agent.usage_history.resource_sampler import ResourceSampler
 from cloudless.agent.usage_history.route_sampler import RouteSampler
+from cloudless.core import feature_gates
 from cloudless.core.usage_history.history import UsageHistory
-from cloudless.core.usage_history.series import HISTORY_LEVEL, MINUTE_MS
+from cloudless.core.usage_history.series import MINUTE_MS
 from cloudless.core.versions import has_reached
 from cloudless.ports import Clock
 
@@ -57,6 +58,6 @@ class UsageRecorder:
             await self.save()
 
     async def save(self) -> None:
-        if self._unsaved_minutes and has_reached(self.feature_level, HISTORY_LEVEL):
+        if self._unsaved_minutes and has_reached(self.feature_level, feature_gates.USAGE_HISTORY):
             self._unsaved_minutes = 0
             await asyncio.to_thread(save_history, self._data_dir, self.history)

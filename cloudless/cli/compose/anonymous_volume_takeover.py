@@ -20,10 +20,11 @@ from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.feature_level import has_feature_level
 from cloudless.client.compose.local_docker import docker_cli, docker_project
 from cloudless.client.compose.local_docker.docker_project import Container
+from cloudless.core import feature_gates
 from cloudless.core.manifest.document import parse_manifest
 from cloudless.core.model import WorkloadMode, WorkloadSpec
 from cloudless.core.tasks.image_volume_paths import find_enclosing_mount, is_mounted, normalize_paths
-from cloudless.core.volumes.image_volumes import LEVEL, build_image_volume_name, build_subdirectory_name
+from cloudless.core.volumes.image_volumes import build_image_volume_name, build_subdirectory_name
 from cloudless.core.volumes.names import build_volume_name, is_claim
 
 
@@ -56,7 +57,7 @@ def plan_anonymous_data(
     sources = {volume for container in containers for _, volume in container.anonymous}
     if sources.issubset(copied.values()):
         return []
-    can_copy = has_feature_level(deployment.client, LEVEL)
+    can_copy = has_feature_level(deployment.client, feature_gates.IMAGE_VOLUMES)
     planned: list[AnonymousData] = []
     for container in containers:
         for path, source, destination in _list_destinations(deployment, container, copied):

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator
 
 from cloudless.client.operations.workloads.queries import list_workloads
 from cloudless.client.transport.sync_client import Client
+from cloudless.core import feature_gates
 from cloudless.core.diagnosis.facts import NodeNetworkFacts, WorkloadPortFacts
 from cloudless.core.model import ExecutorKind, NodeNetwork, WorkloadRecord
 from cloudless.core.network.kernel.host_network import LOCALHOST, is_loopback
-from cloudless.core.network.settings import LEVEL
 from cloudless.core.versions import has_reached, level_of
 from cloudless.errors import CloudlessError
 from cloudless.ports import Credentials
@@ -31,7 +31,7 @@ def read_networks(nodes: Iterable[Node], feature_level: str) -> tuple[NodeNetwor
             network=_OLD_AGENT if _is_old(node) else from_message(node.info.network, NodeNetwork),
         )
         for node in nodes
-        if node.phase != "OFFLINE" and has_reached(feature_level, LEVEL)
+        if node.phase != "OFFLINE" and has_reached(feature_level, feature_gates.SERVICE_NETWORK)
     )
 
 
@@ -78,4 +78,4 @@ def _read_ports(workload: WorkloadRecord) -> Iterator[WorkloadPortFacts]:
 
 def _is_old(node: Node) -> bool:
     level = level_of(node.info.version)
-    return bool(level) and not has_reached(level, LEVEL)
+    return bool(level) and not has_reached(level, feature_gates.SERVICE_NETWORK)

@@ -5,8 +5,9 @@ from __future__ import annotations
 from cloudless.client.compose.deployed_project import list_workloads
 from cloudless.client.transport.rpc_catalog import LIST_NAMESPACES, WHO_AM_I
 from cloudless.client.transport.sync_client import Client
+from cloudless.core import feature_gates
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
-from cloudless.core.compose.convert.network_features.facts import LEVEL, NetworkFacts, build_network_facts
+from cloudless.core.compose.convert.network_features.facts import NetworkFacts, build_network_facts
 from cloudless.core.compose.project import Project
 from cloudless.core.model import ServiceSpec
 from cloudless.rpc import codec
@@ -16,7 +17,7 @@ from cloudless.rpc.v1.identity_pb2 import WhoAmIRequest
 
 def fetch_network_facts(client: Client, project: Project, facts: DeploymentFacts) -> NetworkFacts:
     """No request is sent for a project that has neither shared networks nor static addresses."""
-    if not facts.supports(LEVEL) or not _needs_facts(project):
+    if not facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES) or not _needs_facts(project):
         return NetworkFacts()
     sees_all = not client.call(WHO_AM_I, WhoAmIRequest()).namespaces
     request = ListNamespacesRequest(namespace=facts.namespace)

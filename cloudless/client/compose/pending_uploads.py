@@ -23,12 +23,12 @@ from cloudless.client.compose.safeguards.secret_replacements import compare_valu
 from cloudless.client.operations.artifacts.artifact_push import list_pushed
 from cloudless.client.operations.artifacts.image_export import inspect_local_image
 from cloudless.client.progress import report
+from cloudless.core import feature_gates
 from cloudless.core.artifacts.index_encoding import digest_of, encode_index
 from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.compose.plan.manifests import Manifest, list_values
 from cloudless.core.compose_labels import PULL_INTERVAL_ANNOTATION
 from cloudless.core.model import ArtifactKind
-from cloudless.core.tasks.registry_digests import LEVEL
 from cloudless.errors import Denied, Unavailable, UserError
 
 
@@ -76,7 +76,9 @@ def _compare_images(deployment: Deployment, ids: Mapping[str, str]) -> Iterator[
 def _compare_registry_images(deployment: Deployment) -> Iterator[Difference]:
     pulling = {
         service: manifest
-        for service, manifest in (deployment.conversion.manifests.items() if deployment.supports(LEVEL) else ())
+        for service, manifest in (
+            deployment.conversion.manifests.items() if deployment.supports(feature_gates.REGISTRY_DIGESTS) else ()
+        )
         if manifest["spec"].get("imagePullPolicy") == "ALWAYS"
         or PULL_INTERVAL_ANNOTATION in manifest["metadata"]["annotations"]
         or service in deployment.reverted

@@ -21,11 +21,11 @@ from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import GET_ROLLOUT, RESOLVE_IMAGES
 from cloudless.client.transport.sync_client import Client
+from cloudless.core import feature_gates
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.inventory import Inventory
 from cloudless.core.compose.plan.manifests import Manifest
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
-from cloudless.core.tasks.registry_digests import LEVEL
 from cloudless.errors import ImageMissing
 from cloudless.rpc.v1.workload_pb2 import (
     GetRolloutRequest,
@@ -48,7 +48,9 @@ def pull_images(client: Client, conversion: Conversion, timeout_s: float, hooks:
     """
     inventory = read_inventory(client, conversion.namespace)
     services, resolved = dict(_list_services_to_pull(conversion, inventory)), ResolveImagesResponse()
-    if has_feature_level(client, LEVEL):  # The lookup fails quickly during an outage, whereas a task would retry.
+    if has_feature_level(
+        client, feature_gates.REGISTRY_DIGESTS
+    ):  # The lookup fails quickly during an outage, whereas a task would retry.
         resolved = resolve_images(
             client, conversion, inventory, list(map(_select_image_fields, services.values())), "always"
         )

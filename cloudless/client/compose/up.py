@@ -40,6 +40,7 @@ from cloudless.client.compose.service_startup import run_services
 from cloudless.client.compose.takeover.hook import NO_TAKEOVER, TakeoverHook
 from cloudless.client.operations.polling import wait_exposed
 from cloudless.client.progress import report, warn
+from cloudless.core import feature_gates
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.manifests import list_values
 from cloudless.core.compose.plan.observed_state import ObservedWorkload
@@ -52,7 +53,6 @@ from cloudless.core.compose.plan.write_conflicts import (
     require_no_write_conflict,
 )
 from cloudless.core.legacy_messages import parse_folder_warning
-from cloudless.core.model.release import SAFE_RELEASES_LEVEL
 from cloudless.errors import RolloutFailed, StoreTimeout, TooLarge, Unavailable
 from cloudless.rpc.v1.workload_pb2 import ApplyResult, ResolvedImages
 
@@ -172,7 +172,7 @@ def apply_and_start(
         current, plan = read_observed_project(client, namespace), replace(plan, starts=())
     deployment.is_submitted = not plan.starts
     wait = ReleaseWait(client, namespace, deployment.release, timeout_s)
-    if deployment.supports(SAFE_RELEASES_LEVEL) and wait.is_monitored():
+    if deployment.supports(feature_gates.SAFE_RELEASES) and wait.is_monitored():
         wait.run(current, plan)
         return results
     with suggest_rollback(client, namespace):

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from cloudless.client.transport.rpc_catalog import GET_NETWORK, GET_STATUS, SET_NETWORK
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.network.settings import LOAD_BALANCER_LEVEL
+from cloudless.core import feature_gates
 from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict
 from cloudless.rpc.v1.cluster_pb2 import GetStatusRequest
@@ -65,8 +65,8 @@ def configure_network(
 
 def _require_load_balancer_support(client: Client) -> None:
     """Check the feature level in the client, because an older coordinator would ignore the unknown settings."""
-    if not has_reached(client.call(GET_STATUS, GetStatusRequest()).feature_level, LOAD_BALANCER_LEVEL):
+    if not has_reached(client.call(GET_STATUS, GetStatusRequest()).feature_level, feature_gates.LOAD_BALANCERS):
         raise Conflict(
-            f"trusted proxies and the PROXY protocol require feature level {LOAD_BALANCER_LEVEL}",
+            f"trusted proxies and the PROXY protocol require feature level {feature_gates.LOAD_BALANCERS}",
             hint="upgrade the cluster, and then run `cloudless cluster upgrade --finish`",
         )

@@ -21,13 +21,10 @@ from cloudless.coordinator.agents.node_info import truncate_conditions, truncate
 from cloudless.coordinator.agents.volume_purge_events import PurgeEvents
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer, PreconditionFailed
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.heartbeat_period import heartbeat_period_s
 from cloudless.core.identity.duplicate_agents import find_duplicate_identifier
 from cloudless.core.model import NodeInfo
-from cloudless.core.model.node_condition import CONDITIONS_LEVEL
-from cloudless.core.model.service_fault import SERVICE_FAULTS_LEVEL
-from cloudless.core.network.settings import LEVEL as NETWORK_LEVEL
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.versions import has_reached
@@ -42,8 +39,6 @@ DEFERRED_RETRY_PERIOD_S = 2.0
 DUPLICATE_TIMEOUT_PERIODS = 4
 DUPLICATES_MAX = 1_000
 """Maximum number of rejected duplicate agents to track, in case callers send arbitrary node IDs."""
-DEVICES_LEVEL = "0.2"
-"""The feature level from which a node's devices are stored."""
 
 OnDuplicateAgent = Callable[[str, str], None]
 """Callback that receives the node ID and a message when a duplicate agent is rejected."""
@@ -204,15 +199,17 @@ class AgentAdmission:
     def _select_storable(self, info: NodeInfo) -> NodeInfo:
         """Return the node information without the parts that the cluster's feature level does not allow yet."""
         level = feature_level_of(self._replica.machine)
-        network = info.network if has_reached(level, NETWORK_LEVEL) else None
-        if network is not None and not has_reached(level, SERVICE_FAULTS_LEVEL):
+        network = info.network if has_reached(level, feature_gates.SERVICE_NETWORK) else None
+        if network is not None and not has_reached(level, feature_gates.SERVICE_FAULTS):
             network = replace(network, service_faults=())
         return replace(
             info,
             network=network and truncate_network_status(network),
-            devices=info.devices if has_reached(level, DEVICES_LEVEL) else (),
-            conditions=truncate_conditions(info.conditions) if has_reached(level, CONDITIONS_LEVEL) else (),
-            memory_reserve_mb=info.memory_reserve_mb if has_reached(level, CONDITIONS_LEVEL) else 0,
+            devices=info.devices if has_reached(level, feature_gates.NODE_DEVICES) else (),
+            conditions=truncate_conditions(info.conditions)
+            if has_reached(level, feature_gates.NODE_CONDITIONS)
+            else (),
+            memory_reserve_mb=info.memory_reserve_mb if has_reached(level, feature_gates.NODE_CONDITIONS) else 0,
         )
 
     def _reject_duplicate_agent(self, stored: NodeInfo | None, info: NodeInfo, moved: bool) -> None:

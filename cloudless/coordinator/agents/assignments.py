@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import replace
 
 from cloudless.coordinator.agents.agent_session import AgentSession
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.drill_isolation import is_drill, isolate_task
 from cloudless.core.keys import Kind
 from cloudless.core.model import Desired, TaskDesired
 from cloudless.core.state import Task, View
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.tasks.node_features import field_feature_of
-from cloudless.core.tasks.registry_digests import LEVEL, inline_digest
+from cloudless.core.tasks.registry_digests import inline_digest
 from cloudless.core.volumes.image_volumes import keeps_image_volumes
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_pb2 as pb
@@ -83,7 +83,11 @@ def _to_assignment(view: View, task: Task) -> TaskDesired:
 
 def _supports_digests(view: View, node_id: str) -> bool:
     node = view.nodes.get(node_id)
-    return node is not None and node.info is not None and field_feature_of(LEVEL) in node.info.capabilities
+    return (
+        node is not None
+        and node.info is not None
+        and field_feature_of(feature_gates.REGISTRY_DIGESTS) in node.info.capabilities
+    )
 
 
 def _list_unreadable_task_ids(view: View) -> list[str]:

@@ -39,7 +39,7 @@ from cloudless.coordinator.agents.task_status_writer import ReportWriter
 from cloudless.coordinator.agents.volume_purge_events import PurgeEvents
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.heartbeat_period import heartbeat_period_s
 from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.core.identity.trusted_coordinators import list_coordinators
@@ -59,8 +59,6 @@ from cloudless.rpc.v1.service_map_pb2 import HeldMap
 SESSIONS_MAX = 10_000
 HELLO_TIMEOUT_S = 5.0
 REPORTS_PER_MESSAGE_MAX = 1_000
-RESTARTING_LEVEL = "0.2"
-"""The feature level from which the leader waits for a node whose agent is restarting."""
 CUT_OFF_AFTER_STALE_S = 5.0
 REPORTED_LAG_MIN_S = 1.5
 """Staleness of the state replica below which no lag is reported to agents.
@@ -368,7 +366,9 @@ class Sessions:
             raise InvalidSpec(
                 [Problem("info.id", f"must match the ID in the hello message ({session.node_id}), but is {info.id}")]
             )
-        if info.restarting and not has_reached(feature_level_of(self._replica.machine), RESTARTING_LEVEL):
+        if info.restarting and not has_reached(
+            feature_level_of(self._replica.machine), feature_gates.AGENT_RESTART_NOTICE
+        ):
             return
         await self._admission.enroll(info)
 

@@ -20,13 +20,12 @@ from loguru import logger
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.commit_tracing import report_span
 from cloudless.coordinator.state.group_commit import Committer, PreconditionFailed
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.model import TaskObserved
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import Task
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.versions import has_reached
-from cloudless.core.volumes import image_volumes
 from cloudless.errors import CloudlessError, Stale
 from cloudless.observability import tracing
 from cloudless.ports import Clock
@@ -34,9 +33,6 @@ from cloudless.ports import Clock
 WRITE_TIMEOUT_S = 10.0
 CATCH_UP_TIMEOUT_S = 2.0
 RETRY_DELAY_S = 0.1
-RETRIES_LEVEL = "0.2"
-"""The feature level from which the number of consecutive restarts is stored."""
-GPUS_LEVEL = "0.3"
 
 
 class ReportWriter:
@@ -175,11 +171,11 @@ class ReportWriter:
     def _build_change(self, task: Task, report: TaskObserved) -> Change:
         key = keys.task_observed(report.task_id)
         level = feature_level_of(self._replica.machine)
-        if not has_reached(level, RETRIES_LEVEL):
+        if not has_reached(level, feature_gates.TASK_RETRIES):
             report = replace(report, retries=None)
-        if report.gpus and not has_reached(level, GPUS_LEVEL):
+        if report.gpus and not has_reached(level, feature_gates.TASK_GPUS):
             report = replace(report, gpus=())
-        if (report.ephemeral_paths or report.declared_paths) and not has_reached(level, image_volumes.LEVEL):
+        if (report.ephemeral_paths or report.declared_paths) and not has_reached(level, feature_gates.IMAGE_VOLUMES):
             report = replace(report, ephemeral_paths=(), declared_paths=())
         if not has_reached(level, "0.12"):
             prefetch = report.prefetch and replace(report.prefetch, declared_paths=())

@@ -7,8 +7,8 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, check_revision, serialize_request
-from cloudless.core import keys
-from cloudless.core.identity.privileges import LEVEL, get_namespace_settings
+from cloudless.core import feature_gates, keys
+from cloudless.core.identity.privileges import get_namespace_settings
 from cloudless.core.manifest import PRIORITY_MAX
 from cloudless.core.membership.membership_queries import revision_of
 from cloudless.core.model import NamespaceRecord
@@ -77,9 +77,9 @@ class NamespaceHandlers:
 
 
 def _require_level(view: View) -> None:
-    if not has_reached(feature_level_of(view), LEVEL):
+    if not has_reached(feature_level_of(view), feature_gates.NAMESPACE_PRIVILEGES):
         raise Conflict(
-            f"namespace settings require feature level {LEVEL}",
+            f"namespace settings require feature level {feature_gates.NAMESPACE_PRIVILEGES}",
             hint="run `cloudless cluster upgrade --finish` to complete the upgrade",
         )
 

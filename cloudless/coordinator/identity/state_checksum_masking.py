@@ -11,17 +11,10 @@ from __future__ import annotations
 import hashlib
 
 from cloudless.coordinator.identity.caller import is_viewer
+from cloudless.core import feature_gates
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.versions import has_reached
-
-KEYED_LEVEL = "0.4"
-"""Minimum feature level for keyed digests.
-
-Older coordinators return the plain digest, so a viewer's `cluster doctor` would report diverged states.
-"""
-SECRET_KEY_LEVEL = "0.12"
-"""Minimum feature level at which the key is secret. Older coordinators use an empty key, and all must agree."""
 
 
 def format_digest(view: View, digest: int) -> str:
@@ -29,8 +22,10 @@ def format_digest(view: View, digest: int) -> str:
     encrypted CA keys.
     """
     plain = f"{digest:032x}"
-    if not is_viewer() or not has_reached(feature_level_of(view), KEYED_LEVEL):
+    if not is_viewer() or not has_reached(feature_level_of(view), feature_gates.MASKED_DIGEST):
         return plain
-    authorities = view.authorities.values() if has_reached(feature_level_of(view), SECRET_KEY_LEVEL) else ()
+    authorities = (
+        view.authorities.values() if has_reached(feature_level_of(view), feature_gates.SECRET_DIGEST_KEY) else ()
+    )
     secret = b"".join(sorted(authority.record.sealed_key for authority in authorities))
     return hashlib.blake2b(plain.encode(), key=hashlib.blake2b(secret).digest(), digest_size=16).hexdigest()

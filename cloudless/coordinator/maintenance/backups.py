@@ -36,6 +36,7 @@ from cloudless.adapters.etcd.store import EtcdStore
 from cloudless.adapters.grpc.channel import INSECURE, Dialer
 from cloudless.coordinator.membership.members import Members
 from cloudless.coordinator.state.cluster_state_replica import Replica
+from cloudless.core import feature_gates
 from cloudless.core.backup import (
     STATE,
     BackupMember,
@@ -64,7 +65,6 @@ from cloudless.settings import CoordinatorSettings
 WRITE_BYTES = 1 << 20
 CATCH_UP_TIMEOUT_S = 30.0
 DIGESTS_MAX = 500_000
-COPIES_LEVEL = "0.9"
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,7 +174,7 @@ class BackupCreator:
         from cloudless.coordinator.maintenance.backup_copies import distribute_backup
 
         view = self._replica.machine
-        if target.shared or not has_reached(feature_level_of(view), COPIES_LEVEL):
+        if target.shared or not has_reached(feature_level_of(view), feature_gates.STATE_BACKUP_COPIES):
             return (), ""
         return await distribute_backup(view, self._dialer, self._settings.node_id, Path(target.location, name))
 

@@ -14,7 +14,7 @@ from loguru import logger
 from cloudless.coordinator.identity.secret_encryption import decrypt_destination_url
 from cloudless.coordinator.notifications.dependencies import NotifierDependencies
 from cloudless.coordinator.notifications.image_check import DailyImageCheck
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.model import NotificationDestination, NotificationStatus
 from cloudless.core.notifications.data_loss_events import queue_events
 from cloudless.core.notifications.destinations import (
@@ -23,7 +23,6 @@ from cloudless.core.notifications.destinations import (
     is_paused,
     status_of,
 )
-from cloudless.core.notifications.incidents import SITES_LEVEL
 from cloudless.core.notifications.messages import Message, describe_origin, format_report
 from cloudless.core.notifications.planner import NotificationPlanner
 from cloudless.core.notifications.sender import SenderSelection
@@ -95,7 +94,7 @@ class DeliveryLoop:
             report, delivered = self._planner.plan(self._clock.wall_ms(), is_leader=is_leader)
             if len(self._dependencies.observe().voters) == 1:  # Release 0.11 sent this warning for every single server.
                 report = replace(report, resolved=tuple(p for p in report.resolved if p.key != "few-voters/"))
-            if not has_reached(feature_level_of(self._view), SITES_LEVEL):
+            if not has_reached(feature_level_of(self._view), feature_gates.INCIDENT_SITES):
                 delivered = replace(delivered, problems=tuple(replace(p, sites=()) for p in delivered.problems))
             if report.is_empty:
                 self._status = delivered

@@ -11,7 +11,6 @@ from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.errors import Conflict
 
-LEVEL = "0.3"
 COUNT_MAX = 500
 """Maximum number of images and folders in one namespace."""
 VERSIONS_MAX = 64

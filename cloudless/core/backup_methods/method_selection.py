@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from cloudless.core import feature_gates
 from cloudless.core.backup_methods import copy_limits, method_advice
 from cloudless.core.backup_methods.method_advice import Profiles
 from cloudless.core.model import BackupPolicy, VolumeProfile, VolumeRecord
@@ -75,7 +76,7 @@ def _require_suitable(view: View, volume: VolumeRecord, method: str, profiles: P
     name = qualified(volume.namespace, volume.name)
     rejection = f"volume {name} cannot be backed up with the method {method}"
     if not methods.can_select_method(view, volume):
-        reason = f"the agent on node {volume.node_id} is older than version {methods.LEVEL}"
+        reason = f"the agent on node {volume.node_id} is older than version {feature_gates.BACKUP_METHODS}"
         raise Conflict(f"{rejection}: {reason}", hint="upgrade the node")
     if reason := _check_method(view, volume, method, profiles):
         raise Conflict(f"{rejection}: {reason}", hint=advise_other_method(view, volume, profiles))

@@ -15,6 +15,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.releases.services import as_started, get_service_name
 from cloudless.core.compose.resolve.interpolation import escape_values
 from cloudless.core.compose_labels import EDITS_ANNOTATION
@@ -27,15 +28,13 @@ from cloudless.core.state.releases import find_project, find_release, is_compose
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.versions import has_reached
 
-LEVEL = "0.11"
-
 Edits = Mapping[str, str]
 """The user who last edited each field. A field is a manifest path, such as `image` or `env.LOG_LEVEL`."""
 
 
 def record_edits(view: View, updates: Sequence[SpecChange], actor: str) -> list[SpecChange]:
     """Add the fields that the updates change to the annotations of existing Compose services."""
-    if not has_reached(feature_level_of(view), LEVEL):
+    if not has_reached(feature_level_of(view), feature_gates.CONSOLE_EDITS):
         return list(updates)
     return [replace(update, record=_annotate(view, update.record, actor)) for update in updates]
 

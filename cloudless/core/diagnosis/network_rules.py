@@ -6,13 +6,13 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from ipaddress import ip_address
 
+from cloudless.core import feature_gates
 from cloudless.core.diagnosis.facts import ClusterFacts, WorkloadPortFacts
 from cloudless.core.diagnosis.finding import Finding
 from cloudless.core.diagnosis.finding_catalog import create_finding
 from cloudless.core.discovery.addresses import is_ip
 from cloudless.core.versions import has_reached
 
-PRIVATE_PORTS_LEVEL = "0.3"
 EVIDENCE_MAX = 50
 
 
@@ -67,5 +67,5 @@ def _list_port_exposures(port: WorkloadPortFacts) -> Iterator[tuple[str, str]]:
         yield "ports-published", f"{port.published}/{port.protocol}"
     if port.host_port:
         yield "ports-fixed", f"{port.host_port}/{port.protocol}"
-    elif not has_reached(port.defaults_level, PRIVATE_PORTS_LEVEL):
+    elif not has_reached(port.defaults_level, feature_gates.SERVICE_NETWORK):
         yield "ports-left-open", port.name

@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cloudless.core import feature_gates
 from cloudless.core.diagnosis.facts import ClusterFacts
 from cloudless.core.diagnosis.finding import Finding
 from cloudless.core.diagnosis.finding_catalog import create_finding
 from cloudless.core.versions import has_reached
 
-_BACKUPS_LEVEL = "0.9"
-
 
 def check_volume_copies(cluster: ClusterFacts) -> Iterator[Finding]:
-    if not has_reached(cluster.feature_level, _BACKUPS_LEVEL):
+    if not has_reached(cluster.feature_level, feature_gates.VOLUME_BACKUPS):
         return  # Volume backups are not available yet.
     evidence = [
         f"{volume.name} on node {volume.node_id} has "

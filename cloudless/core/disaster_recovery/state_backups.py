@@ -6,6 +6,7 @@ import hashlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
+from cloudless.core import feature_gates
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, list_artifacts
 from cloudless.core.artifacts.references import find_uses, map_uses
 from cloudless.core.backup.file_names import BackupName
@@ -17,8 +18,6 @@ from cloudless.core.versions import has_reached
 from cloudless.core.volume_backups.catalog import list_repositories, list_volumes_with_data
 from cloudless.core.volume_backups.snapshot_tags import Snapshot
 
-PROGRESS_LEVEL = "0.12"
-"""The feature level from which the status describes the stored state and its missing artifacts."""
 INTERVAL_MS = 3_600_000
 UPLOAD_LEASE_MS = 45_000
 """How long a coordinator that uploads artifacts keeps a new leader from starting the same upload."""
@@ -62,11 +61,11 @@ def get_status(view: View, target: BackupTargetRecord) -> StateBackupStatus:
 
 
 def records_progress(view: View) -> bool:
-    return view.cluster is not None and has_reached(view.cluster.feature_level, PROGRESS_LEVEL)
+    return view.cluster is not None and has_reached(view.cluster.feature_level, feature_gates.STATE_BACKUP_PROGRESS)
 
 
 def get_saved_at_ms(status: StateBackupStatus) -> int:
-    """Return the time of the newest stored state, or 0. Before `PROGRESS_LEVEL`, only the last attempt is recorded."""
+    """Return the time of the newest stored state, or 0. Before level 0.12, only the last attempt is recorded."""
     return status.saved_at_ms or (0 if status.error else status.attempted_at_ms)
 
 

@@ -12,7 +12,6 @@ COMMON_API_PORT, UNCOMMON_API_PORT = 8080, 7380
 COMMON_PEER_PORT, UNCOMMON_PEER_PORT = 3000, 7383
 UNCOMMON_PORTS = {COMMON_API_PORT: UNCOMMON_API_PORT, 8081: 7381, 9090: 7382, COMMON_PEER_PORT: UNCOMMON_PEER_PORT}
 """The replacement for each common port. The new ports are below the ranges of private and ephemeral ports."""
-FEATURE_LEVEL = "0.7"
 FREE_PORTS_COMMAND = "cloudless cluster free-ports"
 
 ADDRESS_GROUPS = (

@@ -26,7 +26,7 @@ from functools import partial
 from itertools import chain, islice
 from typing import NamedTuple
 
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.discovery.common_ports import FREE_PORTS_COMMAND, UNCOMMON_PORTS
 from cloudless.core.external_access.host_port_conflicts import (
     Changes,
@@ -38,7 +38,6 @@ from cloudless.core.external_access.reserved_ports import PROXY_PORTS, map_reser
 from cloudless.core.membership.membership_queries import revision_of
 from cloudless.core.model import ClaimsMark, WorkloadRecord, WorkloadSpec
 from cloudless.core.network.console.publication import list_reserved_hosts
-from cloudless.core.network.settings import LEVEL
 from cloudless.core.orchestration.revisions import find_revision, is_rollout_complete
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.reason_codes import ReasonCode
@@ -106,7 +105,7 @@ def guard_claims(view: View, change: Change, workloads: Changes, may_see: Callab
 def _guard_claims(
     view: View, change: Change, workloads: Changes, may_see: Callable[[str], bool], errors: ValidationErrors
 ) -> Change:
-    has_claims = has_reached(feature_level_of(view), LEVEL)
+    has_claims = has_reached(feature_level_of(view), feature_gates.SERVICE_NETWORK)
     new = list(_list_new(workloads)) if has_claims else []
     moves_ports = changes_host_ports(workloads)
     if moves_ports or any(claim.field is Field.ROUTE for claim, _ in new):

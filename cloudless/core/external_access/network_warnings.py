@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from cloudless.core import feature_gates
 from cloudless.core.external_access.node_network_status import NetworkNode, summarize_faults
 from cloudless.core.external_access.route_checks import Verdict, check_agent_versions, check_firewalls, check_proxies
 from cloudless.core.external_access.workload_addresses import list_published, number_of
 from cloudless.core.model import ExecutorKind, RouteTls, ServiceSpec, WorkloadRecord, WorkloadSpec
 from cloudless.core.network.certificates.status import CertificateState, CertificateStatus
 from cloudless.core.network.kernel.firewall import find_public_port
-from cloudless.core.network.settings import LEVEL
 from cloudless.core.tasks.discovered_ports import discovers_ports
 from cloudless.core.versions import has_reached
 
@@ -130,7 +130,7 @@ def _list_basic_auth_warnings(record: WorkloadRecord) -> Iterator[str]:
                 f"{path}: clients can bypass authentication because port {route.port} is also exposed as "
                 "a published port or a host port"
             )
-        elif route.port and not has_reached(record.defaults_level, LEVEL):
+        elif route.port and not has_reached(record.defaults_level, feature_gates.SERVICE_NETWORK):
             yield (
                 f"{path}: port {route.port} is also reachable without authentication; apply the manifest with "
                 "--new-defaults to make the port private"

@@ -6,15 +6,16 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from cloudless.core import feature_gates
 from cloudless.core.model import NodeNetwork
-from cloudless.core.network.settings import LEVEL, LOAD_BALANCER_LEVEL, is_proxy_node, network_of
+from cloudless.core.network.settings import is_proxy_node, network_of
 from cloudless.core.tasks.node_features import SERVICE_MAP, field_feature_of
 
 if TYPE_CHECKING:
     from cloudless.core.state.cluster_view import View
 
 LISTED_NAMES_MAX = 3
-_TOO_OLD = f"the agent is older than {LEVEL}; upgrade it"
+_TOO_OLD = f"the agent is older than {feature_gates.SERVICE_NETWORK}; upgrade it"
 _HIDDEN = "the details are hidden from users who are bound to namespaces; ask an administrator"
 _OLD_AGENT = NodeNetwork(plain=True, kernel_fault=_TOO_OLD, names_fault=_TOO_OLD, proxy_fault=_TOO_OLD)
 
@@ -24,7 +25,7 @@ class NetworkNode:
     """A node and its reported network status.
 
     `proxy` is true if the node is selected to run a proxy. `supports_load_balancers` is false if the agent is older
-    than `LOAD_BALANCER_LEVEL`. `has_load_balancers` is true if the cluster has trusted proxies or uses the PROXY
+    than `LOAD_BALANCERS`. `has_load_balancers` is true if the cluster has trusted proxies or uses the PROXY
     protocol.
     """
 
@@ -84,7 +85,7 @@ def list_nodes(view: View, *, restricted: bool) -> list[NetworkNode]:
                     node.reachable,
                     is_proxy_node(node, settings),
                     network,
-                    supports_load_balancers=field_feature_of(LOAD_BALANCER_LEVEL) in info.capabilities,
+                    supports_load_balancers=field_feature_of(feature_gates.LOAD_BALANCERS) in info.capabilities,
                     has_load_balancers=bool(settings.trusted_proxies or settings.proxy_protocol_from),
                 )
             )

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence, Set
 from dataclasses import dataclass
 from enum import Enum
 
+from cloudless.core import feature_gates
 from cloudless.core.external_access.node_network_status import (
     NetworkNode,
     format_name_list,
@@ -16,7 +17,6 @@ from cloudless.core.external_access.routes import HostPath, count_ready
 from cloudless.core.model import Route
 from cloudless.core.network.certificates.status import CertificateStatus
 from cloudless.core.network.certificates.tls_hosts import CertificateSource
-from cloudless.core.network.settings import LOAD_BALANCER_LEVEL
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.durations import format_duration
 from cloudless.core.text.qualified_names import qualified
@@ -100,7 +100,7 @@ def check_agent_versions(nodes: Sequence[NetworkNode], routes: Sequence[Route]) 
     if outdated and (ignored := [feature for feature, is_used in features.items() if is_used]):
         names = format_name_list([node.id for node in outdated])
         text = f"the proxy on {names} ignores {' and '.join(ignored)}"
-        yield Check("proxy", Verdict.WARNING, text, f"upgrade the agents to {LOAD_BALANCER_LEVEL} or later")
+        yield Check("proxy", Verdict.WARNING, text, f"upgrade the agents to {feature_gates.LOAD_BALANCERS} or later")
 
 
 def check_certificate(status: CertificateStatus, now_ms: int) -> Check:

@@ -19,7 +19,6 @@ from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.errors import AlreadyExists, Conflict, Problem
 
-LEVEL = "0.6"
 TTL_DEFAULT_S = 90 * 86_400
 TTL_MAX_S = 365 * 86_400
 CREDENTIALS_MAX = 1_000

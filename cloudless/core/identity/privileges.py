@@ -23,6 +23,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from cloudless.core import feature_gates
 from cloudless.core.identity.authorization import Allowed, Caller, Forbidden
 from cloudless.core.identity.network_access import check_network_access
 from cloudless.core.manifest.declarations import SPEC
@@ -39,8 +40,6 @@ from cloudless.core.tasks.task_template import same_task_template
 from cloudless.core.versions import has_reached
 from cloudless.errors import Problem
 
-LEVEL = "0.2"
-"""The feature level that enables privilege checks. At earlier levels, admins cannot grant privileges."""
 _PRIVILEGED_FIELDS = tuple(located for located in locate_fields(SPEC, in_key_order=True) if located.field.privilege)
 
 
@@ -138,7 +137,11 @@ def _check_priority(
     its current priority.
     """
     limit = max(get_namespace_settings(view, after.namespace).priority_max, before.spec.priority if before else 0)
-    if not caller.namespaces or not has_reached(feature_level_of(view), LEVEL) or after.spec.priority <= limit:
+    if (
+        not caller.namespaces
+        or not has_reached(feature_level_of(view), feature_gates.NAMESPACE_PRIVILEGES)
+        or after.spec.priority <= limit
+    ):
         return Allowed()
     return Forbidden(
         f"user {caller.subject} cannot set spec.priority to {after.spec.priority} because the limit in namespace "
@@ -154,7 +157,11 @@ def _check_priority(
 
 
 def _is_limited(view: View, caller: Caller, namespace: str) -> bool:
-    return bool(caller.namespaces) and has_reached(feature_level_of(view), LEVEL) and not is_privileged(view, namespace)
+    return (
+        bool(caller.namespaces)
+        and has_reached(feature_level_of(view), feature_gates.NAMESPACE_PRIVILEGES)
+        and not is_privileged(view, namespace)
+    )
 
 
 def _deny_privileges(caller: Caller, namespace: str, requested: tuple[str, ...] | list[str]) -> Allowed | Forbidden:

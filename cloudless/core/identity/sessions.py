@@ -17,8 +17,6 @@ from cloudless.core.model import ConsoleSession, IdentityRecord, OidcProvider, P
 from cloudless.core.state.cluster_view import View
 from cloudless.errors import Unauthenticated
 
-LEVEL = "0.11"
-
 
 def hash_token(token: str) -> str:
     return hashlib.sha256(token.encode(errors="replace")).hexdigest()

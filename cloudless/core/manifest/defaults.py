@@ -30,6 +30,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
+from cloudless.core import feature_gates
 from cloudless.core.manifest.declarations import SPEC
 from cloudless.core.manifest.fields.reader import replace_attributes
 from cloudless.core.manifest.version_gates import find_gated_fields
@@ -41,9 +42,6 @@ from cloudless.core.model import (
 from cloudless.core.text.field_reader import to_snake
 from cloudless.core.versions import has_reached
 from cloudless.errors import InvalidSpec, Problem
-
-LEVEL = "0.2"
-
 
 _CHANGED_DEFAULTS = {
     path: (str(field.attribute), field.newer_default) for path, field in SPEC.by_path.items() if field.newer_default
@@ -75,7 +73,7 @@ def fill_defaults(spec: WorkloadSpec, level: str, omitted: Iterable[str] = tuple
 
 
 def _list_defaults(spec: WorkloadSpec, level: str, omitted: Iterable[str]) -> dict[str, Any]:
-    paths = omitted if has_reached(level, LEVEL) else ()
+    paths = omitted if has_reached(level, feature_gates.MANIFEST_DEFAULTS) else ()
     return {attribute: choose(spec) for attribute, choose in map(_CHANGED_DEFAULTS.__getitem__, paths)}
 
 
@@ -88,7 +86,7 @@ def complete_spec(
     switches to the current defaults. Raises InvalidSpec if a field requires a higher feature level.
     """
     _check_feature_level(spec, level)
-    if not has_reached(level, LEVEL):
+    if not has_reached(level, feature_gates.MANIFEST_DEFAULTS):
         return CompletedSpec(spec, "")
     defaults_level = level if existing is None or renew else existing.defaults_level
     defaults = _list_defaults(spec, defaults_level, omitted)
@@ -102,7 +100,7 @@ def has_older_defaults(record: WorkloadRecord, level: str) -> bool:
     """Return whether feature level `level` has newer default settings than those stored for the workload."""
     older = any(
         has_reached(level, changed_at) and not has_reached(record.defaults_level, changed_at)
-        for changed_at in (LEVEL, "0.3")
+        for changed_at in (feature_gates.MANIFEST_DEFAULTS, "0.3")
     )
     return older or record.spec.gives_gpus != _gives_gpus(record.spec, None, level, renew=True)
 
@@ -112,7 +110,7 @@ def recorded_level(level: str) -> str:
 
     The result is "" at level 0.1, which does not support the field.
     """
-    return level if has_reached(level, LEVEL) else ""
+    return level if has_reached(level, feature_gates.MANIFEST_DEFAULTS) else ""
 
 
 def _check_feature_level(spec: WorkloadSpec, level: str) -> None:

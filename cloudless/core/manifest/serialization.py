@@ -11,9 +11,10 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+from cloudless.core import feature_gates
 from cloudless.core.manifest.declarations import METADATA, SPEC
 from cloudless.core.manifest.declarations.network import SERVICE_PORT_FIELDS
-from cloudless.core.manifest.defaults import LEVEL, fill_defaults
+from cloudless.core.manifest.defaults import fill_defaults
 from cloudless.core.manifest.fields.declaration import Field
 from cloudless.core.manifest.fields.writer import write_fields, write_record, write_value
 from cloudless.core.manifest.spec import DEFAULT_SPEC
@@ -133,7 +134,7 @@ def _select_fields(only: tuple[str, ...]) -> tuple[Field, ...]:
 
 def default_values() -> dict[str, object]:
     """Return the default value of each manifest field, keyed by path."""
-    newest = fill_defaults(DEFAULT_SPEC, LEVEL)
+    newest = fill_defaults(DEFAULT_SPEC, feature_gates.MANIFEST_DEFAULTS)
     return {field.path: write(newest) for field, write in _WRITTEN.items()}
 
 

@@ -10,11 +10,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
+from cloudless.core import feature_gates
 from cloudless.core.model import WorkloadRecord, WorkloadSpec
 from cloudless.core.text.unquoted_scalar import UnquotedScalar
 from cloudless.core.versions import has_reached
-
-AS_TYPED_LEVEL = "0.2"
 
 
 def resolve_unquoted_env(spec: WorkloadSpec, existing: WorkloadRecord | None, level: str) -> WorkloadSpec:
@@ -25,9 +24,11 @@ def resolve_unquoted_env(spec: WorkloadSpec, existing: WorkloadRecord | None, le
     """
     if not any(isinstance(value, UnquotedScalar) for value in spec.env.values()):
         return spec
-    keeps_converted = existing is not None and not has_reached(existing.created_level, AS_TYPED_LEVEL)
+    keeps_converted = existing is not None and not has_reached(
+        existing.created_level, feature_gates.ENV_VALUES_AS_TYPED
+    )
     stored = existing.spec.env if existing is not None and keeps_converted else {}
-    always_convert = not has_reached(level, AS_TYPED_LEVEL)
+    always_convert = not has_reached(level, feature_gates.ENV_VALUES_AS_TYPED)
 
     def choose(name: str, value: str) -> str:
         if (
@@ -47,4 +48,4 @@ def env_order(env: Mapping[str, str], level: str) -> tuple[str, ...]:
     The result is empty if the order is alphabetical, or at level 0.1, which does not support the field.
     """
     names = tuple(env)
-    return names if has_reached(level, AS_TYPED_LEVEL) and names != tuple(sorted(names)) else ()
+    return names if has_reached(level, feature_gates.ENV_VALUES_AS_TYPED) and names != tuple(sorted(names)) else ()

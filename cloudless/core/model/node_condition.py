@@ -7,9 +7,6 @@ from dataclasses import dataclass
 
 from cloudless.core.model.unknown_fields import Evolving
 
-CONDITIONS_LEVEL = "0.5"
-"""The feature level from which coordinators store the conditions that agents report."""
-
 RUNTIME_DOWN = "runtime-down"
 RUNTIME_HUNG = "runtime-hung"
 DISK_PRESSURE = "disk-pressure"

@@ -12,8 +12,6 @@ from enum import Enum
 from cloudless.core.model.unknown_fields import Evolving, Record
 from cloudless.core.model.workload import WorkloadRecord
 
-SAFE_RELEASES_LEVEL = "0.12"
-
 
 class ReleaseKind(Enum):
     """The reason why a release was created.

@@ -6,7 +6,6 @@ from dataclasses import dataclass
 
 from cloudless.core.model.unknown_fields import Evolving
 
-SERVICE_FAULTS_LEVEL = "0.12"
 SERVICE_FAULTS_MAX = 64
 FAULT_TASKS_MAX = 8
 

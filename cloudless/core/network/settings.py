@@ -9,11 +9,6 @@ from cloudless.core.model import NetworkRecord
 if TYPE_CHECKING:
     from cloudless.core.state.cluster_view import Node, View
 
-LEVEL = "0.3"
-"""The feature level that introduces the service network."""
-LOAD_BALANCER_LEVEL = "0.7"
-"""The feature level that introduces trusted proxies, the PROXY protocol, sticky sessions and routes for any host."""
-
 
 def network_of(view: View) -> NetworkRecord:
     """Return the stored network settings, or the defaults."""

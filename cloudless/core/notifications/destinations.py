@@ -9,7 +9,6 @@ from cloudless.core.name_patterns import PLAIN_NAME, PLAIN_NAME_DESCRIPTION
 from cloudless.core.state.cluster_view import View
 from cloudless.errors import InvalidSpec, NotFound, Problem
 
-LEVEL = "0.9"
 DESTINATIONS_MAX = 10
 URL_LENGTH_MAX = 4096
 

@@ -23,7 +23,6 @@ RECURRENCE_MS = 3_600_000
 """A problem that was sent as part of a node's outage counts as a new problem if it starts again after this time."""
 ROLLBACK_SETTLE_MS = 600_000
 """A workload that recovers within this time after a rollback gets no separate all-clear."""
-SITES_LEVEL = "0.12"
 SITES_LENGTH_MAX, NAMESPACED_SITES_LENGTH_MAX = 4000, 400
 """The maximum total length of an incident's sites. It bounds the size of the delivery state."""
 

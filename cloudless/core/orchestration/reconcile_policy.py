@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from cloudless.core import feature_gates
 from cloudless.core.model import Reconcile, WorkloadRecord
 from cloudless.core.orchestration.node_downtime import REMOVED_S
 from cloudless.core.orchestration.slot_selection import task_rank
@@ -25,8 +26,6 @@ from cloudless.core.orchestration.task_inventory import Occupant
 from cloudless.core.state.cluster_view import View
 from cloudless.core.versions import has_reached
 
-LEVEL = "0.2"
-"""Workloads with the defaults of this feature level keep a lost task until its replacement is available."""
 REPORT_GRACE_S = 5.0
 """The seconds that a reconnected agent is given to report the status of its tasks."""
 
@@ -37,7 +36,7 @@ def may_keep_original(record: WorkloadRecord) -> bool:
     """
     if record.spec.reconcile is not Reconcile.KEEP_REPLACEMENT:
         return True
-    return not record.spec.stop_after_s and has_reached(record.defaults_level, LEVEL)
+    return not record.spec.stop_after_s and has_reached(record.defaults_level, feature_gates.RECONCILE_DEFAULT)
 
 
 def keeps_lost_task(record: WorkloadRecord, occupant: Occupant, replacement: Occupant | None = None) -> bool:

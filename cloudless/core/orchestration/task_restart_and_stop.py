@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.model import TaskState
 from cloudless.core.orchestration.condition_evictions import describe_condition, has_unmanaged_data
 from cloudless.core.orchestration.task_transactions import DecisionStamp, stop_task
@@ -23,8 +23,6 @@ from cloudless.core.state.cluster_view import Node, Task, View, feature_level_of
 from cloudless.core.versions import has_reached, level_of
 from cloudless.errors import Conflict
 
-LEVEL = "0.2"
-"""The feature level from which coordinators and agents can restart a task in place."""
 STOPPED_BY_USER = ReasonCode.STOPPED_BY_USER.marker
 """This reason is stored in task records and compared later, so it must not be reworded."""
 _STARTING_STATES = (None, TaskState.ACCEPTED, TaskState.STARTING)
@@ -99,4 +97,6 @@ def _require_active(task: Task) -> None:
 
 def _can_restart(view: View, node: Node) -> bool:
     agent = level_of(node.info.version) if node.info is not None else ""
-    return has_reached(feature_level_of(view), LEVEL) and has_reached(agent, LEVEL)
+    return has_reached(feature_level_of(view), feature_gates.TASK_RESTARTS) and has_reached(
+        agent, feature_gates.TASK_RESTARTS
+    )

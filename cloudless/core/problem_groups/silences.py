@@ -12,7 +12,6 @@ from cloudless.core.problem_groups.grouping import ProblemGroup
 from cloudless.core.state.cluster_view import View
 from cloudless.errors import Conflict, InvalidSpec, Problem
 
-LEVEL = "0.12"
 DURATION_MIN_S, DURATION_MAX_S = 60, 90 * 86_400
 REASON_LENGTH_MAX = 200
 SILENCES_MAX = 100

@@ -16,7 +16,6 @@ from cloudless.core.volumes.inherited_protection import COORDINATORS_MIN, list_p
 from cloudless.core.volumes.protection_declarations import list_declarations
 from cloudless.errors import Conflict, NotFound
 
-LEVEL = "0.12"
 PROTECT, KEEP, SKIP = "protect", "keep", "skip"
 INHERITED_SETTINGS = VolumeProtection(failover=FailoverMode.AUTO)
 

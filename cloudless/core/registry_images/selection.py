@@ -14,6 +14,7 @@ from dataclasses import replace
 from enum import Enum, auto
 from itertools import chain
 
+from cloudless.core import feature_gates
 from cloudless.core.artifacts.references import pin_newest
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL, SERVICE_ANNOTATION, STOPPED_ANNOTATION
 from cloudless.core.manifest import WorkloadManifest
@@ -22,7 +23,7 @@ from cloudless.core.model.release import PulledTag
 from cloudless.core.orchestration.revisions import RESTARTED, UNFINISHED, find_revision
 from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.core.state.releases import find_project, find_release, is_compose_service
-from cloudless.core.tasks.registry_digests import LEVEL, Digests, read_digests, with_digests
+from cloudless.core.tasks.registry_digests import Digests, read_digests, with_digests
 from cloudless.core.versions import has_reached
 
 AnyWorkload = WorkloadManifest | WorkloadRecord
@@ -37,7 +38,7 @@ class ApplyOrigin(Enum):
 
 
 def pins_images(view: View) -> bool:
-    return has_reached(feature_level_of(view), LEVEL)
+    return has_reached(feature_level_of(view), feature_gates.REGISTRY_DIGESTS)
 
 
 def is_in_project(workload: AnyWorkload) -> bool:

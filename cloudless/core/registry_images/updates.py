@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
+from cloudless.core import feature_gates
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.orchestration import SpecChange, change_spec
 from cloudless.core.registry_images.deployed_images import list_container_workloads
 from cloudless.core.registry_images.selection import follows_tag, pins_images
 from cloudless.core.state.cluster_view import View
-from cloudless.core.tasks.registry_digests import LEVEL, read_digests, with_digests
+from cloudless.core.tasks.registry_digests import read_digests, with_digests
 from cloudless.errors import Conflict, NotFound
 
 
 def require_pinning(view: View) -> None:
     if not pins_images(view):
         raise Conflict(
-            f"image updates require feature level {LEVEL}",
+            f"image updates require feature level {feature_gates.REGISTRY_DIGESTS}",
             hint="run `cloudless cluster upgrade --finish` to complete the upgrade",
         )
 

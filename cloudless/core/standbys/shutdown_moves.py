@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from cloudless.core import feature_gates
 from cloudless.core.model import VolumeRecord
 from cloudless.core.model.node_condition import SHUTTING_DOWN, find_shutdown
-from cloudless.core.model.storage.standby import WRITER_STOP_LEVEL
 from cloudless.core.orchestration.condition_evictions import is_widespread
 from cloudless.core.orchestration.volumes.move_requests import can_move_incrementally, plan_volume_move
 from cloudless.core.plan import Change, PutRecord
@@ -30,7 +30,9 @@ def plan_shutdown_move(view: View, group: VolumeGroup, now_ms: int, final_snapsh
     standby, shutdown = find_complete_standby(view, group), find_shutdown(view.nodes[group.node_id].conditions)
     if standby is None or shutdown is None or should_stay(view, group, standby.node_id):
         return None
-    if not has_reached(feature_level_of(view), WRITER_STOP_LEVEL) or not can_move_incrementally(view, group.volumes):
+    if not has_reached(feature_level_of(view), feature_gates.WRITER_STOPS) or not can_move_incrementally(
+        view, group.volumes
+    ):
         return None
     order = build_directory_id(*group.ids, shutdown.since_ms)
     if any(record.move is not None and record.move.order == order for record in group.records):

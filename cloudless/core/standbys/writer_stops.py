@@ -9,9 +9,10 @@ from __future__ import annotations
 
 import math
 
+from cloudless.core import feature_gates
 from cloudless.core.model import TaskState
 from cloudless.core.model.node_condition import find_shutdown
-from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS, WRITER_STOP_LEVEL, WriterStop
+from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS, WriterStop
 from cloudless.core.plan import Change
 from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby
 from cloudless.core.standbys.standby_records import plan_standby_update
@@ -32,7 +33,7 @@ def limit_lag_s(view: View, group: VolumeGroup, lag_s: float) -> float:
 
 def plan_writer_stop(view: View, group: VolumeGroup, age_s: float, next_snapshot_id: str) -> Change | None:
     """Record that the writers have stopped or resumed. `age_s` is the current age of the standby's snapshot."""
-    if not has_reached(feature_level_of(view), WRITER_STOP_LEVEL) or _find_valid_stop(view, group):
+    if not has_reached(feature_level_of(view), feature_gates.WRITER_STOPS) or _find_valid_stop(view, group):
         return None
     if (attempts := _list_stopped_attempts(view, group)) is None:
         return plan_standby_update(view, group, writer_stop=None)

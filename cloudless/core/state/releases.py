@@ -7,17 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cloudless.core import feature_gates
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL
 from cloudless.core.model import ComposeProjectRecord, ReleaseRecord, ReleaseSummary, WorkloadRecord
-from cloudless.core.model.release import SAFE_RELEASES_LEVEL
 from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.core.versions import has_reached
 
-LEVEL = "0.6"
-
 
 def stores_releases(view: View) -> bool:
-    return has_reached(feature_level_of(view), LEVEL)
+    return has_reached(feature_level_of(view), feature_gates.RELEASES)
 
 
 def is_compose_service(record: WorkloadRecord) -> bool:
@@ -52,7 +50,9 @@ def defaults_to_safe_releases(view: View, namespace: str) -> bool:
     if (project := find_project(view, namespace)) is not None:
         return project.safe_releases
     records = (workload.record for ref, workload in view.workloads.items() if ref[0] == namespace)
-    return has_reached(feature_level_of(view), SAFE_RELEASES_LEVEL) and not any(map(is_compose_service, records))
+    return has_reached(feature_level_of(view), feature_gates.SAFE_RELEASES) and not any(
+        map(is_compose_service, records)
+    )
 
 
 def find_rolled_back(project: ComposeProjectRecord | None) -> ReleaseSummary | None:

@@ -10,7 +10,6 @@ from cloudless.core.model import ExecutorKind, ImagePullPolicy, TaskSpec, Worklo
 from cloudless.core.model.run import PreDeployStep
 from cloudless.core.tasks.image_name import normalize_image
 
-LEVEL = "0.12"
 DIGEST = re.compile(r"sha(256|384|512):[0-9a-f]{64,128}")
 
 Digests = Mapping[str, str]

@@ -13,7 +13,6 @@ from typing import NamedTuple
 
 from cloudless.core.tasks.resource_usage import UNKNOWN
 
-HISTORY_LEVEL = "0.11"
 MINUTE_MS = 60_000
 RESPONSE_SERIES_MAX = 144
 """The size limit of an agent's response. It is enough for 8 workloads and 64 routes."""

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from cloudless.core import feature_gates
 from cloudless.core.model import BackupOperation, BackupRepository
 from cloudless.core.reason_codes import Reason
 from cloudless.core.state.cluster_view import View
@@ -21,19 +22,18 @@ from cloudless.core.volume_backups.transitions import (
     update_status,
 )
 
-LEVEL = "0.12"
 INTERRUPTIONS_MAX = 3
 
 
 def stores_attempts(view: View) -> bool:
-    return view.cluster is not None and has_reached(view.cluster.feature_level, LEVEL)
+    return view.cluster is not None and has_reached(view.cluster.feature_level, feature_gates.BACKUP_ATTEMPTS)
 
 
 def can_detach(view: View, node_id: str, repositories: Iterable[BackupRepository]) -> bool:
     """Return whether a node, and the nodes that store the repositories, can continue across a leader change."""
     storage_ids = [storage.node_id for storage in map(find_storage_node, repositories) if storage is not None]
     nodes = map(view.nodes.get, (node_id, *storage_ids))
-    feature = field_feature_of(LEVEL)
+    feature = field_feature_of(feature_gates.BACKUP_ATTEMPTS)
     return stores_attempts(view) and all(node and node.info and feature in node.info.capabilities for node in nodes)
 
 

@@ -22,7 +22,6 @@ from cloudless.core.volume_backups.storage_nodes import LOCATION_PREFIX, Storage
 from cloudless.core.volumes.restore_state import find_restore
 from cloudless.errors import NotFound
 
-LEVEL = "0.9"
 R = TypeVar("R")
 
 

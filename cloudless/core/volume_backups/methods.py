@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from cloudless.core import feature_gates
 from cloudless.core.model import BackupPolicy, VolumeRecord
 from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.core.tasks.node_features import field_feature_of
@@ -13,7 +14,6 @@ from cloudless.core.volume_backups.placement import find_capture_group
 from cloudless.core.volume_backups.presets import MYSQL, POSTGRESQL, PRESETS
 from cloudless.core.volumes.volume_lookup import find_volume
 
-LEVEL = "0.12"
 AUTO, SNAPSHOT, LIVE, IN_PLACE = "auto", "snapshot", "live", "in-place"
 SELECTABLE = (AUTO, SNAPSHOT, IN_PLACE, LIVE, *PRESETS)
 """The values of `--method`. A policy stores AUTO as ""."""
@@ -22,13 +22,15 @@ PRESET_BY_DATABASE = {"PostgreSQL": POSTGRESQL.name, "MySQL": MYSQL.name, "Maria
 
 
 def has_methods(view: View) -> bool:
-    return has_reached(feature_level_of(view), LEVEL)
+    return has_reached(feature_level_of(view), feature_gates.BACKUP_METHODS)
 
 
 def can_select_method(view: View, volume: VolumeRecord) -> bool:
     """Return False if the cluster or the volume's agent is too old for an explicit method."""
     node = view.nodes.get(volume.node_id)
-    return has_methods(view) and not (node and node.info and field_feature_of(LEVEL) not in node.info.capabilities)
+    return has_methods(view) and not (
+        node and node.info and field_feature_of(feature_gates.BACKUP_METHODS) not in node.info.capabilities
+    )
 
 
 def is_captured_alone(policy: BackupPolicy) -> bool:

@@ -6,6 +6,7 @@ import hashlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from cloudless.core import feature_gates
 from cloudless.core.model import BackupPolicy, BackupRepository, VolumeRecord
 from cloudless.core.state.cluster_view import Node, View
 from cloudless.core.tasks.node_features import BE_REACHED, field_feature_of
@@ -107,7 +108,9 @@ def _list_task_mounts(view: View, namespace: str, names: set[str]) -> Iterator[s
 def can_run_restic(node: Node) -> bool:
     if node.info is None or not node.reachable:
         return False
-    return field_feature_of(catalog.LEVEL) in node.info.capabilities and BE_REACHED not in node.info.unable
+    return (
+        field_feature_of(feature_gates.VOLUME_BACKUPS) in node.info.capabilities and BE_REACHED not in node.info.unable
+    )
 
 
 def select_verifiers(view: View, repository: BackupRepository) -> list[str]:

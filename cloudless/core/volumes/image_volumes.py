@@ -14,9 +14,6 @@ from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL
 from cloudless.core.model import ExecutorKind, TaskDesired, Volume, WorkloadMode, WorkloadRecord
 from cloudless.core.volumes.names import IMAGE_VOLUME, build_volume_name
 
-LEVEL = "0.4"
-DATA_WAIT_LEVEL = "0.12"
-"""Agents report `has_data` from this feature level on, and services that are created from then on wait for it."""
 NAME_LENGTH_MAX = 200
 _RESERVED = re.compile(rb"[^A-Za-z0-9_.~-]")
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 from dataclasses import replace
 
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.model import ExecutorKind, HeldVolume, VolumeRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import Node, View, feature_level_of
@@ -21,10 +21,6 @@ from cloudless.core.volumes.names import is_claim
 from cloudless.core.volumes.restore_state import require_not_restoring
 from cloudless.core.volumes.volume_lookup import find_copies, find_volume, list_stale_nodes, monotonic_timestamp_ms
 from cloudless.errors import AlreadyExists, Conflict, NotFound
-
-LEVEL = "0.3"
-SLOT_LEVEL = "0.4"
-"""The minimum feature level for importing the volume of a slot. Earlier levels can only import claims."""
 
 
 def build_import_directory(view: View, namespace: str, name: str, request_id: str, now_ms: int) -> HeldVolume:
@@ -49,17 +45,19 @@ def require_new(view: View, directory: HeldVolume) -> None:
     Raises AlreadyExists if data with the same name exists and has not been released. Raises Conflict if that cannot be
     determined or the feature level is too low.
     """
-    if not has_reached(feature_level_of(view), LEVEL):
+    if not has_reached(feature_level_of(view), feature_gates.VOLUME_IMPORTS):
         hint = "run `cloudless cluster upgrade --finish` to complete the upgrade or to see what blocks it"
-        raise Conflict(f"volumes cannot be imported until all coordinators run version {LEVEL}", hint=hint)
-    if not is_claim(directory.name) and not has_reached(feature_level_of(view), SLOT_LEVEL):
+        raise Conflict(
+            f"volumes cannot be imported until all coordinators run version {feature_gates.VOLUME_IMPORTS}", hint=hint
+        )
+    if not is_claim(directory.name) and not has_reached(feature_level_of(view), feature_gates.REPLICA_VOLUME_IMPORTS):
         hint = (
             "import the data as a volume claim, or run `cloudless cluster upgrade --finish` to enable "
             "importing other types of volumes"
         )
         raise Conflict(
             f"cannot import volume {directory.name}: only volume claims can be imported until the cluster is "
-            f"upgraded to feature level {SLOT_LEVEL}",
+            f"upgraded to feature level {feature_gates.REPLICA_VOLUME_IMPORTS}",
             hint=hint,
         )
     stored, full_name = (

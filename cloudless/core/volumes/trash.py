@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cloudless.core import feature_gates
 from cloudless.core.model import TrashedVolume
 from cloudless.core.state.cluster_view import Node, View, feature_level_of
 from cloudless.core.tasks.node_features import FIELDS_OF_0_4, RETAIN_VOLUMES
@@ -18,8 +19,6 @@ from cloudless.core.volumes.data_directory_selection import DELETED, select_data
 from cloudless.core.volumes.status import VolumeStatus
 from cloudless.errors import NotFound
 
-LEVEL = "0.4"
-
 
 def has_trash(view: View, node_id: str) -> bool:
     """Return whether a node supports the volume trash. Both the cluster's feature level and the agent's version must be
@@ -27,7 +26,7 @@ def has_trash(view: View, node_id: str) -> bool:
     """
     node = view.nodes.get(node_id)
     supported = node is not None and node.info is not None and FIELDS_OF_0_4 in node.info.capabilities
-    return supported and has_reached(feature_level_of(view), LEVEL)
+    return supported and has_reached(feature_level_of(view), feature_gates.VOLUME_TRASH)
 
 
 def is_undoable(view: View, volume: VolumeStatus) -> bool:

@@ -12,7 +12,7 @@ from __future__ import annotations
 import hashlib
 from dataclasses import dataclass, replace
 
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.model import HeldVolume, VolumeRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View, feature_level_of
@@ -185,7 +185,7 @@ def _explain_missing(view: View, request: UndeleteRequest) -> NotFound:
     ):
         full_name = qualified(request.namespace, request.new_name)
         hint = f"a node has a copy of a volume with this name; run `cloudless volume adopt {full_name}` to use the copy"
-    elif not has_reached(feature_level_of(view), trash.LEVEL):
+    elif not has_reached(feature_level_of(view), feature_gates.VOLUME_TRASH):
         hint = (
             "volume deletion is permanent until the cluster upgrade is complete; run `cloudless cluster upgrade "
             "--finish` to make future deletions reversible"

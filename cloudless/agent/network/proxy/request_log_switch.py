@@ -7,8 +7,8 @@ import os
 from loguru import logger
 
 from cloudless.adapters.caddy.proxy_directory import ProxyDirectory
+from cloudless.core import feature_gates
 from cloudless.core.network.proxy.request_log import REQUEST_LOG
-from cloudless.core.usage_history.series import HISTORY_LEVEL
 from cloudless.core.versions import has_reached
 
 
@@ -35,7 +35,7 @@ class RequestLogSwitch:
 
     def _has_feature_level(self) -> bool:
         if self.feature_level:
-            return has_reached(self.feature_level, HISTORY_LEVEL)
+            return has_reached(self.feature_level, feature_gates.USAGE_HISTORY)
         # Until a coordinator sends the level, a restarted agent keeps the previous state, which avoids two reloads.
         return self._is_prepared or os.path.lexists(self._home.path / REQUEST_LOG)
 

@@ -18,12 +18,12 @@ from cloudless.agent.network.service_faults.task_watcher import TaskWatcher
 from cloudless.agent.network.service_network import ServiceNetwork
 from cloudless.agent.tasks.executor_request_builder import get_probe_address
 from cloudless.agent.tasks.runner import TaskRunner
+from cloudless.core import feature_gates
 from cloudless.core.model import NodeNetwork
 from cloudless.core.model.service_fault import (
     NO_READY_TASK,
     PORT_NEVER_OPENED,
     PORT_STARTING,
-    SERVICE_FAULTS_LEVEL,
     SERVICE_FAULTS_MAX,
     ServiceFault,
 )
@@ -75,7 +75,7 @@ class ServiceFaultMonitor:
 
     async def _update(self) -> None:
         network, runner = self._network, self._runner
-        if not network.local_map.revision or not has_reached(self.feature_level, SERVICE_FAULTS_LEVEL):
+        if not network.local_map.revision or not has_reached(self.feature_level, feature_gates.SERVICE_FAULTS):
             return
         services = network.local_map.assembly.build(network.local_map.revision)
         await self.routes.update(network.list_routes(), services, is_logging=network.is_logging_requests())

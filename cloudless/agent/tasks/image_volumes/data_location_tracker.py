@@ -14,10 +14,10 @@ from weakref import WeakValueDictionary
 from cloudless.adapters.docker.storage.image_volumes import AnonymousVolumes
 from cloudless.agent.tasks.image_volumes.docker_volume_ledger import Entry, Ledger, Phase
 from cloudless.agent.tasks.image_volumes.local_volume_store import ImageVolumeStore
+from cloudless.core import feature_gates
 from cloudless.core.model import TaskObserved, TaskState
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.core.versions import has_reached
-from cloudless.core.volumes.image_volumes import LEVEL
 from cloudless.errors import Conflict, ExecutorError
 
 PATHS_MAX = 32
@@ -45,7 +45,7 @@ class ImageVolumeState:
         """Return whether the agent is allowed to move data out of anonymous Docker volumes. This is true once the
         cluster upgrade is finished, because no earlier release will need the Docker volumes again.
         """
-        return has_reached(self.feature_level, LEVEL)
+        return has_reached(self.feature_level, feature_gates.IMAGE_VOLUMES)
 
     def lock(self, key: Hashable) -> asyncio.Lock:
         """Return the asyncio lock for `key`, which identifies either a replica slot or the destination volume of a data

@@ -20,8 +20,8 @@ from cloudless.adapters.host.durable_files import write_durably
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.image_volumes.data_detection import contains_data
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
+from cloudless.core import feature_gates
 from cloudless.core.versions import has_reached
-from cloudless.core.volumes.image_volumes import DATA_WAIT_LEVEL
 
 INTERVAL_SHARE = 0.25
 INTERVAL_MAX_S = 120.0
@@ -61,13 +61,13 @@ class DatabaseScanner:
                 self._times_s[volume_id] = started_s, now_s + min(INTERVAL_MAX_S, (now_s - started_s) * INTERVAL_SHARE)
 
     async def _check_feature_level(self) -> bool:
-        """Return whether the cluster has reached `DATA_WAIT_LEVEL`, and keep the marker file current."""
+        """Return whether the cluster has reached `IMAGE_VOLUME_WAIT`, and keep the marker file current."""
         marker = self._state.store.level_marker
         if self._has_marker is None:
             self._has_marker = await asyncio.to_thread(os.path.exists, marker)
         if not self._state.feature_level:
             return self._has_marker
-        has_level = has_reached(self._state.feature_level, DATA_WAIT_LEVEL)
+        has_level = has_reached(self._state.feature_level, feature_gates.IMAGE_VOLUME_WAIT)
         if has_level != self._has_marker and self._volumes.volumes:
             with suppress(OSError):  # The next scan retries.
                 if has_level:

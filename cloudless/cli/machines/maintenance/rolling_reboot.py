@@ -31,6 +31,7 @@ from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.progress import report
 from cloudless.client.transport import cancellation
 from cloudless.client.transport.sync_client import Client
+from cloudless.core import feature_gates
 from cloudless.core.loss_report import STOPS
 from cloudless.core.orchestration.condition_evictions import has_unmanaged_data
 from cloudless.core.text.qualified_names import qualified
@@ -224,8 +225,9 @@ def _require_working_agent(host: ClusterHost) -> None:
             f"cannot reboot host {host.name} safely, because its agent is offline and cannot stop or move its tasks",
             hint="start the agent with `systemctl start cloudless-agent` on the host, or select only the other hosts",
         )
-    if not has_reached(level_of(host.node.info.version), health.LEVEL):
+    if not has_reached(level_of(host.node.info.version), feature_gates.HOST_MAINTENANCE):
         raise Conflict(
-            f"cannot reboot host {host.name} safely, because its agent is older than version {health.LEVEL}",
+            f"cannot reboot host {host.name} safely, because its agent is older than version "
+            f"{feature_gates.HOST_MAINTENANCE}",
             hint="run `cloudless upgrade` first",
         )

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Sequence
 from cloudless.client.compose.deployed_project import DeployedProject, list_tasks
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.transport.sync_client import Client
+from cloudless.core import feature_gates
 from cloudless.core.compose.bind_mounts import BindMounts
 from cloudless.core.compose.convert.inputs_and_outputs import BindFacts, DeployedService, DeploymentFacts
-from cloudless.core.compose.convert.placement import LEVEL
 from cloudless.core.compose.plan.metadata import select_host_path_node
 from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.model.node import HOSTNAME_LABEL, NODE_LABEL
@@ -63,9 +63,10 @@ def choose_bind_mounts(
             hint="run the command in a checkout of the project on the node that should run the services; the "
             "machine must have that node's address, or the node's name as its host name",
         )
-    if not facts.supports(LEVEL):
+    if not facts.supports(feature_gates.COMPOSE_PLACEMENT):
         raise Conflict(
-            f"cannot use bind mounts, because the feature level of the cluster is below {LEVEL}",
+            "cannot use bind mounts, because the feature level of the cluster is below "
+            f"{feature_gates.COMPOSE_PLACEMENT}",
             hint="run `cloudless cluster upgrade --finish`",
         )
     return local

@@ -6,7 +6,7 @@ from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.hooks import Confirmation
 from cloudless.client.compose.placement.folder_sizes import format_folders, measure_folders
 from cloudless.client.operations.artifacts.artifact_push import list_pushed
-from cloudless.core.compose.convert.placement import LEVEL
+from cloudless.core import feature_gates
 from cloudless.core.model import ArtifactKind
 from cloudless.core.text.quantities import format_size
 from cloudless.errors import Conflict, Denied, InvalidSpec
@@ -19,7 +19,9 @@ def offer_bind_mounts(deployment: Deployment) -> None:
     checkout, folders = deployment.local_checkout, deployment.full_conversion.prerequisites.folders
     is_new = not (deployment.record.name or deployment.deployed.services or folders.keys() & deployment.volumes.keys())
     may_ask = deployment.hooks.is_interactive() and deployment.selection.bind_mounts is None
-    if checkout is None or not (may_ask and is_new and folders and deployment.supports(LEVEL)):
+    if checkout is None or not (
+        may_ask and is_new and folders and deployment.supports(feature_gates.COMPOSE_PLACEMENT)
+    ):
         return
     paths = format_folders(measure_folders(folders.values())) or ", ".join(folder.path for folder in folders.values())
     if not (_try_bind_mounts(deployment) and deployment.hooks.offer_bind_mounts(checkout.node, paths)):

@@ -8,8 +8,8 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.rpc_catalog import DELETE_RELEASES, LIST_RELEASES
 from cloudless.client.transport.sync_client import Client
+from cloudless.core import feature_gates
 from cloudless.core.compose.names import to_object_name
-from cloudless.core.model.release import SAFE_RELEASES_LEVEL
 from cloudless.core.versions import has_reached
 from cloudless.errors import CloudlessError, Conflict, MethodNotAllowed, RolloutFailed, StoreTimeout
 from cloudless.rpc.v1.common_pb2 import ReadOptions
@@ -25,7 +25,7 @@ def list_releases(client: Client, namespace: str, *, read: ReadOptions | None = 
 
 def read_history(client: Client, namespace: str, feature_level: str) -> ListReleasesResponse:
     """Return the releases and the defaults of a project, or an empty response if the cluster has no safe releases."""
-    if not has_reached(feature_level, SAFE_RELEASES_LEVEL):
+    if not has_reached(feature_level, feature_gates.SAFE_RELEASES):
         return ListReleasesResponse()
     return client.call(LIST_RELEASES, ListReleasesRequest(namespace=namespace))
 

@@ -12,7 +12,7 @@ from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.pull import pull_images, resolve_images
 from cloudless.client.compose.service_tasks.inspection import list_service_images
 from cloudless.client.progress import report, warn
-from cloudless.core.tasks.registry_digests import LEVEL
+from cloudless.core import feature_gates
 from cloudless.errors import RolloutFailed
 from cloudless.rpc.v1.workload_pb2 import ResolvedImages
 
@@ -32,7 +32,7 @@ def select_images(deployment: Deployment, timeout_s: float) -> SelectedImages:
     outdated = []
     if pull == "always":
         outdated = _list_outdated(deployment, pull_images(client, conversion, timeout_s, deployment.hooks))
-    if not deployment.supports(LEVEL):
+    if not deployment.supports(feature_gates.REGISTRY_DIGESTS):
         _warn_about_pull_policies(deployment)
         return SelectedImages(None, outdated)
     response = resolve_images(
@@ -46,7 +46,7 @@ def select_images(deployment: Deployment, timeout_s: float) -> SelectedImages:
 
 def select_run_images(deployment: Deployment) -> ResolvedImages | None:
     """Resolve only new tags, because `compose run` must not update its dependencies. Errors appear at their start."""
-    if not deployment.supports(LEVEL):
+    if not deployment.supports(feature_gates.REGISTRY_DIGESTS):
         return None
     conversion = deployment.conversion
     return resolve_images(

@@ -15,8 +15,8 @@ from cloudless.client.compose.releases.release_wait import ReleaseWait
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import GET_WORKLOAD, RESOLVE_IMAGES
 from cloudless.client.transport.sync_client import Client
+from cloudless.core import feature_gates
 from cloudless.core.compose.plan.steps import StartupPlan
-from cloudless.core.tasks.registry_digests import LEVEL
 from cloudless.errors import RolloutFailed
 from cloudless.rpc.v1.objects_pb2 import IMAGE_PULL_POLICY_ALWAYS
 from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest, ResolveImagesRequest
@@ -27,7 +27,7 @@ def follow_releases(
     client: Client, deployed: DeployedProject, services: Sequence[str], timeout_s: float
 ) -> Iterator[None]:
     """Raise RolloutFailed if a pushed image fits no node, or if a release from the `with` block is rolled back."""
-    if not has_feature_level(client, LEVEL):
+    if not has_feature_level(client, feature_gates.REGISTRY_DIGESTS):
         yield
         return
     require_runnable_pushes(client, deployed.namespace, services or deployed.services)

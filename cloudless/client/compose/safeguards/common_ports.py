@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING
 
 from cloudless.client.compose.manifest_apply import PORT_HINT, plan_manifests
 from cloudless.client.operations.cluster.status import get_status
+from cloudless.core import feature_gates
 from cloudless.core.compose.plan.manifests import Manifest, copy_manifest
-from cloudless.core.discovery.common_ports import FEATURE_LEVEL, FREE_PORTS_COMMAND, UNCOMMON_PORTS
+from cloudless.core.discovery.common_ports import FREE_PORTS_COMMAND, UNCOMMON_PORTS
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict, Problem
@@ -84,7 +85,7 @@ def _list_blocked_ports(deployment: Deployment, error: Conflict) -> list[int]:
     status = get_status(deployment.client)
     records = [coordinator.record for coordinator in status.coordinators]
     ports = [port for port in list_freeable_ports(records) if port in rejected]
-    if ports and not has_reached(status.feature_level, FEATURE_LEVEL):
+    if ports and not has_reached(status.feature_level, feature_gates.FREE_PORTS):
         hint = (
             f"{PORT_HINT}. To free port {_join(ports)} instead, an admin must upgrade all hosts, and then run "
             f"`cloudless cluster upgrade --finish` and `{FREE_PORTS_COMMAND}`"

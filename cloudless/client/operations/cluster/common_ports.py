@@ -14,8 +14,8 @@ from cloudless.client.transport.connection_diagnosis import probe_addresses
 from cloudless.client.transport.helper_thread import run_coroutine
 from cloudless.client.transport.rpc_catalog import FREE_PORTS
 from cloudless.client.transport.sync_client import Client
+from cloudless.core import feature_gates
 from cloudless.core.discovery.common_ports import (
-    FEATURE_LEVEL,
     UNCOMMON_API_PORT,
     has_common_port,
     is_local,
@@ -43,9 +43,9 @@ class PortUsage:
 def plan_free_ports(client: Client) -> PortUsage:
     """Return the current use of the common ports. Raises Conflict if the cluster is too old to free them."""
     usage = _read_usage(client)
-    if usage.pending and not has_reached(get_status(client).feature_level, FEATURE_LEVEL):
+    if usage.pending and not has_reached(get_status(client).feature_level, feature_gates.FREE_PORTS):
         raise Conflict(
-            f"freeing the common ports requires feature level {FEATURE_LEVEL}",
+            f"freeing the common ports requires feature level {feature_gates.FREE_PORTS}",
             hint="upgrade all hosts, then run `cloudless cluster upgrade --finish`",
         )
     return usage

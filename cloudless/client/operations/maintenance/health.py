@@ -15,12 +15,12 @@ from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.operations.workloads.queries import list_workloads
 from cloudless.client.transport.sync_client import Client
+from cloudless.core import feature_gates
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 
-LEVEL = "0.12"
 Baseline = Mapping[str, int]
 """The tolerated severity of the defect of each subject."""
 
@@ -35,9 +35,10 @@ class Defect(NamedTuple):
 
 
 def require_maintenance_support(client: Client, command: str) -> None:
-    if not has_reached(get_status(client).feature_level, LEVEL):
+    if not has_reached(get_status(client).feature_level, feature_gates.HOST_MAINTENANCE):
         raise Conflict(
-            f"`{command}` requires feature level {LEVEL}", hint="upgrade the cluster with `cloudless upgrade --finish`"
+            f"`{command}` requires feature level {feature_gates.HOST_MAINTENANCE}",
+            hint="upgrade the cluster with `cloudless upgrade --finish`",
         )
 
 

@@ -19,7 +19,7 @@ from cloudless.coordinator.agents.service_map.propagation import MapProgress
 from cloudless.coordinator.agents.service_map.proxy_secret_cache import SecretsSource
 from cloudless.coordinator.agents.service_map.serialized_entry_cache import MapSource
 from cloudless.coordinator.state.cluster_state_replica import Replica
-from cloudless.core.network.settings import LEVEL
+from cloudless.core import feature_gates
 from cloudless.core.state import Applied
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.versions import has_reached
@@ -133,7 +133,7 @@ class MapPublisher:
         return now_s - feed.blocked_since_s < (ASSIGNMENT_DELAY_MAX_S if feed.has_map else FIRST_ASSIGNMENT_DELAY_MAX_S)
 
     def _is_enabled(self) -> bool:
-        return has_reached(feature_level_of(self._replica.machine), LEVEL)
+        return has_reached(feature_level_of(self._replica.machine), feature_gates.SERVICE_NETWORK)
 
     def _on_applied(self, applied: Applied) -> None:
         self._source.on_applied(applied)

@@ -12,12 +12,11 @@ from cloudless.coordinator.api.lazy_handlers import HandlerContext
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_encryption
 from cloudless.coordinator.api.state_access import WriteDecision, deadline_s, serialize_request
 from cloudless.coordinator.identity.secret_encryption import decrypt_destination_url, encrypt_destination_url
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.model import NotificationDestination
 from cloudless.core.notifications.data_loss_events import build_initial_status
 from cloudless.core.notifications.destinations import (
     DESTINATIONS_MAX,
-    LEVEL,
     check_destination,
     find_destination,
     get_destination,
@@ -48,7 +47,7 @@ class NotificationHandlers:
         register_secret(request.url)
 
         def decide(view: View) -> WriteDecision:
-            require_encryption(view, "notifications", LEVEL)
+            require_encryption(view, "notifications", feature_gates.NOTIFICATIONS)
             existing = find_destination(view, name)
             _check_conflicts(view, existing, heartbeat=request.heartbeat)
             destination = replace(existing or self._build_destination(request), service=service)

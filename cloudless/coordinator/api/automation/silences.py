@@ -9,14 +9,14 @@ from cloudless.coordinator.api.lazy_handlers import HandlerContext
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_level
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
 from cloudless.coordinator.identity.caller import current_actor, may_see
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.model import Silence, SilenceList
 from cloudless.core.notifications.messages import format_time
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.problem_groups.faults import key_of
 from cloudless.core.problem_groups.maintenance import MAINTENANCE_PREFIX, build_maintenance_silence
-from cloudless.core.problem_groups.silences import LEVEL, add_silence, build_silence, check_silence, read_silences
+from cloudless.core.problem_groups.silences import add_silence, build_silence, check_silence, read_silences
 from cloudless.core.state import View
 from cloudless.errors import Denied, NotFound
 from cloudless.rpc.v1 import notification_pb2 as pb
@@ -36,7 +36,7 @@ class SilenceHandlers:
         check_silence(request.duration_s, request.reason)
 
         def decide(view: View) -> WriteDecision:
-            require_level(view, "silences", LEVEL)
+            require_level(view, "silences", feature_gates.SILENCES)
             now_ms = self._access.clock.wall_ms()
             until_ms = now_ms + request.duration_s * 1000
             silence = self._build_silence(view, request.problem_id)

@@ -29,6 +29,7 @@ from cloudless.coordinator.api.state_access import WriteDecision, deadline_s
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.workers.fair_queue import FairQueue
 from cloudless.coordinator.workers.planner_thread import check_task_limit
+from cloudless.core import feature_gates
 from cloudless.core.compose.plan.view_observation import observe_project
 from cloudless.core.compose.plan.volume_changes import describe_adoptions
 from cloudless.core.compose.self_contained.cluster_problems import locate_problems
@@ -52,7 +53,6 @@ from cloudless.rpc.v1 import compose_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 from cloudless.rpc.v1.workload_pb2 import PlannedWorkload
 
-LEVEL = "0.11"
 REQUEST_BYTES_MAX = 200 * 1024
 
 
@@ -104,7 +104,7 @@ class ComposeDeployHandler:
         files = {MAIN_FILE: request.compose_file.encode(), ENV_FILE: request.env_file.encode()}
         async with self._queue.acquire(current_actor()):
             view = await self._access.read_view(ReadOptions(), context)
-            require_level(view, "deployments of Compose files through the API", LEVEL)
+            require_level(view, "deployments of Compose files through the API", feature_gates.CONSOLE_DEPLOYMENTS)
             observed = observe_project(view, namespace)
             name, facts = choose_project_name(observed, get_record(view, namespace)), observe_namespace(view, observed)
             converted = await convert_in_subprocess(SubmittedProject(name=name, files=files, is_deployment=True), facts)

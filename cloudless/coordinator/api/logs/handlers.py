@@ -40,6 +40,7 @@ from cloudless.coordinator.api.logs.source_selection import (
 from cloudless.coordinator.api.state_access import StateAccess, deadline_s
 from cloudless.coordinator.api.tasks import find_task
 from cloudless.coordinator.api.workloads import find_workload
+from cloudless.core import feature_gates
 from cloudless.core.manifest import DEFAULT_NAMESPACE
 from cloudless.core.state import Applied, Task, View
 from cloudless.core.versions import has_reached, level_of
@@ -62,8 +63,6 @@ OVERLAP_S = 2.0
 The agent may receive the request late, and a duplicate line is better than a missing line.
 """
 SINCE_MAX_S = 10 * 365 * 86_400.0
-PREVIOUS_LEVEL = "0.2"
-"""Agents below this feature level can return logs only for the latest attempt."""
 
 
 class LogHandlers:
@@ -344,7 +343,11 @@ def _require_previous_support(view: View, task: Task) -> None:
     Such an agent would return the logs of the latest attempt instead.
     """
     node = view.nodes.get(task.desired.node_id)
-    if node is not None and node.info is not None and not has_reached(level_of(node.info.version), PREVIOUS_LEVEL):
+    if (
+        node is not None
+        and node.info is not None
+        and not has_reached(level_of(node.info.version), feature_gates.PREVIOUS_LOGS)
+    ):
         raise AgentUnreachable(
             f"the agent on node {node.id} runs version {node.info.version}, which cannot return the logs of previous "
             "attempts",

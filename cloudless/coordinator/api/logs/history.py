@@ -25,6 +25,7 @@ from cloudless.coordinator.api.logs.source_selection import (
     select_initial_tasks,
 )
 from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
+from cloudless.core import feature_gates
 from cloudless.core.state import Node, Task, View
 from cloudless.core.versions import has_reached, level_of
 from cloudless.errors import AgentUnreachable, CloudlessError, NotFound
@@ -32,8 +33,6 @@ from cloudless.rpc.v1 import agent_pb2
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.agent_pb2_grpc import AgentLogServiceStub
 
-HISTORY_LEVEL = "0.5"
-"""The feature level from which nodes retain logs, and the agent version that can read them."""
 EXECUTOR_ATTEMPTS = 2
 """The number of recent attempts whose logs are available without retention."""
 LOOKUP_TIMEOUT_S = 10.0
@@ -93,7 +92,7 @@ def _may_read(view: View, owner: agent_pb2.LogOwner) -> bool:
 
 
 def _supports_history(node: Node) -> bool:
-    return node.info is not None and has_reached(level_of(node.info.version), HISTORY_LEVEL)
+    return node.info is not None and has_reached(level_of(node.info.version), feature_gates.LOG_HISTORY)
 
 
 class HistoryReader:
@@ -111,7 +110,7 @@ class HistoryReader:
     async def read(self) -> AsyncGenerator[pb.ReadLogsResponse, None]:
         """Yield the output in time order. Errors and notices are yielded as soon as they are known."""
         level = self._view.cluster.feature_level if self._view.cluster else ""
-        if not has_reached(level, HISTORY_LEVEL) and self._may_need_more_attempts_than(EXECUTOR_ATTEMPTS):
+        if not has_reached(level, feature_gates.LOG_HISTORY) and self._may_need_more_attempts_than(EXECUTOR_ATTEMPTS):
             yield pb.ReadLogsResponse(
                 notice="the output of earlier attempts and replaced tasks may be missing, because nodes retain logs "
                 "only after you run `cloudless cluster upgrade --finish`"
@@ -128,7 +127,7 @@ class HistoryReader:
                 if self._may_need_more_attempts_than(1):
                     yield pb.ReadLogsResponse(
                         notice=f"the output of earlier attempts and replaced tasks on node {node.id} is missing, "
-                        f"because its agent is older than version {HISTORY_LEVEL}"
+                        f"because its agent is older than version {feature_gates.LOG_HISTORY}"
                     )
                 sources += [self._prefetch(self._read_latest_attempt, node, [task]) for task in tasks]
             async with aclosing(merge_by_time([(0, source) for source in sources])) as merged:

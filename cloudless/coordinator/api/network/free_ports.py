@@ -16,8 +16,8 @@ from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.coordinator.api.lazy_handlers import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision
 from cloudless.coordinator.peers.one_shot_rpc import call_once
-from cloudless.core import keys
-from cloudless.core.discovery.common_ports import FEATURE_LEVEL, is_local, port_of
+from cloudless.core import feature_gates, keys
+from cloudless.core.discovery.common_ports import is_local, port_of
 from cloudless.core.membership.membership_queries import joins_of, revision_of
 from cloudless.core.membership.port_move import list_blockers
 from cloudless.core.model import ClaimsMark, ClusterRecord
@@ -155,9 +155,9 @@ def _get_cluster(view: View) -> ClusterRecord:
 
 
 def _require_movable(view: View) -> None:
-    if not has_reached(_get_cluster(view).feature_level, FEATURE_LEVEL):
+    if not has_reached(_get_cluster(view).feature_level, feature_gates.FREE_PORTS):
         raise Conflict(
-            f"freeing the common ports requires feature level {FEATURE_LEVEL}",
+            f"freeing the common ports requires feature level {feature_gates.FREE_PORTS}",
             hint="upgrade all hosts, then run `cloudless cluster upgrade --finish`",
         )
     if any(is_local(record.api_address) for record in view.coordinators.values()):

@@ -10,9 +10,9 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, check_revision, serialize_request
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.membership.membership_queries import revision_of
-from cloudless.core.network.settings import LEVEL, LOAD_BALANCER_LEVEL, is_proxy_node, network_of
+from cloudless.core.network.settings import is_proxy_node, network_of
 from cloudless.core.network.settings_validation import check_network, count_services
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View, feature_level_of
@@ -44,9 +44,9 @@ class NetworkSettingsHandlers:
         )
 
     def _decide(self, view: View, request: pb.SetNetworkRequest) -> WriteDecision:
-        _require_level(view, LEVEL, "network settings")
+        _require_level(view, feature_gates.SERVICE_NETWORK, "network settings")
         if request.trusted_proxies or request.proxy_protocol_from:
-            _require_level(view, LOAD_BALANCER_LEVEL, "trusted proxies and the PROXY protocol")
+            _require_level(view, feature_gates.LOAD_BALANCERS, "trusted proxies and the PROXY protocol")
         existing, revision, updates = network_of(view), revision_of(view, keys.NETWORK), _parse_updates(request)
         check_revision(revision, request.options, "the network configuration")
         desired = replace(existing, **updates)

@@ -7,13 +7,13 @@ from __future__ import annotations
 from functools import cached_property
 
 from cloudless.coordinator.identity.caller import allowed_namespaces
+from cloudless.core import feature_gates
 from cloudless.core.external_access.network_warnings import list_faults
 from cloudless.core.external_access.node_network_status import NetworkNode, list_nodes
 from cloudless.core.external_access.workload_addresses import list_entries
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.network.certificates.status import CertificateStatus, list_certificate_statuses
 from cloudless.core.network.service_addresses import find_address
-from cloudless.core.network.settings import LEVEL
 from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.core.tasks.discovered_ports import has_ports
 from cloudless.core.versions import has_reached
@@ -37,7 +37,7 @@ class ExposureBuilder:
         """Return the workload's Exposure message, or None if the workload accepts no connections."""
         if record is None or record.deleted_at_ms or not (has_ports(record.spec) or record.spec.service.routes):
             return None
-        if not has_reached(feature_level_of(self._view), LEVEL):
+        if not has_reached(feature_level_of(self._view), feature_gates.SERVICE_NETWORK):
             return None
         routed = bool(record.spec.service.routes)
         return pb.Exposure(

@@ -11,7 +11,7 @@ from cloudless.coordinator.api.lazy_handlers import HandlerContext
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_level
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
 from cloudless.coordinator.identity.caller import allowed_namespaces, current_actor
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.identity.privileges import get_namespace_settings
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.project_protection import standby_plan
@@ -69,7 +69,7 @@ class ProjectProtectionHandlers:
     def _decide(self, view: View, request: pb.ProtectProjectRequest) -> WriteDecision:
         namespace, now_ms = request.namespace or "default", self._access.clock.wall_ms()
         standby_plan.require_project(view, namespace)
-        require_level(view, "protected projects", standby_plan.LEVEL)
+        require_level(view, "protected projects", feature_gates.PROJECT_PROTECTION)
         require_not_paused(view, f"protect project {namespace}")
         obstacle = standby_plan.check_cluster_size(self._count_voters())
         existing = get_namespace_settings(view, namespace)

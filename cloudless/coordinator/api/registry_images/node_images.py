@@ -11,10 +11,10 @@ from cloudless.adapters.grpc.channel import Dialer
 from cloudless.coordinator.agents.registry_logins import build_login_message
 from cloudless.coordinator.agents.secrets import DecryptSecret
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
+from cloudless.core import feature_gates
 from cloudless.core.registry_logins import find_effective_login
 from cloudless.core.state.cluster_view import Node, View
 from cloudless.core.tasks.node_features import field_feature_of
-from cloudless.core.tasks.registry_digests import LEVEL
 from cloudless.errors import CloudlessError
 from cloudless.rpc.v1.agent_pb2 import FindImageRequest, FindImageResponse
 from cloudless.rpc.v1.agent_pb2_grpc import AgentExecServiceStub
@@ -24,7 +24,11 @@ REGISTRY_TIMEOUT_S = 20.0
 
 
 def can_find_images(node: Node) -> bool:
-    return node.reachable and node.info is not None and field_feature_of(LEVEL) in node.info.capabilities
+    return (
+        node.reachable
+        and node.info is not None
+        and field_feature_of(feature_gates.REGISTRY_DIGESTS) in node.info.capabilities
+    )
 
 
 class NodeImages:

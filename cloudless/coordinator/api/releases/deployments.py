@@ -9,6 +9,7 @@ from typing import Any
 from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.state.release_transactions import add_history, fits
+from cloudless.core import feature_gates
 from cloudless.core.compose.releases.history import join_restarts, plan_adoption, plan_deployment_release
 from cloudless.core.compose.releases.services import list_services
 from cloudless.core.compose.releases.startup import Restart, add_pending_starts, add_restarts
@@ -18,7 +19,7 @@ from cloudless.core.orchestration import SpecChange
 from cloudless.core.plan import Change
 from cloudless.core.registry_images.lookups import record_pulls
 from cloudless.core.state import View
-from cloudless.core.state.releases import LEVEL, is_compose_service, stores_releases
+from cloudless.core.state.releases import is_compose_service, stores_releases
 from cloudless.core.tasks.registry_digests import Digests
 from cloudless.errors import Conflict, InvalidSpec, Problem
 from cloudless.rpc.v1 import workload_pb2 as pb
@@ -29,7 +30,7 @@ STEPS_MAX = 1_000
 def require_releases(view: View) -> None:
     if not stores_releases(view):
         raise Conflict(
-            f"the releases of Compose projects require feature level {LEVEL}",
+            f"the releases of Compose projects require feature level {feature_gates.RELEASES}",
             hint="run `cloudless cluster upgrade --finish` to complete the upgrade",
         )
 

@@ -21,6 +21,7 @@ from cloudless.coordinator.api.workloads import find_workload
 from cloudless.coordinator.identity.caller import current_actor, may_see
 from cloudless.coordinator.workers.fair_queue import FairQueue
 from cloudless.coordinator.workers.planner_thread import check_task_limit
+from cloudless.core import feature_gates
 from cloudless.core.artifacts.references import require_pushed
 from cloudless.core.compose.edited_settings import WorkloadEdit
 from cloudless.core.manifest import WorkloadManifest
@@ -43,9 +44,6 @@ from cloudless.rpc.v1.workload_pb2 import (
     UpdateRolloutRequest,
 )
 
-LEVEL = "0.12"
-"""An older coordinator would ignore `route`, `running` and `update_source`."""
-
 
 class EditHandlers:
     def __init__(self, context: HandlerContext) -> None:
@@ -62,7 +60,7 @@ class EditHandlers:
 
         def build_plan(view: View) -> EditPlan:
             if edit.route or running is not None:
-                require_level(view, "route edits, stops and starts through this API", LEVEL)
+                require_level(view, "route edits, stops and starts through this API", feature_gates.EDITS_AS_RELEASES)
             existing = _get_changeable(view, request.namespace, request.name)
             check_revision(existing.mod_revision, request.options, f"workload {request.name}")
             plan = EditPlan(self._access, view, existing, edit, running, source)
@@ -113,7 +111,11 @@ class EditHandlers:
         async with self._queue.acquire(current_actor()):
             view = await self._access.read_view(ReadOptions(), context)
             existing = view.workloads.get((request.namespace or "default", request.name))
-            if existing and is_compose_service(existing.record) and has_reached(feature_level_of(view), LEVEL):
+            if (
+                existing
+                and is_compose_service(existing.record)
+                and has_reached(feature_level_of(view), feature_gates.EDITS_AS_RELEASES)
+            ):
                 return await prepare_source_update(view, existing.record, edit)
         return None
 

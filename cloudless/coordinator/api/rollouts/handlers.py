@@ -20,7 +20,7 @@ from cloudless.coordinator.api.workload_cache import to_workload
 from cloudless.coordinator.api.workloads import find_workload, render_manifest
 from cloudless.coordinator.identity.caller import current_actor, may_see, require_allowed
 from cloudless.coordinator.workers.planner_thread import MakePlan, plan_inline
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.artifacts.references import describe_pins, require_pushed, with_artifact_preconditions
 from cloudless.core.external_access.endpoint_reservations import guard_claims
 from cloudless.core.identity.privileges import authorize_workload_change
@@ -41,7 +41,6 @@ from cloudless.core.tasks.registry_digests import Digests, read_digests, with_di
 from cloudless.core.tasks.task_template import with_template
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.versions import has_reached
-from cloudless.core.volumes import image_volumes
 from cloudless.errors import Conflict, InvalidSpec, Problem
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2
@@ -114,7 +113,7 @@ class RolloutHandlers:
             record = replace(changed.record, updated_at_ms=self._access.clock.wall_ms())
             if request.action in _TASK_CREATING_ACTIONS:
                 warnings[:] = find_replacement_warnings(view, existing.record, record.spec)
-            if request.keep_files and not deployed and has_reached(feature_level_of(view), image_volumes.LEVEL):
+            if request.keep_files and not deployed and has_reached(feature_level_of(view), feature_gates.IMAGE_VOLUMES):
                 record = replace(record, resumed_generation=record.task_generation)
             key = keys.workload(record.namespace, record.name)
             message = "restarted" if restarting else f"rollout {_ACTION_PAST_TENSE[request.action]}"

@@ -19,7 +19,7 @@ from cloudless.coordinator.api.state_access import (
 )
 from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.coordinator.identity.secret_encryption import encrypt_private_key
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.model import CertificateChain, OwnCertificate
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.network.certificates import certificate_operations
@@ -33,7 +33,6 @@ from cloudless.core.network.certificates.certificate_catalog import (
 )
 from cloudless.core.network.certificates.status import CertificateStatus, list_certificate_statuses
 from cloudless.core.network.certificates.tls_hosts import CertificateSource
-from cloudless.core.network.settings import LEVEL
 from cloudless.core.state import View
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
 from cloudless.rpc.v1 import certificate_pb2 as pb
@@ -65,7 +64,7 @@ class CertificateHandlers:
         store_key = keys.own_certificate(namespace, name)
 
         def decide(view: View) -> WriteDecision:
-            require_encryption(view, "custom certificates", LEVEL)
+            require_encryption(view, "custom certificates", feature_gates.SERVICE_NETWORK)
             certificate_operations.require_current(certificate.chain, self._access.clock.wall_ms())
             check_revision(unchanged(view, store_key).mod_revision, request.options, f"certificate {name}")
             if request.create_only and unchanged(view, store_key).mod_revision:

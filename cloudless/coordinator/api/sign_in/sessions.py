@@ -19,6 +19,7 @@ from cloudless.coordinator.identity.caller import (
     is_viewer,
     manages_identities,
 )
+from cloudless.core import feature_gates
 from cloudless.core.identity.session_lifecycle import (
     LINK_TTL_DEFAULT_S,
     LINK_TTL_MAX_S,
@@ -27,7 +28,7 @@ from cloudless.core.identity.session_lifecycle import (
     plan_session,
 )
 from cloudless.core.identity.session_revocation import plan_revocation
-from cloudless.core.identity.sessions import LEVEL, find_session, find_user, get_session, is_valid, list_sessions
+from cloudless.core.identity.sessions import find_session, find_user, get_session, is_valid, list_sessions
 from cloudless.core.identity.users import Grant, get_user, parse_grant, plan_user, require_user_unchanged
 from cloudless.core.model import ConsoleSession, IdentityRecord
 from cloudless.core.network.console.publication import find_console_origin
@@ -54,7 +55,7 @@ class SessionHandlers:
             raise InvalidSpec([Problem("ttl_s", f"must be between 1 and {LINK_TTL_MAX_S} seconds (7 days)")])
 
         def decide(view: View) -> WriteDecision:
-            require_encryption(view, "sign-in links", LEVEL)
+            require_encryption(view, "sign-in links", feature_gates.CONSOLE_SESSIONS)
             now_ms = self._access.clock.wall_ms()
             if request.if_absent and find_user(view, name) is not None:
                 raise AlreadyExists(

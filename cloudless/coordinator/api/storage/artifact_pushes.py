@@ -19,8 +19,8 @@ from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, w
 from cloudless.coordinator.api.storage.artifact_transfers import IDLE_TIMEOUT_S, ArtifactTransfers
 from cloudless.coordinator.api.storage.artifacts import parse_artifact_kind, to_artifact
 from cloudless.coordinator.identity.caller import allowed_namespaces, current_actor
+from cloudless.core import feature_gates
 from cloudless.core.artifacts.artifact_catalog import (
-    LEVEL,
     StoredArtifact,
     add_version,
     find_artifact,
@@ -246,15 +246,15 @@ def _select_first_node(view: View, push: _Push, avoided: set[str], preferred: st
 
     Raises Conflict if the cluster cannot accept the push.
     """
-    require_level(view, "pushed images and folders", LEVEL)
+    require_level(view, "pushed images and folders", feature_gates.ARTIFACTS)
     require_pushable(view, push.namespace, push.kind, push.name)
     stored = push.find(view)
     targets = [node_id for node_id in rank_targets(view, stored, push.digest, preferred) if node_id not in avoided]
     if not targets:
         raise Conflict(
             f"no node is available to store {stored.title}",
-            hint=f"at least one reachable, undrained node with agent version {LEVEL} or later is required; "
-            "check with `cloudless node list`",
+            hint=f"at least one reachable, undrained node with agent version {feature_gates.ARTIFACTS} or later is "
+            "required; check with `cloudless node list`",
         )
     previous = stored.newest.digest if stored.record.versions else ""
     return PushResponse.Accepted(node_id=targets[0], previous_digest=previous, has_others=len(targets) > 1)

@@ -10,9 +10,9 @@ from cloudless.coordinator.api.secrets.secret_store_preconditions import require
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request, with_puts
 from cloudless.coordinator.api.storage.standby_messages import add_standbys
 from cloudless.coordinator.api.storage.volumes import check_volume_revision, parse_volume_ref, to_volume_message
+from cloudless.core import feature_gates
 from cloudless.core.model import FailoverMode, VolumeRecord
 from cloudless.core.model.storage.protection_limits import RANGES_S
-from cloudless.core.model.storage.standby import STANDBY_FEATURE_LEVEL
 from cloudless.core.plan import Change
 from cloudless.core.project_protection.standby_plan import list_needed_groups
 from cloudless.core.standbys import protection_requests
@@ -88,7 +88,7 @@ class ProtectionHandlers:
         is_dry_run = getattr(request, "dry_run", False)
 
         def decide(view: View) -> WriteDecision:
-            require_level(view, "protected volumes", STANDBY_FEATURE_LEVEL)
+            require_level(view, "protected volumes", feature_gates.STANDBYS)
             check_volume_revision(view, namespace, name, request)
             decision = plan(view, namespace, name)
             if decision.change is None or is_dry_run:

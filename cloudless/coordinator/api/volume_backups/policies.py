@@ -17,7 +17,7 @@ from cloudless.coordinator.api.volume_backups.recovery_key import (
 )
 from cloudless.coordinator.api.volume_backups.volume_profiles import fetch_profiles
 from cloudless.coordinator.identity.caller import allowed_namespaces
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.backup_methods import method_notes, method_selection
 from cloudless.core.backup_methods.method_advice import Profiles
 from cloudless.core.model import BackupPolicy
@@ -115,7 +115,7 @@ class PolicyHandlers:
         elif not catalog.list_targets(view) and len(view.nodes) <= 1:
             raise Conflict(f"cannot enable backups: {placement.NO_DESTINATION}", hint=placement.NO_DESTINATION_HINT)
         if request.method and policy.method:
-            require_level(view, "backup methods", methods.LEVEL)
+            require_level(view, "backup methods", feature_gates.BACKUP_METHODS)
             method_selection.require_suitable_method(view, policy, profiles)
         presets = list(method_selection.select_presets(view, policy, profiles))
         policies = (presets or [policy]) if policy.volume else [policy, *presets]

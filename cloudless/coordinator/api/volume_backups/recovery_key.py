@@ -15,12 +15,12 @@ from cloudless.coordinator.api.secrets.secret_store_preconditions import require
 from cloudless.coordinator.api.state_access import WriteDecision
 from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.coordinator.volume_backups.secrets import decrypt_recovery_key, generate_recovery_key
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.identity.key_rotation import key_rotation_unchanged
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
 from cloudless.core.text.recovery_keys import explain_malformed_key, normalize_recovery_key
-from cloudless.core.volume_backups.catalog import LEVEL, find_recovery_key, record_unchanged
+from cloudless.core.volume_backups.catalog import find_recovery_key, record_unchanged
 from cloudless.errors import InvalidSpec, Problem
 from cloudless.rpc.v1 import common_pb2
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
@@ -60,7 +60,7 @@ class RecoveryKeyHandlers:
 
 
 def require_backup_support(view: View) -> None:
-    require_encryption(view, "volume backups", LEVEL)
+    require_encryption(view, "volume backups", feature_gates.VOLUME_BACKUPS)
 
 
 def is_key_pending(view: View) -> bool:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.convert.host_references import list_command_and_env_settings, references_host
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
-from cloudless.core.compose.convert.network_features.facts import LEVEL
 from cloudless.core.compose.convert.network_names import UPGRADE_HINT, NameConverter, list_declared_names
 from cloudless.core.compose.convert.resolver import convert_resolver
 
@@ -66,7 +66,7 @@ def _report_default_names(draft: ManifestDraft, drafts: Mapping[str, ManifestDra
     """Report the settings that use a default container name of the service, if the name works differently."""
     if draft.spec.get("replicas", 1) > 1:
         difference = f"resolves to the address of the service {draft.name}, which balances across all replicas"
-    elif not facts.supports(LEVEL) or facts.has_older_agents:
+    elif not facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES) or facts.has_older_agents:
         difference = f"may not resolve; use the name {draft.name}, or {UPGRADE_HINT}"
     else:
         return

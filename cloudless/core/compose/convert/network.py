@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
-from cloudless.core.compose.convert.network_features.facts import LEVEL, UPGRADE_HINT, to_network_name
+from cloudless.core.compose.convert.network_features.facts import UPGRADE_HINT, to_network_name
 from cloudless.core.compose.convert.network_features.internal import is_isolated, isolate_service, report_internal
 from cloudless.core.compose.convert.network_features.sharing import plan_sharing, report_sharing
 from cloudless.core.compose.convert.network_features.static_addresses import convert_static_addresses
@@ -73,7 +74,7 @@ def convert_networks(
 
 
 def _remove_network(draft: ManifestDraft, mode: ComposeSetting, facts: DeploymentFacts) -> None:
-    if not facts.supports(LEVEL):
+    if not facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES):
         mode.reject(f"cannot run the service without a network: {UPGRADE_HINT}")
         return
     draft.put("noNetwork", True, mode)
@@ -83,7 +84,7 @@ def _remove_network(draft: ManifestDraft, mode: ComposeSetting, facts: Deploymen
 
 
 def _join_default_bridge(draft: ManifestDraft, mode: ComposeSetting, facts: DeploymentFacts) -> None:
-    if not facts.supports(LEVEL):
+    if not facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES):
         mode.mark_different(f"the service cannot be made private, so all namespaces can reach it: {UPGRADE_HINT}")
         return
     field = draft.add("networks", _DEFAULT_BRIDGE)
@@ -109,7 +110,7 @@ def _join_network(draft: ManifestDraft, network: ComposeSetting, facts: Deployme
 def _convert_external_links(draft: ManifestDraft, facts: DeploymentFacts) -> None:
     for link in draft["external_links"]:
         target, _, alias = link.value.lower().partition(":")
-        if not facts.supports(LEVEL):
+        if not facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES):
             link.reject(f"cannot link to a service of another project: {UPGRADE_HINT}")
         elif not draft.spec.get("sharedNetworks"):
             link.reject(f"the service shares no network with {target}; add an `external` network that {target} is in")

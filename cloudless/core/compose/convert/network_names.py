@@ -9,16 +9,20 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.host_references import references_host
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
-from cloudless.core.compose.convert.network_features.facts import LEVEL, to_network_name
+from cloudless.core.compose.convert.network_features.facts import to_network_name
 from cloudless.core.compose.convert.network_features.sharing import plan_sharing
 from cloudless.core.manifest.names import ALIASES_MAX, is_alias, is_network_name
 from cloudless.core.text.urls import wildcard_of
 
-UPGRADE_HINT = f"upgrade all agents to version {LEVEL} and run `cloudless cluster upgrade --finish`"
+UPGRADE_HINT = (
+    f"upgrade all agents to version {feature_gates.COMPOSE_NETWORK_FEATURES} and run "
+    "`cloudless cluster upgrade --finish`"
+)
 
 
 @dataclass(slots=True)
@@ -41,7 +45,7 @@ class NameConverter:
     def __init__(self, drafts: Mapping[str, ManifestDraft], facts: DeploymentFacts) -> None:
         self._drafts = drafts
         self._facts = facts
-        self._has_network_names = facts.supports(LEVEL)
+        self._has_network_names = facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES)
         # An older agent resolves only `aliases` for the containers on its node.
         self._prefers_aliases = not self._has_network_names or facts.has_older_agents
         self._names = {
@@ -73,7 +77,9 @@ class NameConverter:
         elif self._has_network_names:
             self._add_network_name(draft, name)
         else:
-            self._mark_unresolvable(draft, name, f"this requires feature level {LEVEL}", UPGRADE_HINT)
+            self._mark_unresolvable(
+                draft, name, f"this requires feature level {feature_gates.COMPOSE_NETWORK_FEATURES}", UPGRADE_HINT
+            )
 
     def _add_network_name(self, draft: ManifestDraft, name: _Name) -> None:
         if name.is_container_name:
@@ -106,7 +112,8 @@ class NameConverter:
     def _report_older_agents(self, name: _Name) -> None:
         for setting in name.settings if self._facts.has_older_agents else ():
             setting.mark_different(
-                f"the name {name.text} resolves only on nodes whose agent has version {LEVEL} or later"
+                f"the name {name.text} resolves only on nodes whose agent has version "
+                f"{feature_gates.COMPOSE_NETWORK_FEATURES} or later"
             )
 
     def _convert_link(self, draft: ManifestDraft, link: ComposeSetting) -> None:
@@ -123,7 +130,9 @@ class NameConverter:
             draft.put_entry("networkNames.links", name.text, target.name, link)
             self._report_older_agents(name)
         else:
-            self._mark_unresolvable(target, name, f"this requires feature level {LEVEL}", UPGRADE_HINT)
+            self._mark_unresolvable(
+                target, name, f"this requires feature level {feature_gates.COMPOSE_NETWORK_FEATURES}", UPGRADE_HINT
+            )
 
     def _can_be_alias(self, draft: ManifestDraft, text: str) -> bool:
         """Return whether a name can be an entry of `aliases`, which must be unique in the namespace."""

@@ -12,8 +12,6 @@ from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.volumes.names import IMAGE_VOLUME
 
 NODE_LABEL = "cloudless.io/node"
-LEVEL = "0.7"
-"""The feature level that introduced placement groups and remembered bind mounts."""
 _CONSTRAINT = re.compile(r"\s*([\w./-]+)\s*(==|!=)\s*(.*?)\s*")
 _NODE_SELECTING_CONSTRAINT = re.compile(r"\s*(node\.id|node\.hostname|(node|engine)\.labels\.[\w./-]+)\s*==")
 _LABELS = {

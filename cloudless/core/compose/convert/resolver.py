@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
-from cloudless.core.compose.convert.network_features.facts import LEVEL
 from cloudless.core.compose.convert.network_names import UPGRADE_HINT
 
 UPSTREAMS_MAX = 2
@@ -13,7 +13,7 @@ UPSTREAMS_MAX = 2
 
 def convert_resolver(draft: ManifestDraft, facts: DeploymentFacts) -> None:
     # The new fields would keep a task off the node of an older agent, even if the task's volume is on that node.
-    is_supported = facts.supports(LEVEL) and not facts.has_older_agents
+    is_supported = facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES) and not facts.has_older_agents
     if is_supported:
         draft.copy("domainname", draft["domainname"])
     else:

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.project import Project
-from cloudless.core.model.release import SAFE_RELEASES_LEVEL
 
 
 def apply_safe_releases(root: ComposeSetting, facts: DeploymentFacts) -> DeploymentFacts:
     setting = root["x-cloudless"]["safeReleases"]
-    if setting.value and not facts.supports(SAFE_RELEASES_LEVEL):
+    if setting.value and not facts.supports(feature_gates.SAFE_RELEASES):
         setting.mark_different("this setting has no effect until you run `cloudless cluster upgrade --finish`")
         return facts
     setting.accept("selects start-first updates and the automatic rollback of failed releases")
@@ -21,7 +21,7 @@ def apply_safe_releases(root: ComposeSetting, facts: DeploymentFacts) -> Deploym
 
 def suggest_safe_releases(project: Project, facts: DeploymentFacts) -> str:
     """Return a note for a project that could use safe releases but has not chosen yet, or ""."""
-    if facts.safe_releases or "x-cloudless" in project.document or not facts.supports(SAFE_RELEASES_LEVEL):
+    if facts.safe_releases or "x-cloudless" in project.document or not facts.supports(feature_gates.SAFE_RELEASES):
         return ""
     return (
         "to start new versions before the old versions stop, and to roll back failed releases automatically, add "

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.bind_mounts import read_annotation
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
-from cloudless.core.compose.convert.placement import LEVEL
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.down import list_data_volumes, list_folder_volumes
 from cloudless.core.compose.plan.manifests import Manifest, list_values
@@ -92,7 +92,13 @@ def select_host_path_node(
     """
     if record.host_path_node:
         return record.host_path_node if record.host_path_node in nodes else ""
-    if record.name or facts.deployed or facts.volumes or facts.nodes or not facts.supports(LEVEL):
+    if (
+        record.name
+        or facts.deployed
+        or facts.volumes
+        or facts.nodes
+        or not facts.supports(feature_gates.COMPOSE_PLACEMENT)
+    ):
         return ""
     return min(usable_memory_mb, key=lambda node: (-usable_memory_mb[node], node), default="")
 

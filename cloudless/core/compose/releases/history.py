@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.compose.names import NAME_ANNOTATION
 from cloudless.core.compose.releases.auto_rollback.setup import build_auto_rollback
 from cloudless.core.compose.releases.services import (
@@ -30,7 +30,6 @@ from cloudless.core.model import (
     ReleaseSummary,
     ServiceChange,
 )
-from cloudless.core.model.release import SAFE_RELEASES_LEVEL
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.registry_images.rollbacks import reject_pulls
 from cloudless.core.state.cluster_view import View, feature_level_of
@@ -116,7 +115,7 @@ def plan_deployment_release(
 
 def _ends_failure(view: View, namespace: str, applied: Collection[str]) -> bool:
     """Return whether an unchanged `up` shows that the user has reverted the change that was rolled back."""
-    if not has_reached(feature_level_of(view), SAFE_RELEASES_LEVEL):
+    if not has_reached(feature_level_of(view), feature_gates.SAFE_RELEASES):
         return False
     project = find_project(view, namespace)
     if (failed := find_reverted(project)) is None:

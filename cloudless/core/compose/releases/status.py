@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.compose.releases.service_state import Failure, ServiceState, observe_services
 from cloudless.core.compose.releases.services import is_stopped, map_released
 from cloudless.core.membership.membership_queries import revision_of
@@ -14,7 +14,6 @@ from cloudless.core.model import (
     ReleaseStatus,
     ReleaseSummary,
 )
-from cloudless.core.model.release import SAFE_RELEASES_LEVEL
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.core.text.control_characters import escape_controls
@@ -49,7 +48,7 @@ def evaluate_release(view: View, namespace: str, summary: ReleaseSummary, now_ms
     for state in running:
         if failure := state.find_failure():
             reason = summary.reason if _has_stored_cause(summary) else describe_failure(state, failure)
-            if has_reached(feature_level_of(view), SAFE_RELEASES_LEVEL):
+            if has_reached(feature_level_of(view), feature_gates.SAFE_RELEASES):
                 summary = replace(summary, failed_workload=state.record.name)
             return _with_status(view, namespace, summary, ReleaseStatus.FAILED, reason)
     # Stopping a broken service or scaling it to 0 must not make its release healthy.

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from cloudless.core import feature_gates
 from cloudless.core.manifest.fields.declaration import Computed, Field, Nested, Record, always
 from cloudless.core.manifest.fields.value_types import Choice, Duration
 from cloudless.core.model import FailoverMode, VolumeProtection
 from cloudless.core.model.storage.protection_limits import RANGES_S, fit_max_lag_s
-from cloudless.core.model.storage.standby import STANDBY_FEATURE_LEVEL
 
 _DURATIONS = {name: Duration(min_s=min_s, max_s=max_s) for name, (min_s, max_s) in RANGES_S.items()}
 PROTECTION = Record(
@@ -44,6 +44,6 @@ PROTECT = Field(
     Nested(PROTECTION),
     "Keeps a [standby](standbys.md) of a persistent volume on another node, as in `protect: {failover: auto}`. "
     "Removing this field does not remove the protection; run `cloudless volume unprotect` afterwards.",
-    since=STANDBY_FEATURE_LEVEL,
+    since=feature_gates.STANDBYS,
     label="mapping",
 )

@@ -7,9 +7,6 @@ from enum import Enum
 
 from cloudless.core.model.unknown_fields import Evolving, Record
 
-STANDBY_FEATURE_LEVEL = "0.10"
-WRITER_STOP_LEVEL = "0.12"
-"""The feature level from which the leader records a `WriterStop`, and moves volumes for a shutdown."""
 UNKNOWN_AGE_MS = 10**12
 """The age of a snapshot whose real age is unknown. It exceeds every lag limit."""
 

@@ -12,7 +12,6 @@ from cloudless.core.text.urls import wildcard_of
 if TYPE_CHECKING:
     from cloudless.core.state.cluster_view import Node, View
 
-LEVEL = "0.11"
 CONSOLE_NAMESPACE = "(console)"
 """The owner of the console's certificate. No real namespace can have this name."""
 HTTPS_PORT = 443

@@ -12,7 +12,7 @@ from dataclasses import replace
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.discovery.addresses import PORT_MAX, is_ip, parse_host
 from cloudless.core.keys import Kind
 from cloudless.core.model import (
@@ -39,7 +39,7 @@ from cloudless.core.network.map.service_map_entries import (
 from cloudless.core.network.map.task_ports import list_earlier_route_ports
 from cloudless.core.network.service_addresses import find_address, name_server_of
 from cloudless.core.network.service_map import MappedNode, MappedPort, MappedService, MappedTask, ServiceMap
-from cloudless.core.network.settings import LEVEL, is_proxy_node, network_of
+from cloudless.core.network.settings import is_proxy_node, network_of
 from cloudless.core.service_discovery.endpoints import is_serving
 from cloudless.core.tasks.discovered_ports import discovers_ports, list_discovered
 from cloudless.core.versions import has_reached
@@ -216,7 +216,7 @@ def _derive_service(view: View, namespace: str, name: str) -> MapEntry:
             aliases=record.spec.service.aliases,
             ports=map_ports(record.spec),
             routes=record.spec.service.routes,
-            open_ports=not has_reached(record.defaults_level, LEVEL),
+            open_ports=not has_reached(record.defaults_level, feature_gates.SERVICE_NETWORK),
             discovers_ports=discovers_ports(record.spec),
             networks=record.spec.service.networks,
             shared_networks=record.spec.service.shared_networks,

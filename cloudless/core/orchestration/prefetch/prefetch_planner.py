@@ -12,7 +12,7 @@ without a prefetch in these cases:
   failed is kept while it restarts, because its replacement could not start.
 - The node has the image, because the old task uses it and the pull policy is not ALWAYS.
 - The node is unsuitable for the new template, for example because a node selector requires another architecture.
-- The feature level or the node's agent is older than `LEVEL`.
+- The feature level or the node's agent is older than `IMAGE_PREFETCH`.
 
 A node that is cordoned, draining, tainted or out of disk space does not get the replacement. It still fetches the
 image to verify that the image is available. If that fetch fails because the disk is full, the task is stopped.
@@ -23,7 +23,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.model import ExecutorKind, ImagePullPolicy, Placement, PrefetchRequest, TaskSpec, WorkloadRecord
 from cloudless.core.model.node_condition import DISK_PRESSURE, INODE_PRESSURE
 from cloudless.core.orchestration.placement_requests import build_placement_request
@@ -43,7 +43,6 @@ from cloudless.core.tasks.node_features import START, field_feature_of
 from cloudless.core.tasks.registry_digests import build_reference, get_pull_policy
 from cloudless.core.versions import has_reached
 
-LEVEL = "0.8"
 LOOKAHEAD_MAX = 10
 """How many tasks of a rolling update prefetch the image before it is their turn. This limits the load on a registry."""
 
@@ -80,7 +79,9 @@ class PrefetchPlanner:
         If the image is unchanged, the node is returned only for a workload with one replica and no placement
         preferences. A restart can therefore still spread the replicas of a workload or move them to preferred nodes.
         """
-        if template.spec.executor is not ExecutorKind.DOCKER or not has_reached(feature_level_of(self.view), LEVEL):
+        if template.spec.executor is not ExecutorKind.DOCKER or not has_reached(
+            feature_level_of(self.view), feature_gates.IMAGE_PREFETCH
+        ):
             return ""
         previous = self._find_previous_task(slot)
         if previous is None or previous.wanted or previous.desired.task_generation == template.generation:
@@ -100,7 +101,11 @@ class PrefetchPlanner:
         return self._previous_tasks.get(slot)
 
     def _is_needed(self, occupant: Occupant) -> bool:
-        if not (occupant.outdated and is_worth_keeping(occupant) and has_reached(feature_level_of(self.view), LEVEL)):
+        if not (
+            occupant.outdated
+            and is_worth_keeping(occupant)
+            and has_reached(feature_level_of(self.view), feature_gates.IMAGE_PREFETCH)
+        ):
             return False
         template, node = self.get_template(occupant.target), self.view.nodes[occupant.task.desired.node_id]
         spec = template.spec
@@ -108,7 +113,7 @@ class PrefetchPlanner:
             return False
         if get_pull_policy(spec) is not ImagePullPolicy.ALWAYS and _has_same_image(occupant.task, spec):
             return False
-        if node.info is None or field_feature_of(LEVEL) not in node.info.capabilities:
+        if node.info is None or field_feature_of(feature_gates.IMAGE_PREFETCH) not in node.info.capabilities:
             return False
         request = replace(build_placement_request(self.record, template, ""), tolerates_memory_pressure=True)
         return find_static_obstacle(request, _make_schedulable(node)) is None

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
+from cloudless.core import feature_gates
 from cloudless.core.model import NodeInfo, Resources, RestoreSource, VolumeRecord
 from cloudless.core.orchestration.placement_requests import build_placement_request
 from cloudless.core.orchestration.restores.disk_space import estimate_missing_bytes
@@ -24,7 +25,6 @@ from cloudless.core.state.cluster_view import Node, View
 from cloudless.core.tasks.node_features import MOVE_VOLUMES, PROTECT_VOLUMES, field_feature_of
 from cloudless.core.tasks.task_template import build_task_spec
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.volume_backups.catalog import LEVEL
 from cloudless.core.volumes.claims import list_claimed_nodes, list_stored_volumes
 from cloudless.core.volumes.names import NODE_VOLUMES_MAX, is_claim
 from cloudless.core.volumes.recovery_state import LOST_NODE_PREFIX
@@ -162,8 +162,8 @@ def build_dependent_requests(
 def _check_agent(node: Node, volume_count: int) -> str:
     if node.info is None or not node.reachable or node.info.stale:
         return "is offline"
-    if field_feature_of(LEVEL) not in node.info.capabilities:
-        return f"runs an agent that is older than version {LEVEL}"
+    if field_feature_of(feature_gates.VOLUME_BACKUPS) not in node.info.capabilities:
+        return f"runs an agent that is older than version {feature_gates.VOLUME_BACKUPS}"
     if len(node.info.volumes) + volume_count > NODE_VOLUMES_MAX:
         return f"has reached the limit of {NODE_VOLUMES_MAX} persistent volumes"
     return ""

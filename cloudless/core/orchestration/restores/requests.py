@@ -6,7 +6,7 @@ import hashlib
 from collections.abc import Mapping
 from dataclasses import replace
 
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.model import NodeInfo, RestoreSource, VolumeRecord, VolumeRestore
 from cloudless.core.orchestration.restores.destination import list_related_volumes
 from cloudless.core.orchestration.restores.steps import abort_restore, find_active_restores, write_records
@@ -15,7 +15,7 @@ from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.versions import has_reached
-from cloudless.core.volume_backups.catalog import LEVEL, record_unchanged
+from cloudless.core.volume_backups.catalog import record_unchanged
 from cloudless.core.volumes.network_drive_volumes import find_drive_volume
 from cloudless.core.volumes.restore_state import (
     find_restore,
@@ -42,9 +42,9 @@ def plan_restore(
     The volumes are restored on one node and switch together, so `order_id` must be unique to this call. Without `node`,
     the leader chooses a node as soon as one is suitable. Raises Conflict.
     """
-    if not has_reached(feature_level_of(view), LEVEL):
+    if not has_reached(feature_level_of(view), feature_gates.VOLUME_BACKUPS):
         raise Conflict(
-            f"volumes cannot be restored until the cluster is upgraded to feature level {LEVEL}",
+            f"volumes cannot be restored until the cluster is upgraded to feature level {feature_gates.VOLUME_BACKUPS}",
             hint="run `cloudless cluster upgrade --finish`",
         )
     require_restorable(view, namespace, list(sources))

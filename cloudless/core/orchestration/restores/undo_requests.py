@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from cloudless.core import feature_gates
 from cloudless.core.model import RestorePhase
 from cloudless.core.orchestration.pressure_rules import describe_full_disk
 from cloudless.core.orchestration.restores.destination import choose_destination, list_related_volumes
@@ -21,14 +22,12 @@ from cloudless.core.volumes.status import find_tasks_using
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_volume
 from cloudless.errors import Conflict, NotFound
 
-UNDO_LEVEL = "0.12"
-
 
 def decide_undo(view: View, namespace: str, name: str, *, only: bool = False) -> RestoreDecision:
     """Plan the undo of a volume's last restore. A repeated request changes nothing. Raises NotFound or Conflict."""
-    if not has_reached(feature_level_of(view), UNDO_LEVEL):
+    if not has_reached(feature_level_of(view), feature_gates.RESTORE_UNDO):
         raise Conflict(
-            f"a restore cannot be undone until the cluster is upgraded to feature level {UNDO_LEVEL}",
+            f"a restore cannot be undone until the cluster is upgraded to feature level {feature_gates.RESTORE_UNDO}",
             hint="run `cloudless cluster upgrade --finish`, or stop the tasks and use `cloudless volume adopt`",
         )
     if (stored := find_volume(view, namespace, name)) is None:

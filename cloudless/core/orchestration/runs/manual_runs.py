@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.model.run import OverlapPolicy, Run, RunHistory, RunTrigger
 from cloudless.core.orchestration.runs.history import CONCURRENT_RUNS_MAX, append_run, store_history
 from cloudless.core.orchestration.runs.results import START_TIMEOUT_S
 from cloudless.core.orchestration.runs.run_tasks import has_exclusive_data
-from cloudless.core.orchestration.runs.status import LEVEL, read_history
+from cloudless.core.orchestration.runs.status import read_history
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import View, Workload, feature_level_of
@@ -40,9 +40,9 @@ def plan_manual_run(view: View, workload: Workload, args: tuple[str, ...], now_m
 
 def _require_runnable(view: View, record: WorkloadRecord) -> None:
     name = qualified(record.namespace, record.name)
-    if not has_reached(feature_level_of(view), LEVEL):
+    if not has_reached(feature_level_of(view), feature_gates.RUNS):
         raise Conflict(
-            f"cannot run workload {name}, because runs require feature level {LEVEL}",
+            f"cannot run workload {name}, because runs require feature level {feature_gates.RUNS}",
             hint="run `cloudless cluster upgrade --finish`",
         )
     if record.deleted_at_ms:

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
+from cloudless.core import feature_gates
 from cloudless.core.model import TaskDesired, WorkloadRecord
 from cloudless.core.model.run import Run
 from cloudless.core.orchestration.rollout_limits import needs_exclusive_writes
 from cloudless.core.orchestration.runs.run_template import build_run_spec
-from cloudless.core.orchestration.runs.status import LEVEL
 from cloudless.core.orchestration.sidecars.owner_binding import choose_owner
 from cloudless.core.orchestration.slot_reconciler import SlotReconciler
 from cloudless.core.orchestration.task_inventory import Occupant, Slot
@@ -65,7 +65,7 @@ class RunStarter(SlotReconciler):
             request,
             # A negative slot keeps the ID distinct from the IDs of replicas.
             seed=build_task_id(self.view, self.workload, -self.run.number, self.run.created_at_ms),
-            needs=tuple(sorted({*request.needs, field_feature_of(LEVEL)})),
+            needs=tuple(sorted({*request.needs, field_feature_of(feature_gates.RUNS)})),
         )
 
     def _bind_to_owner(self, slot: Slot, binding: Binding) -> str:

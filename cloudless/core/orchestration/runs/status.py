@@ -14,8 +14,6 @@ from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.state.releases import is_compose_service
 from cloudless.core.tasks.task_template import same_task_template
 
-LEVEL = "0.9"
-
 
 def uses_runs(view: View, record: WorkloadRecord) -> bool:
     spec = record.spec

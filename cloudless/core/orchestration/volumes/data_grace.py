@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from cloudless.core import feature_gates
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.versions import has_reached
-from cloudless.core.volumes.image_volumes import DATA_WAIT_LEVEL, build_image_volume_name
+from cloudless.core.volumes.image_volumes import build_image_volume_name
 from cloudless.core.volumes.volume_lookup import find_volume
 
 DATA_GRACE_S = 600.0
@@ -16,7 +17,7 @@ def data_grace_s(view: View, record: WorkloadRecord, slot: int, node_id: str) ->
 
     `lostAfter` overrides this default. Databases, protected volumes and declared volumes have their own rules.
     """
-    if record.spec.lost_after_s or not has_reached(record.created_level, DATA_WAIT_LEVEL):
+    if record.spec.lost_after_s or not has_reached(record.created_level, feature_gates.IMAGE_VOLUME_WAIT):
         return 0.0
     stored = find_volume(view, record.namespace, build_image_volume_name(record.name, slot))
     if stored is None or stored.record.protection is not None or any(mount.persistent for mount in record.spec.volumes):

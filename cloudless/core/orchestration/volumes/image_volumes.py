@@ -21,7 +21,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.model import ExecutorKind, VolumeRecord, WorkloadRecord
 from cloudless.core.orchestration.condition_evictions import has_unmanaged_data
 from cloudless.core.orchestration.node_downtime import node_downtime_s, return_grace_s
@@ -36,7 +36,6 @@ from cloudless.core.tasks.image_volume_paths import find_enclosing_mount
 from cloudless.core.versions import has_reached
 from cloudless.core.volumes.image_volumes import (
     IMAGE_MOUNT,
-    LEVEL,
     build_image_volume_name,
     find_image_volume_id,
     keeps_image_volumes,
@@ -224,7 +223,7 @@ def may_have_image_volumes(view: View, record: WorkloadRecord) -> bool:
 
 
 def _is_enabled(view: View, record: WorkloadRecord) -> bool:
-    return keeps_image_volumes(record) and has_reached(feature_level_of(view), LEVEL)
+    return keeps_image_volumes(record) and has_reached(feature_level_of(view), feature_gates.IMAGE_VOLUMES)
 
 
 def _list_newest_tasks(view: View, record: WorkloadRecord) -> dict[int, Task]:

@@ -13,7 +13,7 @@ import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.model import NodeInfo, VolumeMove, VolumeRecord
 from cloudless.core.model.node_condition import POOL_FULL
 from cloudless.core.orchestration.placement_requests import build_placement_request
@@ -39,8 +39,6 @@ from cloudless.core.volumes.standby_state import require_no_switch
 from cloudless.core.volumes.task_binding import Binding, VolumeLocation, describe_newer_copy
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_move, find_volume, monotonic_timestamp_ms
 from cloudless.errors import Conflict, NotFound
-
-LEVEL = "0.3"
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,9 +97,9 @@ def plan_volume_move(
     `sizes` maps volume names to sizes in bytes. Raises NotFound if the volume or node does not exist, and Conflict if
     the node could not run the tasks that use the volumes.
     """
-    if not has_reached(feature_level_of(view), LEVEL):
+    if not has_reached(feature_level_of(view), feature_gates.VOLUME_MOVES):
         raise Conflict(
-            f"volumes cannot be moved until all coordinators run version {LEVEL}",
+            f"volumes cannot be moved until all coordinators run version {feature_gates.VOLUME_MOVES}",
             hint="run `cloudless cluster upgrade --finish` to see what still needs to be upgraded",
         )
     volumes = find_colocated_volumes(view, namespace, name)

@@ -5,12 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.names import to_object_name
 from cloudless.core.model import ServiceSpec
 
-LEVEL = "0.7"
-UPGRADE_HINT = f"this requires feature level {LEVEL}; run `cloudless cluster upgrade --finish`"
-OLDER_AGENTS_NOTE = f"except for containers on nodes whose agent is older than version {LEVEL}; upgrade those agents"
+UPGRADE_HINT = (
+    f"this requires feature level {feature_gates.COMPOSE_NETWORK_FEATURES}; run `cloudless cluster upgrade --finish`"
+)
+OLDER_AGENTS_NOTE = (
+    f"except for containers on nodes whose agent is older than version {feature_gates.COMPOSE_NETWORK_FEATURES}; "
+    "upgrade those agents"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

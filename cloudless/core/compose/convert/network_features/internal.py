@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
-from cloudless.core.compose.convert.network_features.facts import LEVEL, UPGRADE_HINT
+from cloudless.core.compose.convert.network_features.facts import UPGRADE_HINT
 
 
 def is_isolated(draft: ManifestDraft) -> bool:
@@ -28,10 +29,14 @@ def report_internal(network: ComposeSetting, drafts: Mapping[str, ManifestDraft]
     setting = network["internal"]
     if not isolated:
         setting.accept("no service loses internet access, because every member also has a network that is not internal")
-    elif facts.supports(LEVEL) and facts.can_publish_ports:
+    elif facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES) and facts.can_publish_ports:
         setting.accept(f"these services have no internet access: {isolated}")
     else:
-        cause = "no node manages firewall rules (as in a dev cluster)" if facts.supports(LEVEL) else UPGRADE_HINT
+        cause = (
+            "no node manages firewall rules (as in a dev cluster)"
+            if facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES)
+            else UPGRADE_HINT
+        )
         setting.reject(
             f"cannot block the internet access of the services {isolated}: {cause}. To deploy them without isolation "
             "and with their `ports` published, pass `--ignore internal`"

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.convert.network_features.facts import (
-    LEVEL,
     OLDER_AGENTS_NOTE,
     UPGRADE_HINT,
     NetworkFacts,
@@ -38,7 +38,7 @@ def plan_sharing(network: ComposeSetting, facts: DeploymentFacts) -> Sharing:
         return Sharing()  # `--ignore` hides `name` or `external`, or the name is the default
     if name in _BUILT_IN:
         return Sharing(obstacle=f"`{name}` is a built-in Docker network; use `network_mode: {name}` instead")
-    if not facts.supports(LEVEL):
+    if not facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES):
         return Sharing(obstacle=UPGRADE_HINT)
     entry = _find_external_network(name, facts.networks) if is_external else name
     if facts.networks.is_restricted and entry not in facts.networks.shared:
@@ -58,7 +58,7 @@ def report_sharing(network: ComposeSetting, facts: DeploymentFacts, *, has_route
             "your services"
         )
     # With routes, earlier feature levels have always accepted every external network.
-    elif obstacle and external.value and (facts.supports(LEVEL) or not has_routes):
+    elif obstacle and external.value and (facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES) or not has_routes):
         external.reject(f"cannot join the external network {name.value}: {obstacle}")
     elif obstacle:
         name.mark_different(f"the network {name.value} is not shared with other projects: {obstacle}")

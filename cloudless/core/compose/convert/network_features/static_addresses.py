@@ -10,11 +10,11 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 from cloudless.core.compose.convert.network_features.facts import (
-    LEVEL,
     OLDER_AGENTS_NOTE,
     UPGRADE_HINT,
     describe_restriction,
@@ -61,7 +61,7 @@ def convert_static_addresses(
 
 
 def _find_obstacle(network: str, address: str, facts: DeploymentFacts) -> str:
-    if not facts.supports(LEVEL):
+    if not facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES):
         return UPGRADE_HINT
     if not facts.can_publish_ports:
         return "no node manages firewall rules (as in a dev cluster)"

@@ -8,9 +8,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
-from cloudless.core.network.settings import LOAD_BALANCER_LEVEL
 
 PREFIX = "traefik."
 CONVERTED_TO_INGRESS = "becomes part of spec.ingress"
@@ -50,9 +50,9 @@ def is_true(setting: ComposeSetting | None) -> bool:
 
 def require_load_balancer_level(label: ComposeSetting, facts: DeploymentFacts, features: str) -> None:
     """Reject a label if the feature level of the cluster does not support `features`."""
-    if not facts.supports(LOAD_BALANCER_LEVEL):
+    if not facts.supports(feature_gates.LOAD_BALANCERS):
         label.reject(
-            f"{features} require feature level {LOAD_BALANCER_LEVEL}; run `cloudless cluster upgrade --finish`"
+            f"{features} require feature level {feature_gates.LOAD_BALANCERS}; run `cloudless cluster upgrade --finish`"
         )
 
 
