@@ -177,10 +177,10 @@ class ReportWriter:
             report = replace(report, gpus=())
         if (report.ephemeral_paths or report.declared_paths) and not has_reached(level, feature_gates.IMAGE_VOLUMES):
             report = replace(report, ephemeral_paths=(), declared_paths=())
-        if not has_reached(level, "0.12"):
+        if not has_reached(level, feature_gates.TASK_HEALTH_DETAILS):
             prefetch = report.prefetch and replace(report.prefetch, declared_paths=())
             report = replace(report, readiness_failure="", prefetch=prefetch, crash_history=None, down_since_ms=0)
-        if (report.reason_code or report.folder_warning) and not has_reached(level, "0.12"):
+        if (report.reason_code or report.folder_warning) and not has_reached(level, feature_gates.REASON_CODES):
             report = replace(report, reason_code="", folder_warning="")
         return Change(
             puts=(PutRecord(key, report),),

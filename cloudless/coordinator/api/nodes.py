@@ -20,7 +20,7 @@ from cloudless.coordinator.api.taints import change_taints, check_taints
 from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
 from cloudless.coordinator.problems.messages import to_messages
 from cloudless.coordinator.problems.monitor import ProblemMonitor
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.external_access.node_network_status import redact_faults
 from cloudless.core.manifest.names import LABEL_DESCRIPTION, LABEL_LENGTH_MAX, is_label_name
@@ -242,7 +242,7 @@ def _build_spec(spec: NodeSpec, request: pb.UpdateNodeRequest, now_ms: int, leve
         until_ms = now_ms + int(request.drain_deadline_s * 1000) if request.drain_deadline_s else 0
         cordoned = spec.cordoned or request.draining
         spec = replace(spec, draining=request.draining, cordoned=cordoned, drain_until_ms=until_ms)
-        if has_reached(level, "0.12"):
+        if has_reached(level, feature_gates.DRAIN_START_TIME):
             spec = replace(spec, drain_since_ms=(spec.drain_since_ms or now_ms) if request.draining else 0)
         within = f" within {request.drain_deadline_s:g} s" if until_ms else ""
         actions.append(f"drain{within}" if request.draining else "stop draining")

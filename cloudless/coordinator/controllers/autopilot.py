@@ -25,7 +25,7 @@ from cloudless.coordinator.membership.members import REFRESH_PERIOD_S, Members
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.keys import Kind
 from cloudless.core.membership.autopilot_planner import MembershipDecision, MembershipStep, plan_membership
 from cloudless.core.membership.bootstrap import BootstrapStanding
@@ -314,7 +314,7 @@ class Autopilot:
             since_ms=stored.since_ms,
             dropped_member_ids=tuple(self._dropped),
         )
-        if has_reached(level, "0.12"):
+        if has_reached(level, feature_gates.PEAK_VOTERS):
             status = replace(status, voters_peak=count_peak_voters(self._replica.machine, len(self._members.voters())))
         if replace(status, term=stored.term) == stored:
             return

@@ -10,7 +10,7 @@ from typing import Any
 from cloudless.coordinator.api.disaster_recovery.cluster_recovery import ClusterRecovery
 from cloudless.coordinator.api.lazy_handlers import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.model import BackupTargetRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
@@ -64,7 +64,9 @@ class RecoveryHandlers:
                 "cannot resume the cluster, because its recovery has not finished",
                 hint="wait for `cloudless node add --restore`, or run that command again if it was interrupted",
             )
-        resumed_at_ms = self._access.clock.wall_ms() if has_reached(view.cluster.feature_level, "0.12") else 0
+        resumed_at_ms = (
+            self._access.clock.wall_ms() if has_reached(view.cluster.feature_level, feature_gates.RESUME_TIME) else 0
+        )
         message = "schedules, backups, pruning and notifications were resumed"
         change = Change(
             puts=(
