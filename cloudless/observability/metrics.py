@@ -1,6 +1,6 @@
 """The declarations of all Prometheus metrics that coordinators and agents expose.
 
-Metric names are defined only here. `metrics_registry` serves the metrics, `metrics_reference` generates the reference
+Metric names are defined only here. `metrics_registry` serves the metrics, a generator writes the reference
 page, and tests validate the dashboards and alerting rules in `compose/` against the declarations. Label cardinality is
 bounded: either the label values are listed, or `bound` explains the limit. Every declared metric has a sample in every
 scrape, because a metric that is never set is misleading. Values that are read at scrape time come from

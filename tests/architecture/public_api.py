@@ -14,7 +14,7 @@ from enum import Enum
 from pathlib import Path
 
 import cloudless.client
-from cloudless.client.codegen.reference import EXCEPTIONS, format_signature
+from generators.reference.python_api import EXCEPTIONS, format_signature
 
 SNAPSHOT = Path(__file__).with_suffix(".txt")
 

@@ -8,7 +8,7 @@ import re
 
 import cloudless.client
 from cloudless.client.api import async_classes
-from cloudless.client.codegen.reference import EXCEPTIONS, parse_docstring
+from generators.reference.python_api import EXCEPTIONS, parse_docstring
 from tests.architecture.public_api import SNAPSHOT, describe_public_api
 
 STANDARD_TYPES = {"Callable", "Mapping", "Path", "PathLike", "Self", "Sequence", "T", *dir(builtins)}

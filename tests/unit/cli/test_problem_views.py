@@ -9,7 +9,6 @@ import pytest
 from click.testing import CliRunner
 
 from cloudless.cli.doctor import host_facts
-from cloudless.cli.doctor.problems_reference_generator import write_manual
 from cloudless.cli.main import cli
 from cloudless.cli.output.problem_views import format_problems
 from cloudless.client.transport import rpc_catalog
@@ -26,6 +25,7 @@ from cloudless.core.problems.catalog import KINDS
 from cloudless.core.state import StoredEntry
 from cloudless.rpc.v1 import cluster_pb2, event_pb2, node_pb2, workload_pb2
 from cloudless.rpc.v1.problem_pb2 import ClusterProblem
+from generators.reference.problems import write_manual
 from tests.architecture.tree import ROOT
 from tests.harness.virtual_time import virtually
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
@@ -248,5 +248,5 @@ def test_every_command_in_a_fix_exists(served):
 
 def test_the_reference_page_is_current_and_lists_every_kind_of_condition():
     page = (ROOT / "docs" / "reference" / "problems.md").read_text(encoding="utf-8")
-    assert page == write_manual(), "run `python -m cloudless.cli.doctor.problems_reference_generator`"
+    assert page == write_manual(), "run `python -m generators.reference.problems`"
     assert KINDS.keys() >= node_condition.RUNTIME_FAILURES | node_condition.PRESSURES

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from cloudless.settings import known_settings
+from generators.reference import commands as command_reference
 from tests.architecture.tree import ROOT
-from tests.manual import command_reference
 from tests.manual.pages import DOCS, MANUAL_PAGES, PRINTED_BY_RELEASES
 from tests.unit.cli.typed_commands import check_complete, check_options, commands_in_blocks, commands_in_prose
 
@@ -103,4 +103,4 @@ def test_the_pages_that_the_source_and_earlier_releases_name_exist() -> None:
 
 def test_the_command_reference_is_current() -> None:
     is_current = command_reference.PAGE.read_text(encoding="utf-8") == command_reference.render_page()
-    assert is_current, "run `python -m tests.manual.command_reference`"
+    assert is_current, "run `python -m generators.reference.commands`"

@@ -17,9 +17,9 @@ from cloudless.core.tasks.state_machine_types import ProbePurpose
 from cloudless.observability import metrics
 from cloudless.observability.metric_definition import MetricDefinition, MetricKind, counter, gauge, histogram
 from cloudless.observability.metrics import AGENT, AGENT_PREFIX, COORDINATOR, COORDINATOR_PREFIX, OBSTACLES
-from cloudless.observability.metrics_reference import render_metrics_reference
 from cloudless.observability.metrics_registry import ProcessMetrics, Value, placeholder_sample
 from cloudless.observability.request_metrics import RequestMetrics
+from generators.reference.metrics import render_metrics_reference
 from tests.architecture.tree import ROOT
 from tests.prometheus_tools import promtool
 
@@ -159,7 +159,7 @@ def test_what_operators_know_by_name_has_that_name(name: str) -> None:
 def test_the_manual_is_fresh() -> None:
     written = (ROOT / "docs" / "reference" / "metrics.md").read_text(encoding="utf-8")
     assert written == render_metrics_reference(), (
-        "write it anew: python -m cloudless.observability.metrics_reference > docs/reference/metrics.md"
+        "write it anew: python -m generators.reference.metrics > docs/reference/metrics.md"
     )
 
 

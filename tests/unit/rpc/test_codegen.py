@@ -9,7 +9,7 @@ from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from grpc_tools import protoc
 
 from cloudless.coordinator.api.grpc_services import SERVICES
-from cloudless.rpc.codegen.__main__ import main
+from generators.rpc.__main__ import main
 from tests.architecture.tree import ROOT
 
 PROTO = """

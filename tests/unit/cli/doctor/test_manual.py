@@ -6,17 +6,15 @@ import re
 
 import pytest
 
-from cloudless.cli.doctor.reference_generator import write_manual
 from cloudless.core.diagnosis import KINDS
+from generators.reference.doctor import write_manual
 from tests.architecture.tree import ROOT
 from tests.unit.cli.typed_commands import check_options
 
 
 def test_the_manual_is_fresh() -> None:
     written = (ROOT / "docs" / "reference" / "doctor.md").read_text(encoding="utf-8")
-    assert written == write_manual(), (
-        "write it anew: python -m cloudless.cli.doctor.reference_generator > docs/reference/doctor.md"
-    )
+    assert written == write_manual(), "write it anew: python -m generators.reference.doctor > docs/reference/doctor.md"
 
 
 def test_every_finding_has_its_place() -> None:

@@ -28,7 +28,6 @@ from cloudless.coordinator.httpapi.api import DOCUMENT_PATH
 from cloudless.coordinator.httpapi.api_builder import build_api
 from cloudless.coordinator.httpapi.health import PAGES
 from cloudless.coordinator.httpapi.routes import build_routes
-from cloudless.coordinator.identity.access_docs_generator import render_access_reference
 from cloudless.coordinator.identity.authorizer import Authorizer
 from cloudless.core.identity.access_rules import PACKAGE
 from cloudless.core.identity.identity_uri import IdentityKind, server_name
@@ -44,6 +43,7 @@ from cloudless.rpc.v1 import (
     node_storage_pb2,
 )
 from cloudless.settings import CoordinatorSettings
+from generators.reference.access import render_access_reference
 from tests.architecture.tree import ROOT
 from tests.harness.builders import TestCluster
 from tests.unit.coordinator.httpapi.serving import free_port
@@ -112,9 +112,7 @@ def read_page():
 
 def test_the_page_is_fresh():
     held = (ROOT / "docs" / "reference" / "access.md").read_text(encoding="utf-8")
-    assert held == render_access_reference(), (
-        "python -m cloudless.coordinator.identity.access_docs_generator > docs/reference/access.md"
-    )
+    assert held == render_access_reference(), "python -m generators.reference.access > docs/reference/access.md"
 
 
 def build_callers(cluster):

@@ -8,12 +8,12 @@ from typing import Any
 
 from cloudless.adapters.manifest_reader.worker import CPU_LIMIT_S, MEMORY_BYTES
 from cloudless.adapters.yaml_documents import DEPTH_MAX, DOCUMENTS_MAX, TEXT_BYTES_MAX, VALUES_MAX
-from cloudless.cli.manifest_reference_generator import list_sections, write_manual
 from cloudless.coordinator.workers.planner_thread import PLANNING_TIMEOUT_S, TASKS_MAX
 from cloudless.core.manifest.cross_field_checks import TEMPLATE_BYTES_MAX
 from cloudless.core.manifest.declarations.task import ITEMS_MAX
 from cloudless.core.manifest.serialization import write_spec
 from cloudless.core.text.quantities import MEMORY_BYTES_FROM, STORAGE_BYTES_FROM
+from generators.reference.manifest import list_sections, write_manual
 from tests.architecture.tree import ROOT
 from tests.unit.core.manifest.samples import SAMPLES
 

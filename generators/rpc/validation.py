@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from cloudless.rpc.codegen.declarations import Declaration, Option, get_route
+from generators.rpc.declarations import Declaration, Option, get_route
 
 _REQUIRED_FIELDS = {
     "FIELD_OR_DEFAULT": "namespace",

@@ -1,6 +1,6 @@
 """Generate the RPC tables, the proto comments and the descriptors that protoc compiles to Python.
 
-Usage: `python -m cloudless.rpc.codegen DESCRIPTOR_SET OUT_DIR`. The descriptor set must include imports and source
+Usage: `python -m generators.rpc DESCRIPTOR_SET OUT_DIR`. The descriptor set must include imports and source
 info. The command replaces it with a copy that has no RPC options.
 """
 
@@ -12,10 +12,10 @@ from pathlib import Path
 
 from google.protobuf.descriptor_pb2 import FileDescriptorSet
 
-from cloudless.rpc.codegen.declarations import read_declarations, strip_options
-from cloudless.rpc.codegen.tables import render_tables
-from cloudless.rpc.codegen.validation import find_problems
 from cloudless.rpc.proto_comments import find_comments
+from generators.rpc.declarations import read_declarations, strip_options
+from generators.rpc.tables import render_tables
+from generators.rpc.validation import find_problems
 
 
 def main(descriptor_set: Path, out_dir: Path) -> int:

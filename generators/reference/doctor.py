@@ -1,6 +1,6 @@
 """Generate the `cluster doctor` reference page from the catalog of findings.
 
-Run `python -m cloudless.cli.doctor.reference_generator > docs/reference/doctor.md` to update the page. A test compares
+Run `python -m generators.reference.doctor > docs/reference/doctor.md` to update the page. A test compares
 the file with the generated text, so the page always lists exactly the findings that exist.
 """
 

@@ -1,23 +1,23 @@
-"""Generate the command reference from the CLI's help: `python -m tests.manual.command_reference`."""
+"""Generate the command reference from the CLI's help: `python -m generators.reference.commands`."""
 
 from __future__ import annotations
 
 import inspect
 import re
 from collections.abc import Iterable, Iterator
+from pathlib import Path
 
 import click
 
 from cloudless.cli.main import cli
 from cloudless.cli.options.compose_project import build_project_options
 from cloudless.cli.options.global_options import build_options
-from tests.manual.pages import DOCS
 
-PAGE = DOCS / "reference" / "commands.md"
+PAGE = Path(__file__).parents[2] / "docs" / "reference" / "commands.md"
 _HEADER = """\
 # Commands
 
-<!-- `python -m tests.manual.command_reference` generates this page. -->
+<!-- `python -m generators.reference.commands` generates this page. -->
 
 This page lists every command with its own options. [Command line](command-line.md) describes the
 [common options](command-line.md#common-options), the [Compose options](command-line.md#compose-options) and the exit
@@ -35,7 +35,9 @@ def render_page() -> str:
 def _walk(parent: click.Context) -> Iterator[click.Context]:
     if isinstance(group := parent.command, click.Group):
         for name in sorted(group.list_commands(parent)):
-            context = click.Context(group.get_command(parent, name), parent, name)
+            command = group.get_command(parent, name)
+            assert command is not None
+            context = click.Context(command, parent, name)
             yield context
             yield from _walk(context)
 

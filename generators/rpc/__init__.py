@@ -1,4 +1,4 @@
-"""The code generator that `scripts/proto` runs. Coordinators, agents and clients do not import this package.
+"""The code generator that `scripts/proto` runs.
 
 The RPC options become Python tables and are removed from the descriptors, so no process spends time or memory on
 parsing them.

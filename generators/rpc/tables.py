@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Sequence
 
-from cloudless.rpc.codegen.declarations import PACKAGE, Declaration, Option, get_file_stem, get_route
+from generators.rpc.declarations import PACKAGE, Declaration, Option, get_file_stem, get_route
 
 _HEADER = '''"""{summary}
 

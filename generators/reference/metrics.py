@@ -1,6 +1,6 @@
 """Generate the metrics reference page from the metric declarations.
 
-Run `python -m cloudless.observability.metrics_reference > docs/reference/metrics.md` to update the page.
+Run `python -m generators.reference.metrics > docs/reference/metrics.md` to update the page.
 """
 
 from __future__ import annotations

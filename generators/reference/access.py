@@ -1,7 +1,7 @@
 """Generate the documentation page that lists who may call each API method. The page is derived from the authorization
 rules.
 
-Run `python -m cloudless.coordinator.identity.access_docs_generator > docs/reference/access.md` to update the page. A
+Run `python -m generators.reference.access > docs/reference/access.md` to update the page. A
 test calls every method and HTTP endpoint as each kind of caller and compares the results with the page.
 """
 

@@ -1,6 +1,6 @@
 """Generate the reference page of cluster problems from their catalog.
 
-Run `python -m cloudless.cli.doctor.problems_reference_generator > docs/reference/problems.md` to update the page.
+Run `python -m generators.reference.problems > docs/reference/problems.md` to update the page.
 """
 
 from __future__ import annotations
