@@ -1,13 +1,10 @@
-"""Generate the documentation page that lists who may call each API method. The page is derived from the authorization
-rules.
+"""Generate the reference page that lists who may call each API method, from the authorization rules.
 
-Run `python -m generators.reference.access > docs/reference/access.md` to update the page. A
-test calls every method and HTTP endpoint as each kind of caller and compares the results with the page.
+A test calls every method and HTTP endpoint as each kind of caller and compares the results with the page.
 """
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator, Mapping
 
 from cloudless.core.identity.access_model import CallScope, Rule
@@ -65,7 +62,3 @@ def _machine(rule: Rule, role: Role) -> str:
     if role not in rule.machines:
         return "no"
     return "self" if rule.own else "yes"
-
-
-if __name__ == "__main__":
-    sys.stdout.write(render_access_reference())

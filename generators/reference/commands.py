@@ -1,11 +1,10 @@
-"""Generate the command reference from the CLI's help: `python -m generators.reference.commands`."""
+"""Generate the command reference from the CLI's help."""
 
 from __future__ import annotations
 
 import inspect
 import re
 from collections.abc import Iterable, Iterator
-from pathlib import Path
 
 import click
 
@@ -13,11 +12,10 @@ from cloudless.cli.main import cli
 from cloudless.cli.options.compose_project import build_project_options
 from cloudless.cli.options.global_options import build_options
 
-PAGE = Path(__file__).parents[2] / "docs" / "reference" / "commands.md"
 _HEADER = """\
 # Commands
 
-<!-- `python -m generators.reference.commands` generates this page. -->
+<!-- `python -m generators.reference` generates this page. -->
 
 This page lists every command with its own options. [Command line](command-line.md) describes the
 [common options](command-line.md#common-options), the [Compose options](command-line.md#compose-options) and the exit
@@ -65,7 +63,3 @@ def _escape(text: str) -> str:
     """Join the lines, and escape Markdown syntax outside code spans."""
     escaped = re.sub(r"(`[^`]*`)|[*\[\]]", lambda match: match[1] or f"\\{match[0]}", " ".join(text.split()))
     return re.sub(r"(`[^`]*`)|<", lambda match: match[1] or "&lt;", escaped)
-
-
-if __name__ == "__main__":
-    PAGE.write_text(render_page(), encoding="utf-8")

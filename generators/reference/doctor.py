@@ -1,13 +1,8 @@
-"""Generate the `cluster doctor` reference page from the catalog of findings.
-
-Run `python -m generators.reference.doctor > docs/reference/doctor.md` to update the page. A test compares
-the file with the generated text, so the page always lists exactly the findings that exist.
-"""
+"""Generate the `cluster doctor` reference page from the catalog of findings."""
 
 from __future__ import annotations
 
 import re
-import sys
 from collections.abc import Iterator
 
 from cloudless.core.diagnosis import GROUPS, FindingTemplate
@@ -117,7 +112,3 @@ def _label_placeholders(text: str) -> str:
 def _capitalize(text: str) -> str:
     """Capitalize the first letter of a sentence, unless the sentence starts with the name "etcd"."""
     return text if text.startswith("etcd") else text[:1].upper() + text[1:]
-
-
-if __name__ == "__main__":
-    sys.stdout.write(write_manual())

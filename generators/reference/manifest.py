@@ -1,11 +1,7 @@
-"""Generate the manifest reference page from the declarations of the manifest fields.
-
-Run `scripts/proto` to update the page. A test checks that the page is up to date.
-"""
+"""Generate the manifest reference page from the declarations of the manifest fields."""
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
 
 from cloudless.core.manifest.declarations import SECTIONS, SPEC
@@ -132,7 +128,3 @@ def _describe_field(field: Field) -> str:
     elif missing:
         marks += [f"The `{executor.value}` executor does not support this field yet." for executor in missing]
     return " ".join([field.description, *marks])
-
-
-if __name__ == "__main__":
-    sys.stdout.write(write_manual())

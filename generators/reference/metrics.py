@@ -1,11 +1,7 @@
-"""Generate the metrics reference page from the metric declarations.
-
-Run `python -m generators.reference.metrics > docs/reference/metrics.md` to update the page.
-"""
+"""Generate the metrics reference page from the metric declarations."""
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator, Sequence
 
 from cloudless.observability.metric_definition import MetricDefinition, MetricKind
@@ -80,7 +76,3 @@ def _format_description(metric: MetricDefinition) -> str:
         return text
     unit = " seconds" if metric.name.endswith("_seconds") else ""
     return f"{text} The histogram buckets range from {metric.buckets[0]:g} to {metric.buckets[-1]:g}{unit}."
-
-
-if __name__ == "__main__":
-    sys.stdout.write(render_metrics_reference())

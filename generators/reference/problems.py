@@ -1,11 +1,7 @@
-"""Generate the reference page of cluster problems from their catalog.
-
-Run `python -m generators.reference.problems > docs/reference/problems.md` to update the page.
-"""
+"""Generate the reference page of cluster problems from their catalog."""
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
 
 from cloudless.core.diagnosis.problem_rules import PROBED_FINDINGS, finding_code_of
@@ -98,7 +94,3 @@ def _format_group(title: str, kinds: tuple[ProblemKind, ...]) -> Iterator[str]:
         findings = ", ".join(f"`{name}`" for name in PROBED_FINDINGS.get(kind.name, (code,)))
         severity = f"`{kind.severity}`" + (", affects health" if kind.degrades else "")
         yield f"| `{kind.name}` | {severity} | {kind.description} | {findings} |"
-
-
-if __name__ == "__main__":
-    sys.stdout.write(write_manual())

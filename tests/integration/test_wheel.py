@@ -17,7 +17,17 @@ from tests.architecture.tree import ROOT
 from tests.python_examples import list_examples
 
 pytestmark = pytest.mark.integration
-SOURCES = ("cloudless", "console", "etcd", "examples", "MANIFEST.in", "README.md", "pyproject.toml", "setup.cfg")
+SOURCES = (
+    "cloudless",
+    "console",
+    "etcd",
+    "examples",
+    "generators",
+    "MANIFEST.in",
+    "README.md",
+    "pyproject.toml",
+    "setup.cfg",
+)
 WRONG_PROGRAM = """
 import cloudless
 from cloudless.client import Session
@@ -92,6 +102,7 @@ def python(wheel, tmp_path_factory):
 def test_the_wheel_installs_only_the_cloudless_package(wheel):
     files = list_files(wheel)
     assert {name.partition("/")[0] for name in files} == {"cloudless", f"cloudless-{cloudless.__version__}.dist-info"}
+    assert [name for name in files if "generator" in name or "codegen" in name] == []
     etcd_modules = {f"cloudless/{path.relative_to(ROOT)}" for path in (ROOT / "etcd").rglob("*.py")}
     assert {"cloudless/py.typed", "cloudless/__init__.pyi", "cloudless/etcd/__init__.py", *etcd_modules} <= set(files)
 

@@ -248,5 +248,5 @@ def test_every_command_in_a_fix_exists(served):
 
 def test_the_reference_page_is_current_and_lists_every_kind_of_condition():
     page = (ROOT / "docs" / "reference" / "problems.md").read_text(encoding="utf-8")
-    assert page == write_manual(), "run `python -m generators.reference.problems`"
+    assert page == write_manual(), "run `python -m generators.reference`"
     assert KINDS.keys() >= node_condition.RUNTIME_FAILURES | node_condition.PRESSURES

@@ -102,5 +102,5 @@ def test_the_pages_that_the_source_and_earlier_releases_name_exist() -> None:
 
 
 def test_the_command_reference_is_current() -> None:
-    is_current = command_reference.PAGE.read_text(encoding="utf-8") == command_reference.render_page()
-    assert is_current, "run `python -m generators.reference.commands`"
+    is_current = (DOCS / "reference" / "commands.md").read_text(encoding="utf-8") == command_reference.render_page()
+    assert is_current, "run `python -m generators.reference`"

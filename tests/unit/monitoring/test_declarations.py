@@ -158,9 +158,7 @@ def test_what_operators_know_by_name_has_that_name(name: str) -> None:
 
 def test_the_manual_is_fresh() -> None:
     written = (ROOT / "docs" / "reference" / "metrics.md").read_text(encoding="utf-8")
-    assert written == render_metrics_reference(), (
-        "write it anew: python -m generators.reference.metrics > docs/reference/metrics.md"
-    )
+    assert written == render_metrics_reference(), "write it anew: python -m generators.reference"
 
 
 def test_every_obstacle_of_the_scheduler_has_its_series() -> None:

@@ -32,7 +32,3 @@ def build_manifest_schema() -> Schema:
 
 def format_manifest_schema() -> str:
     return json.dumps(build_manifest_schema(), indent=1) + "\n"
-
-
-if __name__ == "__main__":
-    print(format_manifest_schema(), end="")

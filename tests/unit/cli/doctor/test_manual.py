@@ -14,7 +14,7 @@ from tests.unit.cli.typed_commands import check_options
 
 def test_the_manual_is_fresh() -> None:
     written = (ROOT / "docs" / "reference" / "doctor.md").read_text(encoding="utf-8")
-    assert written == write_manual(), "write it anew: python -m generators.reference.doctor > docs/reference/doctor.md"
+    assert written == write_manual(), "write it anew: python -m generators.reference"
 
 
 def test_every_finding_has_its_place() -> None:

@@ -112,7 +112,7 @@ def read_page():
 
 def test_the_page_is_fresh():
     held = (ROOT / "docs" / "reference" / "access.md").read_text(encoding="utf-8")
-    assert held == render_access_reference(), "python -m generators.reference.access > docs/reference/access.md"
+    assert held == render_access_reference(), "python -m generators.reference"
 
 
 def build_callers(cluster):
