@@ -7,8 +7,10 @@ import json
 import os
 import socket
 from collections.abc import Callable
+from contextlib import closing
 
 from cloudless.adapters.caddy.proxy_directory import ProxyDirectory
+from cloudless.adapters.host.http_client import HttpConnection
 from cloudless.core.network.proxy.caddy_config_snippets import ADMIN_SOCKET, Json
 from cloudless.core.network.proxy.config import NOTE_ID
 from cloudless.core.network.proxy.in_flight_requests import exclude_streams
@@ -22,7 +24,7 @@ async def read_metadata(home: ProxyDirectory, timeout_s: float) -> Json:
 
     The request waits for any reload in progress. Raises HostNotReady.
     """
-    response = await _request(home, f"GET /id/{NOTE_ID}/note", b"", timeout_s, lambda: None)
+    response = await _request(home, "GET", f"/id/{NOTE_ID}/note", timeout_s)
     try:
         return dict(json.loads(response))
     except (ValueError, TypeError) as error:
@@ -31,7 +33,7 @@ async def read_metadata(home: ProxyDirectory, timeout_s: float) -> Json:
 
 async def list_busy_addresses(home: ProxyDirectory) -> set[str]:
     """Return the upstream addresses to which Caddy has requests in flight, excluding streams. Raises HostNotReady."""
-    response = await _request(home, "GET /reverse_proxy/upstreams", b"", _UPSTREAMS_TIMEOUT_S, lambda: None)
+    response = await _request(home, "GET", "/reverse_proxy/upstreams", _UPSTREAMS_TIMEOUT_S)
     try:
         return exclude_streams(upstream["address"] for upstream in json.loads(response) if upstream["num_requests"])
     except (ValueError, TypeError, KeyError) as error:
@@ -45,34 +47,35 @@ async def load(home: ProxyDirectory, config: Json, timeout_s: float, on_sent: Ca
     `on_sent` is called as soon as the request has been sent. From that point on, Caddy completes the reload even if
     this process dies.
     """
-    await _request(home, "POST /load", json.dumps(config).encode(), timeout_s, on_sent)
+    await _request(home, "POST", "/load", timeout_s, json.dumps(config).encode(), on_sent)
 
 
 async def _request(
-    home: ProxyDirectory, request: str, body: bytes, timeout_s: float, on_sent: Callable[[], None]
+    home: ProxyDirectory,
+    method: str,
+    path: str,
+    timeout_s: float,
+    body: bytes = b"",
+    on_sent: Callable[[], None] = lambda: None,
 ) -> bytes:
-    head = f"{request} HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: {len(body)}\r\n\r\n"
-    message, response = head.encode() + body, b""
-    loop = asyncio.get_running_loop()
     try:
         async with asyncio.timeout(timeout_s):
-            with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as connection:
-                _connect(connection, home)
-                await loop.sock_sendall(connection, message)
+            with closing(HttpConnection(*await asyncio.open_unix_connection(sock=_connect(home)))) as connection:
+                await connection.send_fully(method, path, {"Host": "127.0.0.1"}, body)
                 on_sent()
-                while chunk := await loop.sock_recv(connection, 65536):
-                    response += chunk
+                status, content = await connection.read_response()
+    except ValueError as error:
+        raise HostNotReady(f"Caddy rejected {method} {path}: {error}") from error
     except OSError as error:
         raise HostNotReady(
             f"Caddy is not responding: {error.strerror or f'timed out after {timeout_s:g} s'}"
         ) from error
-    status, _, content = response.partition(b"\r\n\r\n")
-    if status.split()[1:2] != [b"200"]:
-        raise HostNotReady(f"Caddy rejected {request}: {content.decode(errors='replace').strip()[:300]}")
+    if status != 200:
+        raise HostNotReady(f"Caddy rejected {method} {path}: {content.decode(errors='replace').strip()[:300]}")
     return content
 
 
-def _connect(connection: socket.socket, home: ProxyDirectory) -> None:
+def _connect(home: ProxyDirectory) -> socket.socket:
     """Connect to the Unix socket of Caddy's admin API. The socket is addressed through a file descriptor instead of its
     path.
 
@@ -80,6 +83,8 @@ def _connect(connection: socket.socket, home: ProxyDirectory) -> None:
     """
     handle = os.open(home.path / ADMIN_SOCKET, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC)
     try:
-        connection.connect(f"/proc/self/fd/{handle}")
+        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as connection:
+            connection.connect(f"/proc/self/fd/{handle}")
+            return connection.dup()
     finally:
         os.close(handle)

@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import json
 import socket
+from http.client import HTTPException
 from typing import Any
 
+from cloudless.adapters.host.http_client import get_blocking
 from cloudless.core.network.kernel.docker_firewall import DockerNetworkSettings
 
 TIMEOUT_S = 5.0
@@ -29,19 +31,13 @@ def find_network_settings(host: str) -> DockerNetworkSettings | None:
             uses_nftables=(info.get("FirewallBackend") or {}).get("Driver", "").startswith("nftables"),
             binding_address=str(options.get(_OPTION + "host_binding_ipv4", "")),
         )
-    except (OSError, ValueError, TypeError, AttributeError):
+    except (OSError, HTTPException, ValueError, TypeError, AttributeError):
         return None
 
 
 def _get(host: str, path: str) -> dict[str, Any]:
-    """Return the JSON object at `path`, or an empty object if it does not exist. HTTP/1.0 rules out chunked bodies."""
-    with socket.socket(socket.AF_UNIX) as connection:
-        connection.settimeout(TIMEOUT_S)
-        connection.connect(host.removeprefix("unix://"))
-        connection.sendall(f"GET {path} HTTP/1.0\r\nHost: docker\r\n\r\n".encode())
-        with connection.makefile("rb") as response:
-            head, _, body = response.read(_RESPONSE_BYTES_MAX).partition(b"\r\n\r\n")
-    status = head.split()[1:2]
-    if status not in ([b"200"], [b"404"]):
-        raise OSError(f"the Docker engine rejected the request for {path}")
-    return dict(json.loads(body)) if status == [b"200"] else {}
+    """Return the JSON object at `path`, or an empty object if it does not exist."""
+    with get_blocking(host.removeprefix("unix://"), "docker", path, TIMEOUT_S) as response:
+        if response.status not in (200, 404):
+            raise OSError(f"the Docker engine rejected the request for {path}")
+        return dict(json.loads(response.read(_RESPONSE_BYTES_MAX))) if response.status == 200 else {}

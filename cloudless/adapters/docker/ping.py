@@ -6,13 +6,13 @@ engine. The Docker library is not used, because it would have to be imported and
 
 from __future__ import annotations
 
-import asyncio
 import errno
-import socket
-from contextlib import closing, suppress
+from contextlib import suppress
+from http.client import HTTPException, RemoteDisconnected
 
-_REQUEST = b"GET /_ping HTTP/1.1\r\nHost: docker\r\nConnection: close\r\n\r\n"
-_VERSION_REQUEST = _REQUEST.replace(b"/_ping", b"/version")
+from cloudless.adapters.docker.json_query import send_get
+from cloudless.adapters.host.http_client import get_blocking
+
 _LINE_BYTES_MAX = 200
 _LOCAL_RESOURCE_ERRORS = (errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS)
 
@@ -24,36 +24,29 @@ def ping_engine(host: str, timeout_s: float) -> str | None:
     request, in which case the state of the engine is unknown.
     """
     try:
-        status = _read_status(host.removeprefix("unix://"), timeout_s)
+        with get_blocking(host.removeprefix("unix://"), "docker", "/_ping", timeout_s) as response:
+            if response.status == 200:
+                return ""
+            line = f"HTTP/{response.version / 10} {response.status} {response.reason}"
+    except RemoteDisconnected:
+        return f"the Docker engine at {host} cannot be reached: it closed the connection"
+    except HTTPException as error:
+        line = str(error)
     except TimeoutError:
         return f"the Docker engine at {host} is not responding"
     except OSError as error:
         if error.errno in _LOCAL_RESOURCE_ERRORS:
             return None
         return f"the Docker engine at {host} cannot be reached: {error.strerror or error}"
-    if not status:
-        return f"the Docker engine at {host} cannot be reached: it closed the connection"
-    if status.split()[1:2] != ["200"]:
-        return f"the Docker engine at {host} cannot be reached: it responded with {status!r}"
-    return ""
+    line = line.encode("latin-1")[:_LINE_BYTES_MAX].decode(errors="replace").strip()
+    return f"the Docker engine at {host} cannot be reached: it responded with {line!r}"
 
 
 async def request_version(host: str) -> bool:
     """Request the engine's version, and wait without a timeout until the engine responds or the connection fails.
     Return whether the request succeeded.
     """
-    with suppress(OSError):
-        reader, writer = await asyncio.open_unix_connection(host.removeprefix("unix://"))
-        with closing(writer):
-            writer.write(_VERSION_REQUEST)
-            return (await reader.read()).split(maxsplit=2)[1:2] == [b"200"]
+    with suppress(OSError, ValueError):
+        status, _ = await send_get(host, "/version")
+        return status == 200
     return False
-
-
-def _read_status(path: str, timeout_s: float) -> str:
-    with socket.socket(socket.AF_UNIX) as connection:
-        connection.settimeout(timeout_s)
-        connection.connect(path)
-        connection.sendall(_REQUEST)
-        with connection.makefile("rb") as response:
-            return response.readline(_LINE_BYTES_MAX).decode(errors="replace").strip()

@@ -12,35 +12,25 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+from contextlib import closing
 from urllib.parse import urlsplit
 
+from cloudless.adapters.host.http_client import HttpConnection
 from cloudless.etcd.flags import TlsFiles
-
-_REQUEST = (
-    "POST /v3/maintenance/status HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/json\r\n"
-    "Content-Length: 2\r\nConnection: close\r\n\r\n{{}}"
-)
 
 
 async def is_responsive(url: str, tls: TlsFiles | None, timeout_s: float) -> bool:
     """Return whether the etcd member at `url` responds to a status request within `timeout_s`."""
+    parts = urlsplit(url)
+    headers = {"Host": parts.netloc, "Content-Type": "application/json"}
     try:
         async with asyncio.timeout(timeout_s):
-            return await _request_status(url, tls)
-    except (TimeoutError, OSError, ssl.SSLError):
+            streams = await asyncio.open_connection(parts.hostname, parts.port, ssl=_ssl_context(tls))
+            with closing(HttpConnection(*streams)) as connection:
+                connection.send("POST", "/v3/maintenance/status", headers, b"{}")
+                return await connection.read_status() == 200
+    except (OSError, ValueError):
         return False
-
-
-async def _request_status(url: str, tls: TlsFiles | None) -> bool:
-    parts = urlsplit(url)
-    reader, writer = await asyncio.open_connection(parts.hostname, parts.port, ssl=_ssl_context(tls))
-    try:
-        writer.write(_REQUEST.format(host=parts.netloc).encode("ascii"))
-        status_line = await reader.readline()
-        return status_line.split()[1:2] == [b"200"]
-    finally:
-        # With TLS, close() would wait for the peer's close_notify, which a frozen peer never sends.
-        writer.transport.abort()
 
 
 def _ssl_context(tls: TlsFiles | None) -> ssl.SSLContext | None:

@@ -6,7 +6,9 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+from contextlib import closing
 
+from cloudless.adapters.host.http_client import HttpConnection
 from cloudless.core.identity.identity_uri import ANY_COORDINATOR
 
 
@@ -23,19 +25,11 @@ async def get(
     Raises OSError, TimeoutError, or ValueError if the response is not HTTP.
     """
     async with asyncio.timeout(timeout_s):
-        reader, writer = await asyncio.open_connection(
-            host, port, ssl=tls, server_hostname=server_name if tls else None
-        )
-        try:
-            writer.write(f"GET {path} HTTP/1.1\r\nHost: {host}:{port}\r\nConnection: close\r\n\r\n".encode())
-            response = await reader.read(-1)
-        finally:
-            writer.close()
-    head, _, body = response.decode(errors="replace").partition("\r\n\r\n")
-    status_fields = head.split(maxsplit=2)
-    if len(status_fields) < 2 or not status_fields[0].startswith("HTTP/") or not status_fields[1].isdigit():
-        raise ValueError(f"not HTTP: {head[:40]!r}")
-    return int(status_fields[1]), body
+        streams = await asyncio.open_connection(host, port, ssl=tls, server_hostname=server_name if tls else None)
+        with closing(HttpConnection(*streams)) as connection:
+            connection.send("GET", path, {"Host": f"{host}:{port}"})
+            status, body = await connection.read_response()
+    return status, body.decode(errors="replace")
 
 
 async def read_metric(host: str, port: int, name: str, tls: ssl.SSLContext | None = None) -> float | None:
