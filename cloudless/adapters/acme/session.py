@@ -13,6 +13,7 @@ from concurrent.futures import Future
 from typing import TYPE_CHECKING, TypeVar
 
 from cloudless.adapters.acme.models import Account, AcmeFailed, Order, OrderStatus
+from cloudless.core.backoff import compute_backoff
 
 if TYPE_CHECKING:
     from cloudless.adapters.acme.client import AcmeClient
@@ -56,12 +57,13 @@ class AcmeSession:
         return await self._call(lambda client: client.fetch_chain(signed))
 
     async def _poll_while(self, url: str, *waiting: OrderStatus) -> Order:
-        delay_s = POLL_DELAY_INITIAL_S
+        polls = 0
         try:
             async with asyncio.timeout(POLL_TIMEOUT_S):
                 while (order := await self._call(lambda client: client.fetch_order(url))).status in waiting:
+                    polls += 1
+                    delay_s = compute_backoff(polls, POLL_DELAY_INITIAL_S, POLL_DELAY_MAX_S)
                     await asyncio.sleep(max(delay_s, min(order.pause_s, RETRY_AFTER_MAX_S)))
-                    delay_s = min(2 * delay_s, POLL_DELAY_MAX_S)
         except TimeoutError as error:
             message = f"the ACME order still has the status {waiting[-1].value} after {POLL_TIMEOUT_S:g} s"
             raise AcmeFailed(message, refused=OrderStatus.PENDING in waiting) from error

@@ -29,6 +29,7 @@ from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_errors import EngineApiError, EngineUnavailableError
 from cloudless.adapters.docker.running_container.read_ahead import ReadAhead
 from cloudless.adapters.host import procfs
+from cloudless.core.backoff import compute_backoff
 from cloudless.errors import NotFound
 from cloudless.ports import ExecRequest, LogChunk, TerminalSize
 
@@ -271,10 +272,10 @@ class DockerExecution:
 
         A busy engine acknowledges the start seconds earlier, and that delay must not count toward a probe's timeout.
         """
-        delay_s = START_POLL_S
+        polls = 0
         while self._exit_code is None:
-            await asyncio.sleep(delay_s)
-            delay_s = min(2 * delay_s, START_POLL_MAX_S)
+            polls += 1
+            await asyncio.sleep(compute_backoff(polls, START_POLL_S, START_POLL_MAX_S))
             status = await self._call(lambda client: client.exec_inspect(self.id))
             if status["Pid"] or status["ExitCode"] is not None:
                 self._pid = status["Pid"]

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from cloudless.core.backoff import compute_backoff
+
 
 @dataclass(frozen=True, slots=True)
 class MemberRestartPolicy:
@@ -29,6 +31,4 @@ def restart_delay_s(policy: MemberRestartPolicy, failures: int, chance: float) -
 
     `chance` is a random number in [0, 1) that selects a delay between 50% and 100% of the full backoff.
     """
-    # The exponent is bounded: a member may fail for weeks, and 2.0**1024 overflows.
-    full = min(policy.max_s, policy.first_s * 2.0 ** min(failures - 1, 30))
-    return full * (0.5 + 0.5 * chance)
+    return compute_backoff(failures, policy.first_s, policy.max_s) * (0.5 + 0.5 * chance)
