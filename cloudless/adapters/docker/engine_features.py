@@ -15,6 +15,9 @@ from typing import Any
 from cloudless.adapters.docker.container_config import add_devices
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_info import EngineInfo, read_engine_info
+from cloudless.adapters.docker.runtime_directories import create_runtime_directories
+from cloudless.adapters.docker.selinux import relabel_mounts
+from cloudless.adapters.host.nvidia_devices import prepare_shared_devices
 from cloudless.core.model import Limits
 from cloudless.errors import PermanentError
 from cloudless.ports import StartRequest
@@ -64,16 +67,10 @@ class EngineFeatures:
     async def adapt_to_host(self, request: StartRequest, document: dict[str, Any]) -> None:
         """Add the shared NVIDIA devices, SELinux options and runtime directories that a container needs."""
         if "DeviceRequests" in document["HostConfig"]:
-            from cloudless.adapters.host.nvidia_devices import prepare_shared_devices
-
             add_devices(document["HostConfig"], await asyncio.to_thread(prepare_shared_devices))
         if (await self.describe()).selinux:
-            from cloudless.adapters.docker.selinux import relabel_mounts
-
             document["HostConfig"] = relabel_mounts(document["HostConfig"], request.spec.volumes)
         if any(volume.host_path for volume in request.spec.volumes):
-            from cloudless.adapters.docker.runtime_directories import create_runtime_directories
-
             document["HostConfig"] = create_runtime_directories(document["HostConfig"], request.spec.volumes)
 
     async def add_init(self, document: dict[str, Any]) -> None:

@@ -21,7 +21,7 @@ import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Iterator, Mapping
 from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 from weakref import WeakValueDictionary
 
 from loguru import logger
@@ -55,6 +55,7 @@ from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_errors import EngineApiError, EngineUnavailableError, classify_start_error
 from cloudless.adapters.docker.engine_features import EngineFeatures
 from cloudless.adapters.docker.engine_info import EngineInfo
+from cloudless.adapters.docker.exec_session import DockerExecution
 from cloudless.adapters.docker.healthcheck import read_healthcheck, require_healthcheck
 from cloudless.adapters.docker.host_paths import HostPaths
 from cloudless.adapters.docker.images.image_digests import retain_image
@@ -81,9 +82,6 @@ from cloudless.core.tasks.resource_usage import Usage
 from cloudless.errors import ImageMissing, NotFound, TemporaryError
 from cloudless.observability import tracing
 from cloudless.ports import ArtifactProvider, ExecRequest, LogChunk, LogQuery, StartRequest, build_no_output_error
-
-if TYPE_CHECKING:
-    from cloudless.adapters.docker.exec_session import DockerExecution
 
 ATTEMPTS_KEPT = 2
 ACTIVE_STATES = ("running", "paused", "restarting")
@@ -351,8 +349,6 @@ class DockerExecutor:
     @asynccontextmanager
     async def exec(self, request: ExecRequest) -> AsyncIterator[DockerExecution]:
         """Run a command inside a task's running container. By default, it runs as the container's user."""
-        from cloudless.adapters.docker.exec_session import DockerExecution
-
         name = container_name(request.attempt.task_id, request.attempt.attempt)
         async with DockerExecution(self._engine, name, request, build_exec(request)) as execution:
             await execution.open()

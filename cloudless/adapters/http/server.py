@@ -29,6 +29,7 @@ from cloudless.adapters.http.messages import (
     StreamingResponse,
     WebSocketResponse,
 )
+from cloudless.adapters.http.websocket import HEARTBEAT_S, MESSAGE_BYTES_MAX, TextSocket
 from cloudless.core.discovery.addresses import join_address, split_address
 from cloudless.errors import InvalidSpec, PortInUse, Problem, TooLarge
 
@@ -132,8 +133,6 @@ class HttpServer:
         return handle
 
     async def _upgrade(self, request: web.Request, accepted: WebSocketResponse) -> web.StreamResponse:
-        from cloudless.adapters.http.websocket import HEARTBEAT_S, MESSAGE_BYTES_MAX, TextSocket
-
         response = web.WebSocketResponse(
             protocols=(WEBSOCKET_PROTOCOL,), heartbeat=HEARTBEAT_S, max_msg_size=MESSAGE_BYTES_MAX, compress=False
         )

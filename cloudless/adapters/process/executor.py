@@ -30,7 +30,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 from weakref import WeakValueDictionary
 
 from loguru import logger
@@ -40,6 +40,7 @@ from cloudless.adapters.process.attempt_directory import Attempt, attempt_number
 from cloudless.adapters.process.cgroups import CONTROLLERS, ControlGroups, TaskGroup, detect_hierarchies
 from cloudless.adapters.process.dynamic_users import is_unprivileged, may_run, resolve_user
 from cloudless.adapters.process.exec_launcher_client import ExecLauncherClient, build_exec_spec
+from cloudless.adapters.process.exec_session import ExecStreams, ProcessExecution
 from cloudless.adapters.process.injected_files import write_task_files
 from cloudless.adapters.process.log_links import LogLinks
 from cloudless.adapters.process.persistent_volumes import lock_volumes
@@ -69,9 +70,6 @@ from cloudless.core.tasks.resource_usage import UNKNOWN, Usage
 from cloudless.errors import NotFound, PermanentError, TemporaryError
 from cloudless.ports import ExecRequest, LogChunk, LogQuery, StartRequest, build_no_output_error
 from cloudless.settings import CGROUP_PARENT
-
-if TYPE_CHECKING:
-    from cloudless.adapters.process.exec_session import ProcessExecution
 
 LOG_BYTES_MAX = 10 * 1024**2
 """A log file is rotated at this size; one older file is kept."""
@@ -237,8 +235,6 @@ class ProcessExecutor:
         """Run an additional command inside a running task. The command has the task's user, restrictions, working
         directory and environment.
         """
-        from cloudless.adapters.process.exec_session import ExecStreams, ProcessExecution
-
         attempt = self._attempt(request.attempt.task_id, request.attempt.attempt)
         build_spec = functools.partial(build_exec_spec, attempt, request, self._launcher.new_marker())
         exec_spec = await asyncio.get_running_loop().run_in_executor(self._exec_threads, build_spec)

@@ -13,6 +13,7 @@ from weakref import WeakValueDictionary
 
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_errors import EngineApiError
+from cloudless.adapters.docker.images.image_loader import load_image
 from cloudless.adapters.docker.images.image_puller import PUSHED_TAG_PREFIX, ProgressCallback, inspect_image
 from cloudless.adapters.docker.query_schedule import QuerySchedule
 from cloudless.core.artifacts.file_index import Index
@@ -70,8 +71,6 @@ class PushedImages:
         return bool(unused)
 
     async def _load(self, index: Index, tag: str, image: str) -> None:
-        from cloudless.adapters.docker.images.image_loader import load_image
-
         try:
             loaded = {other.rpartition(":")[2] for other in await list_tags(self._engine, self._agent_id)}
             await load_image(self._engine, self._artifacts, index, tag, loaded)
