@@ -2,15 +2,27 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
 from cloudless.adapters.host.database_detection import find_databases
-from cloudless.adapters.volume_backups.database_files import belongs_to_database
 from cloudless.adapters.volume_backups.source_tree import list_files, open_entry
 from cloudless.core.model import VolumeProfile
 from cloudless.core.volumes.database_detection import SQLITE
 from cloudless.errors import BackupError
+
+_POSTGRESQL = re.compile(
+    r"(base|global|log|pg_\w+)/.*|PG_VERSION|current_logfiles|postmaster\.\w+|backup_(label|manifest)[^/]*"
+    r"|[^/]*\.(conf|signal|crt|crl|key|pem)|conf\.d/[^/]+|\.s\.PGSQL\.\d+\.lock"
+)
+_MYSQL = re.compile(
+    r"([^/]+/)?[^/]+\.(ibd|frm|sdi|opt|par|MA[DI]|MY[DI]|CS[MV]|TR[GN])|#innodb_\w+/.*"
+    r"|(ibdata|ibtmp|ib_|#ib_|undo_?\d|aria_log|(mysql|mariadb)_upgrade_)[^/]*"
+    r"|[^/]*\.(\d{6}|index|idx|state|info|cnf|pem|pid|lock|err|log|flag)"
+)
+_SERVER_FILES = {"PostgreSQL": _POSTGRESQL, "MySQL": _MYSQL, "MariaDB": _MYSQL}
+_DISPOSABLE = re.compile(r"\.(\w+_history|lesshst|s\.PGSQL\.\d+\.lock)")
 
 
 def profile_contents(top: Path, deadline_s: float) -> VolumeProfile:
@@ -28,7 +40,7 @@ def profile_contents(top: Path, deadline_s: float) -> VolumeProfile:
             if main and any(file.parts[:depth] in database_paths for depth in range(len(file.parts) + 1)):
                 database_bytes += used_bytes
             if main and file.status.st_size and not has_other_data:
-                has_other_data = not belongs_to_database(PurePosixPath(*file.parts), main.kind, main.path)
+                has_other_data = not _belongs_to_database(PurePosixPath(*file.parts), main.kind, main.path)
         is_partial = False
     return VolumeProfile(
         disk_bytes=disk_bytes,
@@ -38,3 +50,12 @@ def profile_contents(top: Path, deadline_s: float) -> VolumeProfile:
         database_bytes=database_bytes,
         has_other_data=has_other_data or is_partial,
     )
+
+
+def _belongs_to_database(file: PurePosixPath, kind: str, data_directory: PurePosixPath) -> bool:
+    """Return whether a file belongs to the database server. A dump would lose any other file."""
+    if _DISPOSABLE.fullmatch(file.name):  # the volume is often the home directory of the server's user
+        return True
+    if not file.is_relative_to(data_directory):
+        return False
+    return kind not in _SERVER_FILES or bool(_SERVER_FILES[kind].fullmatch(str(file.relative_to(data_directory))))
