@@ -17,7 +17,7 @@ from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_info import EngineInfo, read_engine_info
 from cloudless.adapters.docker.runtime_directories import create_runtime_directories
 from cloudless.adapters.docker.selinux import relabel_mounts
-from cloudless.adapters.host.nvidia_devices import prepare_shared_devices
+from cloudless.adapters.host.gpus import prepare_shared_devices
 from cloudless.core.model import Limits
 from cloudless.errors import PermanentError
 from cloudless.ports import StartRequest

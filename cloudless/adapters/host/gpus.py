@@ -1,4 +1,4 @@
-"""Detect the GPUs of this host, using the same identifiers as the vendors' tools.
+"""Detect the GPUs of this host and their device files, using the same identifiers as the vendors' tools.
 
 The NVIDIA driver lists GPUs in /proc, and the AMD driver lists them in its compute node topology. A GPU without an
 identifier is skipped. NVIDIA GPUs get their identifier on first use or from nvidia-persistenced.
@@ -7,12 +7,17 @@ identifier is skipped. NVIDIA GPUs get their identifier on first use or from nvi
 from __future__ import annotations
 
 import re
+import subprocess
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
 from cloudless.core.tasks.gpus import Gpu, GpuVendor
 
+SHARED_DEVICES = ("/dev/nvidiactl", "/dev/nvidia-uvm", "/dev/nvidia-uvm-tools", "/dev/nvidia-modeset")
+"""The device files that NVIDIA's libraries open in addition to the device file of each GPU."""
+MODPROBE_TIMEOUT_S = 20.0
+_LOAD_UVM = ("nvidia-modprobe", "--unified-memory", "--create-nvidia-device-file=0")
 _NVIDIA_ID = re.compile(r"GPU-[0-9a-fA-F-]+")
 
 
@@ -21,6 +26,20 @@ def find_gpus(root: Path = Path("/")) -> tuple[Gpu, ...]:
     /proc, /sys and /dev.
     """
     return (*_find_nvidia(root), *_find_amd(root))
+
+
+def prepare_shared_devices(root: Path = Path("/")) -> list[str]:
+    """Return the paths of the shared NVIDIA devices that exist. `root` is the directory that contains /dev.
+
+    After a boot, the unified memory devices that CUDA needs do not exist until they are first used. They are created
+    here, because NVIDIA's hook would create them only after the container's device list is final. This call blocks.
+    """
+    if not (root / "dev/nvidia-uvm").exists():
+        with suppress(OSError, subprocess.TimeoutExpired):  # the hook can still create the devices
+            subprocess.run(
+                _LOAD_UVM, stdin=subprocess.DEVNULL, capture_output=True, check=False, timeout=MODPROBE_TIMEOUT_S
+            )
+    return [path for path in SHARED_DEVICES if (root / path[1:]).exists()]
 
 
 def _find_nvidia(root: Path) -> Iterator[Gpu]:

@@ -10,8 +10,8 @@ from cloudless.adapters.docker.container_config import build_container_config
 from cloudless.adapters.docker.engine_errors import EngineApiError, classify_start_error
 from cloudless.adapters.docker.engine_features import EngineFeatures
 from cloudless.adapters.docker.engine_info import EngineInfo, read_engine_info
-from cloudless.adapters.host import nvidia_devices
-from cloudless.adapters.host.nvidia_devices import prepare_shared_devices
+from cloudless.adapters.host import gpus
+from cloudless.adapters.host.gpus import prepare_shared_devices
 from cloudless.core.model import ContainerSettings, Device, TaskSpec, Volume
 from cloudless.core.tasks.gpus import Gpu, GpuVendor
 from cloudless.errors import PermanentError
@@ -67,7 +67,7 @@ def test_the_installation_is_recognized(info, expected):
 
 
 async def test_nvidia_devices_are_listed_so_that_a_systemd_reload_keeps_them(monkeypatch):
-    monkeypatch.setattr(nvidia_devices, "SHARED_DEVICES", ("/dev/null", "/dev/zero", "/dev/missing"))
+    monkeypatch.setattr(gpus, "SHARED_DEVICES", ("/dev/null", "/dev/zero", "/dev/missing"))
     container = ContainerSettings(devices=(Device(path="/dev/zero"),))
     gpu = Gpu("GPU-a", GpuVendor.NVIDIA, ("/dev/nvidia1",))
     config = await build_host_config(replace(REQUEST, spec=replace(REQUEST.spec, container=container), gpus=(gpu,)), {})
