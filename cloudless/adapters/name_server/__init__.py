@@ -1,8 +1,8 @@
 """The DNS server that runs on each node. This small process resolves cluster names and forwards all other queries.
 
 The process outlives the agent. `process` and `control_connection` run in the agent. The server's modules run in a
-minimal interpreter and avoid large imports such as dnspython and asyncio, which would more than double the memory
-usage. Start reading at `program`.
+minimal interpreter and avoid large imports such as dnspython and asyncio, which would double the memory usage.
+Start reading at `program`.
 """
 
 SOCKET_NAME = "names.sock"

@@ -1,4 +1,8 @@
-"""Parse DNS queries and encode responses, using a minimal subset of RFC 1035 and EDNS (RFC 6891)."""
+"""Parse DNS queries and encode responses, using a minimal subset of RFC 1035 and EDNS (RFC 6891).
+
+This module does not use dnspython, because one thread answers the cluster names for all tasks of a node. With
+dnspython, the server answers less than a fifth as many queries per CPU second, and needs twice as much memory.
+"""
 
 from __future__ import annotations
 
