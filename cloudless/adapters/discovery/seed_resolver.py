@@ -16,6 +16,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from cloudless.adapters.discovery.dns_lookup import Lookup, LookupFailed, LookupKind, LookupRecord, LookupResult
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.discovery.addresses import is_ip, join_address
 from cloudless.core.discovery.endpoint_order import Endpoint, merge_endpoints
 from cloudless.core.discovery.seeds import Seed, SeedKind
@@ -154,8 +155,8 @@ class SeedResolver:
         try:
             result: LookupResult = await self._lookup.resolve(name, kind)
         except LookupFailed as error:
-            delay_s = min(RETRY_MAX_S, RETRY_FIRST_S * 2.0 ** min(entry.failures, 16))
             entry.failures += 1
+            delay_s = compute_backoff(entry.failures, RETRY_FIRST_S, RETRY_MAX_S)
             entry.problem = str(error)
         else:
             delay_s = min(max(result.ttl_s, TTL_MIN_S), TTL_MAX_S if result.records else TTL_EMPTY_MAX_S)
