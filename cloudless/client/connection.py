@@ -8,7 +8,6 @@ module on every start, so it imports everything else on first use.
 from __future__ import annotations
 
 import os
-import time
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
@@ -37,7 +36,6 @@ class ConnectionSettings:
     context. An empty `namespace` means `default` for a single object and all namespaces for a list.
     `ci_credential` is the value of a CI credential, which replaces the current context. An empty value is an error
     instead of a fallback to the context, because CI systems expand an undefined secret to an empty string.
-    `lightweight_transport` shortens the startup of a short-lived process. See `transport.lightweight`.
     """
 
     coordinators: tuple[str, ...] = DEFAULT_COORDINATORS
@@ -47,7 +45,6 @@ class ConnectionSettings:
     timeout_s: float = DEFAULT_TIMEOUT_S
     ci_credential: str | None = field(default_factory=lambda: os.environ.get(CREDENTIAL_VARIABLE), repr=False)
     ci_credential_is_argument: bool = False
-    lightweight_transport: bool = False
     context_applied: bool = False
     _matched_context: str | None = None
     _ci_session: CiSession | None = None
@@ -77,7 +74,7 @@ class ConnectionSettings:
         addresses = self.addresses()
         if known is not None and not self.coordinators_given:
             addresses = (*addresses, *known.directory.fallbacks(addresses))
-        return Client(addresses, self.timeout_s, credentials, known, explain, self.lightweight_transport)
+        return Client(addresses, self.timeout_s, credentials, known, explain)
 
     def addresses(self) -> tuple[str, ...]:
         """Return the coordinator addresses that the user specified, or that the CI credential or context contains.
@@ -112,15 +109,10 @@ class ConnectionSettings:
         context = self.find_context()
         if context is None:
             return None
-        from cloudless.adapters.pki.lightweight_credential_loader import load_fresh_credentials
         from cloudless.client.identity.contexts import ContextFile
-
-        file = ContextFile()
-        if fresh := load_fresh_credentials(file.identity_path(context.name), int(time.time() * 1000)):
-            return fresh
         from cloudless.client.identity.login import find_credentials
 
-        return find_credentials(file, context, find_known=self.addresses)
+        return find_credentials(ContextFile(), context, find_known=self.addresses)
 
     def _get_ci_session(self) -> CiSession:
         from cloudless.client.identity.ci_session import CiSession, read_credential

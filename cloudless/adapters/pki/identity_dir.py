@@ -19,7 +19,6 @@ from cloudless.adapters.host.durable_files import remove_durably, write_durably
 from cloudless.adapters.pki.certificate import read_certificates
 from cloudless.adapters.pki.credentials import Credentials, build_credentials
 from cloudless.adapters.pki.csr import key_to_pem, new_key, read_key
-from cloudless.adapters.pki.lightweight_credential_loader import BEGIN_CERTIFICATE, IDENTITY_FILE, ROOTS_FILE
 from cloudless.adapters.pki.private_files import make_private_directory, read_private
 from cloudless.errors import BadCredentials
 
@@ -29,8 +28,8 @@ class IdentityDir:
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self.identity_file = path / IDENTITY_FILE
-        self.roots_file = path / ROOTS_FILE
+        self.identity_file = path / "identity.pem"
+        self.roots_file = path / "roots.pem"
         self._next_key_file = path / "next.key"
 
     def load(self) -> Credentials | None:
@@ -38,7 +37,7 @@ class IdentityDir:
         identity_pem, roots = read_private(self.identity_file), read_private(self.roots_file)
         if identity_pem is None:
             return None
-        chain_start = identity_pem.find(BEGIN_CERTIFICATE)
+        chain_start = identity_pem.find(b"-----BEGIN CERTIFICATE-----")
         if chain_start < 0 or roots is None:
             raise BadCredentials(
                 f"{self.identity_file if chain_start < 0 else self.roots_file} is incomplete",

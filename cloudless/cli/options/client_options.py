@@ -22,7 +22,6 @@ class Options(ConnectionSettings):
     max_staleness_s: float = 0.0
     namespace_source: NamespaceSource = NamespaceSource.CONTEXT
     color: bool = True
-    lightweight_transport: bool = True
 
     @property
     def namespace_option(self) -> str:

@@ -5,5 +5,5 @@ Each subject module contains a collection and its result types. A collection met
 public names. After you change a public signature or docstring, run `scripts/client-api`.
 
 `scripts/client-api` generates the asyncio classes, which run the blocking methods in threads. Each operation therefore
-has one implementation. The public classes always use the gRPC library, never `client.transport.lightweight`.
+has one implementation.
 """

@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import Any
 
 from google.protobuf.message import DecodeError
+from google.rpc.status_pb2 import Status
 
-from cloudless.client.transport.call_status import CallStatus, read_status
 from cloudless.client.transport.failover import Failure
 from cloudless.errors import (
     OUTCOMES,
@@ -30,6 +30,10 @@ _STATUS_HINT = "run `cloudless cluster status` to diagnose the problem"
 _TRANSIENT_CODES = {"UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED"}
 """Transport failures that may succeed when retried later or on another coordinator."""
 
+_UNDELIVERED_PHRASES = ("failed to connect", "errors resolving", "resolution failed", "empty address")
+"""gRPC reports both a failure to connect and a broken connection as UNAVAILABLE, and only the details differ. With any
+other details, the request may have been sent."""
+
 _STATUS_CODE_HINTS = {
     "UNIMPLEMENTED": "check that the address belongs to a coordinator of a compatible version",
     "RESOURCE_EXHAUSTED": (
@@ -42,21 +46,16 @@ def to_failure(error: Any, address: str, writes: bool) -> Failure:
     """Convert a gRPC error to a `Failure`, which contains a typed exception and indicates whether the call can be
     retried. The error can come from a blocking or an asyncio call to `address`.
     """
-    return classify_status(read_status(error), address, writes)
-
-
-def classify_status(status: CallStatus, address: str, writes: bool) -> Failure:
-    """Convert the status of a failed call to `address` to a `Failure`."""
-    detail = _find_detail(status)
+    detail = _find_detail(error)
     if detail is not None:
         typed = to_error(detail)
         return Failure(typed, detail.retryable, answered=True, uncertain=isinstance(typed, CommitUncertain))
-    if writes and status.is_connection_lost:
-        error = Unavailable(f"the connection to {address} was lost ({_first_line(status.details)})")
-        return Failure(error, retryable=True, answered=False, uncertain=True)
-    code = status.code
+    code, details = error.code().name, error.details() or ""
+    if writes and code == "UNAVAILABLE" and not any(phrase in details for phrase in _UNDELIVERED_PHRASES):
+        lost = Unavailable(f"the connection to {address} was lost ({_first_line(details)})")
+        return Failure(lost, retryable=True, answered=False, uncertain=True)
     return Failure(
-        _error_from_status(code, status.details, address, writes),
+        _error_from_status(code, details, address, writes),
         retryable=code in _TRANSIENT_CODES,
         answered=False,
         # If the connection was refused, no request was sent. After a later failure, it may have been delivered.
@@ -79,12 +78,11 @@ def to_error(detail: ErrorDetail) -> CloudlessError:
     return error.with_reason(detail.reason_code)
 
 
-def _find_detail(call_status: CallStatus) -> ErrorDetail | None:
-    from google.rpc.status_pb2 import Status
-
+def _find_detail(error: Any) -> ErrorDetail | None:
+    metadata = dict(iter(error.trailing_metadata() or ()))
     status, detail = Status(), ErrorDetail()
     try:
-        status.ParseFromString(call_status.metadata.get(_DETAILS_KEY, b""))
+        status.ParseFromString(metadata.get(_DETAILS_KEY, b""))
         return detail if any(packed.Unpack(detail) for packed in status.details) else None
     except DecodeError:
         return None

@@ -27,6 +27,7 @@ import math
 from dataclasses import dataclass
 
 from cloudless.client.transport.fallback_probe import CONNECT_TIMEOUT_S, FallbackProbe
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.discovery.common_ports import list_fallback_addresses
 from cloudless.errors import CloudlessError, CommitUncertain, Unavailable, UserError
 
@@ -148,10 +149,6 @@ class Failover:
         remaining_s = max(0.05, self._started_s + self._limits.timeout_s - now_s)
         return min(self._attempt_s, remaining_s) if self._limits.repeatable else remaining_s
 
-    def exclude_time(self, duration_s: float) -> None:
-        """Extend all time limits by a delay that no coordinator caused."""
-        self._started_s += duration_s
-
     def next_retry_delay(self, failure: Failure, now_s: float) -> float:
         """Switch to the next coordinator address and return the retry delay in seconds. Raise if the call must not be
         retried.
@@ -215,7 +212,7 @@ class Failover:
             self._steps += 1
             rounds, rest = divmod(self._steps, len(self._addresses))
             if rest == 0:
-                delay_s = min(_MAX_BACKOFF_S, _INITIAL_BACKOFF_S * 2 ** (rounds - 1))
+                delay_s = compute_backoff(rounds, _INITIAL_BACKOFF_S, _MAX_BACKOFF_S)
                 self._extend_attempt_timeout()
             if self.address in usable:
                 return delay_s

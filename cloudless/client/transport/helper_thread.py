@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextvars
 import threading
 from collections.abc import Callable, Coroutine
@@ -35,6 +36,4 @@ def run_coroutine(coroutine: Coroutine[Any, Any, T]) -> T:
     `asyncio.run` fails inside a running event loop, and it replaces the thread's event loop and the SIGINT handler,
     which belong to the program that uses the library.
     """
-    import asyncio
-
     return call_in_thread(lambda: asyncio.run(coroutine))

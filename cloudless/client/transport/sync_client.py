@@ -4,8 +4,6 @@ A call goes to one coordinator. After a retryable failure, the next coordinator 
 for writes, with the same request ID. The next call starts with the coordinator that responded last. Only typed errors
 are raised. `Client` is blocking and thread-safe, and another thread can abort its calls through `cancellation`.
 `AsyncClient` (`async_client.py`) is its asyncio equivalent.
-
-The gRPC library is slow to import, so this module imports it only for a call that `lightweight` does not handle.
 """
 
 from __future__ import annotations
@@ -18,21 +16,21 @@ from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 
-from google.protobuf.message import DecodeError, Message
+import grpc
+from google.protobuf.message import Message
 
+from cloudless.adapters.grpc.channel import server_name_options, to_channel_credentials, to_grpc_target
 from cloudless.client.transport import cancellation
-from cloudless.client.transport.call_status import CallStatus
-from cloudless.client.transport.errors import classify_status, to_failure
+from cloudless.client.transport.errors import to_failure
 from cloudless.client.transport.failover import Failover, Failure, Limits, NoCoordinatorReachable
-from cloudless.client.transport.lightweight.channel import LightweightChannel
+from cloudless.client.transport.grpc_calls import invoke_unary, read_responses, start_call
 from cloudless.client.transport.rpc_catalog import Method
 from cloudless.core.discovery.grpc_address_metadata import COORDINATORS_KEY
+from cloudless.core.identity.identity_uri import ANY_COORDINATOR
 from cloudless.errors import CloudlessError
 from cloudless.observability import tracing
 
 if TYPE_CHECKING:
-    import grpc
-
     from cloudless.ports import Credentials
 
 Q = TypeVar("Q", bound=Message)
@@ -55,9 +53,10 @@ CHANNEL_OPTIONS: tuple[tuple[str, Any], ...] = (
 
 
 def _open(address: str, credentials: Credentials | None) -> grpc.Channel:
-    from cloudless.client.transport.grpc_calls import open_channel
-
-    return open_channel(address, credentials, CHANNEL_OPTIONS)
+    if credentials is None:
+        return grpc.insecure_channel(to_grpc_target(address), CHANNEL_OPTIONS)
+    options = (*CHANNEL_OPTIONS, *server_name_options(ANY_COORDINATOR))
+    return grpc.secure_channel(to_grpc_target(address), to_channel_credentials(credentials), options)
 
 
 def _list_certificates(credentials: Credentials | None) -> tuple[bytes, ...]:
@@ -104,8 +103,7 @@ class Client:
     """A blocking client that fails over between coordinators. Close it after use, or use it as a context manager.
 
     `known` receives updates to the coordinator addresses. `explain` converts a failure to reach any coordinator into a
-    more specific error. `before_call` runs at the start of each call, and may call `reconfigure`. If `lightweight` is
-    true, short unary calls avoid the gRPC library.
+    more specific error. `before_call` runs at the start of each call, and may call `reconfigure`.
     """
 
     def __init__(
@@ -115,17 +113,14 @@ class Client:
         credentials: Credentials | None = None,
         known: KnownCoordinators | None = None,
         explain: Callable[[NoCoordinatorReachable], CloudlessError] = lambda unreachable: unreachable,
-        lightweight: bool = False,
     ) -> None:
-        self._lightweight = lightweight
         self._known = known
         self._explain = explain
         self.addresses = tuple(addresses)
         self.timeout_s = timeout_s
         self._credentials = credentials
         self._channels: dict[str, grpc.Channel] = {}
-        self._lightweight_channels: dict[str, LightweightChannel] = {}
-        self._retired_channels: list[grpc.Channel | LightweightChannel] = []
+        self._retired_channels: list[grpc.Channel] = []
         self._preferred = 0
         self.before_call: Callable[[], None] = lambda: None
         self._lock = threading.Lock()  # protects the channels and `_known`
@@ -140,8 +135,8 @@ class Client:
 
     def close(self) -> None:
         with self._lock:
-            channels = [*self._channels.values(), *self._lightweight_channels.values(), *self._retired_channels]
-            self._channels, self._lightweight_channels, self._retired_channels = {}, {}, []
+            channels = [*self._channels.values(), *self._retired_channels]
+            self._channels, self._retired_channels = {}, []
         for channel in channels:
             channel.close()
 
@@ -149,8 +144,8 @@ class Client:
         """Use the addresses and credentials of `template` for later calls. Calls in flight keep their connections."""
         with self._lock:
             if _list_certificates(template._credentials) != _list_certificates(self._credentials):
-                self._retired_channels += [*self._channels.values(), *self._lightweight_channels.values()]
-                self._channels, self._lightweight_channels = {}, {}
+                self._retired_channels += self._channels.values()
+                self._channels = {}
             if template.addresses != self.addresses:  # otherwise keep the index, which may select a fallback
                 preferred = self.addresses[self._preferred % len(self.addresses)]
                 self._preferred = template.addresses.index(preferred) if preferred in template.addresses else 0
@@ -166,42 +161,19 @@ class Client:
         request = with_request_id(method, request)
         attempts = self._attempts(method, timeout_s or self.timeout_s, request.ByteSize())
         while True:
-            result = self._call_lightweight(method, request, attempts)
-            status, response = result or self._call_grpc(method, request, attempts)
-            if status.code == "OK":
+            stub = self._channel(attempts.address).unary_unary(
+                method.path, method.request.SerializeToString, method.response.FromString
+            )
+            timeout = attempts.attempt_timeout_s(time.monotonic())
+            try:
+                response, call = invoke_unary(stub, request, timeout=timeout, metadata=self._metadata())
+            except grpc.RpcError as error:
+                failure = to_failure(error, attempts.address, method.has_side_effects)
+            else:
                 self._preferred = attempts.index
-                self._update_known_coordinators(attempts.address, response, status)
+                self._update_known_coordinators(attempts.address, response, call)
                 return cast("A", response)
-            self._wait_before_retry(classify_status(status, attempts.address, method.has_side_effects), attempts)
-
-    def _call_lightweight(self, method: Method[Q, A], request: Q, attempts: Failover) -> tuple[CallStatus, Any] | None:
-        """Make one attempt without the gRPC library. Return None if the attempt needs the library."""
-        if not self._lightweight or not method.repeatable or cancellation.is_cancelable():
-            return None
-        address = attempts.address
-        with self._lock:
-            if address in self._channels:
-                return None
-            channel = self._lightweight_channels.setdefault(address, LightweightChannel(address, self._credentials))
-        timeout_s = attempts.attempt_timeout_s(time.monotonic())
-        if (result := channel.call(method.path, request.SerializeToString(), self._metadata(), timeout_s)) is None:
-            return None
-        status, message = result
-        try:
-            return status, method.response.FromString(message) if status.code == "OK" else None
-        except DecodeError:
-            return CallStatus("INTERNAL", "cannot decode the response", {}), None
-
-    def _call_grpc(self, method: Method[Q, A], request: Q, attempts: Failover) -> tuple[CallStatus, Any]:
-        started_s = time.monotonic()
-        from cloudless.client.transport.grpc_calls import invoke_unary
-
-        attempts.exclude_time(time.monotonic() - started_s)  # on a busy machine, the import could use up a timeout
-        stub = self._channel(attempts.address).unary_unary(
-            method.path, method.request.SerializeToString, method.response.FromString
-        )
-        timeout_s = attempts.attempt_timeout_s(time.monotonic())
-        return invoke_unary(stub, request, timeout=timeout_s, metadata=self._metadata())
+            self._wait_before_retry(failure, attempts)
 
     def stream(self, method: Method[Q, A], request: Q, *, timeout_s: float | None = None) -> Iterator[A]:
         """Yield the responses of a server-streaming RPC. There is no deadline unless `timeout_s` is given.
@@ -209,8 +181,6 @@ class Client:
         The call fails over to the next coordinator only until the first response arrives. Later failures are raised,
         because only the caller knows where to resume.
         """
-        from cloudless.client.transport.grpc_calls import RpcError, read_responses, start_call
-
         attempts = self._attempts(method, self.timeout_s)
         while True:
             started = False
@@ -224,7 +194,7 @@ class Client:
                     self._preferred = attempts.index
                     yield response
                 return
-            except RpcError as error:
+            except grpc.RpcError as error:
                 failure = to_failure(error, attempts.address, method.writes)
                 if started:
                     self._preferred = attempts.next_index
@@ -239,8 +209,6 @@ class Client:
         `open_requests` creates a new request stream for each coordinator that is tried. As with `stream`, failover
         happens only before the first response. The requests are consumed in a gRPC thread.
         """
-        from cloudless.client.transport.grpc_calls import RpcError, read_responses, start_call
-
         attempts = self._attempts(method, self.timeout_s)
         while True:
             started = False
@@ -254,7 +222,7 @@ class Client:
                     self._preferred = attempts.index
                     yield response
                 return
-            except RpcError as error:
+            except grpc.RpcError as error:
                 if started:
                     raise to_failure(error, attempts.address, method.writes).error from error
                 self._wait_before_retry(to_failure(error, attempts.address, method.has_side_effects), attempts)
@@ -272,10 +240,10 @@ class Client:
         fingerprint_metadata = ((COORDINATORS_KEY, self._known.known_as),) if self._known is not None else ()
         return (*(tracing.metadata() or ()), *fingerprint_metadata)
 
-    def _update_known_coordinators(self, address: str, response: Any, status: CallStatus) -> None:
+    def _update_known_coordinators(self, address: str, response: Any, call: Any) -> None:
         if self._known is None or "header" not in response.DESCRIPTOR.fields_by_name:
             return
-        coordinator_list = str(status.metadata.get(COORDINATORS_KEY, ""))
+        coordinator_list = str(dict(call.trailing_metadata() or ()).get(COORDINATORS_KEY, ""))
         with self._lock:
             self._known.record_response(address, response.header.coordinator_id, coordinator_list)
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import itertools
 import threading
 from collections.abc import Callable, Iterator
-from functools import partial
 
 import grpc
 import pytest
@@ -35,11 +34,6 @@ from tests.unit.cli.scripted_coordinator import FakeCoordinator
 from tests.waiting import DEADLINE_S, NEVER_S
 
 CLOSED = "127.0.0.1:1"
-
-
-@pytest.fixture(autouse=True, params=["grpc", "lightweight"])
-def _select_transport(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(globals(), "Client", partial(Client, lightweight=request.param == "lightweight"))
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""Most of a command's time is loading modules: so here is what everyday commands may load, signed in over TLS."""
+"""Check which modules the CLI loads for help, completion and everyday commands, when signed in over TLS."""
 
 import asyncio
 import json
@@ -31,41 +31,21 @@ EVERYDAY = [
     "secret set key -f web.yaml", "secret delete key", "config list", "config set conf -f web.yaml", "namespace list",
     "events", "cluster status", "compose -p shop ps", "compose ls",
 ]  # fmt: skip
-LIBRARIES = ["click", "grpc", "google.protobuf.descriptor_pb2", "google.protobuf.message_factory"]
-"""With whatever they import themselves."""
-OURS = (
-    "cloudless.cli", "cloudless.client", "cloudless.errors", "cloudless.rpc.v1", "cloudless.observability.tracing",
-    "cloudless.adapters.grpc.channel", "cloudless.adapters.host.durable_files",
-        "cloudless.adapters.pki.lightweight_credential_loader",
-    "cloudless.adapters.pki.private_files", "cloudless.core.compose.names", "cloudless.core.compose.project",
-    "cloudless.core.compose.bind_mounts", "cloudless.core.compose.compose_terms",
-    "cloudless.core.discovery", "cloudless.core.identity.identity_uri", "cloudless.core.identity.certificate_renewal",
-    "cloudless.core.keys", "cloudless.core.tasks.node_feature_warnings",
-        "cloudless.core.text", "cloudless.core.secret_size_limits",
-    "cloudless.core.volumes.data_directory_selection", "cloudless.core.compose_labels",
-    "cloudless.core.compose.plan.project_workloads", "cloudless.core.compose.project_record",
-)  # fmt: skip
-"""With the modules in them, and the packages that they are in."""
-
-HEAVY = {
-    "_strptime", "asyncio", "concurrent", "cryptography", "email", "encodings.idna", "grpc", "http", "logging",
-    "loguru", "rich", "subprocess", "tempfile", "yaml",
+SERVER_CODE = {
+    "cloudless.agent", "cloudless.coordinator", "cloudless.offline", "cloudless.etcd", "cloudless.adapters.etcd",
+    "cloudless.adapters.docker", "cloudless.adapters.http", "cloudless.adapters.grpc.server",
 }  # fmt: skip
-"""Modules that are slow to import, and that a command with only short unary calls does not need."""
+HEAVY_LIBRARIES = {"acme", "aiohttp", "apprise", "authlib", "boto3", "dns", "docker", "opentelemetry", "oras"}
+CONNECTION_LIBRARIES = {"cryptography", "google.protobuf", "grpc"}
 
 RUN_ALL = """
-import importlib, json, os, sys
-libraries, commands = json.loads(sys.argv[1])
-for name in libraries:
-    importlib.import_module(name)
-known, report = set(sys.modules), {}
-from cloudless.client.transport.lightweight import dialer
-dialer.CONNECT_STEP_TIMEOUT_S = 100  # on a busy machine, a slow connection must not cause a switch to gRPC
+import json, os, sys
+commands, known, report = json.loads(sys.argv[1]), set(sys.modules), {}
 from cloudless.cli.main import cli
 for command in commands:
     if command.endswith(" "):
         words = "cloudless " + command
-        os.environ.update(_CLOUDLESS_COMPLETE="bash_complete", COMP_WORDS=words, COMP_CWORD=str(words.count(" ")))
+        os.environ.update(_CLOUDLESS_COMPLETE="bash_complete", COMP_WORDS=words, COMP_CWORD=str(len(words.split())))
     try:
         cli.main(args=command.split(), prog_name="cloudless")
     except SystemExit as ended:
@@ -121,8 +101,8 @@ async def run_all(tmp_path):
     environment = {name: value for name, value in os.environ.items() if not name.startswith("CLOUDLESS_")}
     environment |= {"CLOUDLESS_CONFIG": str(tmp_path), "PYTHONPATH": str(ROOT)}
 
-    async def run(commands, libraries=LIBRARIES):
-        arguments = (sys.executable, "-c", RUN_ALL, json.dumps([libraries, commands]))
+    async def run(commands):
+        arguments = (sys.executable, "-c", RUN_ALL, json.dumps(commands))
         process = await asyncio.create_subprocess_exec(*arguments, cwd=tmp_path, env=environment)
         assert await process.wait() == 0
         report = json.loads((tmp_path / "report.json").read_text())
@@ -133,24 +113,19 @@ async def run_all(tmp_path):
     await server.stop(0)
 
 
-def may_be_loaded(name):
-    if name.partition(".")[0] in (*sys.stdlib_module_names, "click", "google", "grpc"):
-        return True
-    return any(f"{name}.".startswith(f"{one}.") or one.startswith(f"{name}.") for one in OURS)
+def select_modules(loaded, unwanted):
+    return {command: unwanted & set(names) for command, names in loaded.items() if unwanted & set(names)}
 
 
-async def test_everyday_commands_and_completion_load_no_model_and_no_library_but_click_and_grpc(run_all):
+async def test_help_and_the_completion_of_commands_load_no_connection_library(run_all):
+    groups = ["", "workload ", "node ", "compose ", "volume "]
+    loaded = await run_all([*(f"{group}--help" for group in groups), *(group or " " for group in groups)])
+    assert select_modules(loaded, SERVER_CODE | HEAVY_LIBRARIES | CONNECTION_LIBRARIES) == {}
+
+
+async def test_everyday_commands_and_the_completion_of_names_load_no_server_code_and_no_heavy_library(run_all):
     loaded = await run_all([*EVERYDAY, "workload get "])
-    too_much = {command: [name for name in names if not may_be_loaded(name)] for command, names in loaded.items()}
-    assert {command: names for command, names in too_much.items() if names} == {}
-    generated = {name.removeprefix("cloudless.rpc.v1.") for name in loaded["workload list"] if name.endswith("_pb2")}
-    assert generated == {"workload_pb2", "common_pb2", "objects_pb2", "exec_pb2", "network_pb2", "problem_pb2"}
-
-
-async def test_commands_with_only_short_unary_calls_load_no_heavy_module(run_all):
-    commands = ["workload list", "workload get web", "workload scale web 2 --wait", "node list", "workload get "]
-    loaded = await run_all(commands, libraries=[])
-    assert {command: HEAVY & set(names) for command, names in loaded.items() if HEAVY & set(names)} == {}
+    assert select_modules(loaded, SERVER_CODE | HEAVY_LIBRARIES) == {}
 
 
 def test_each_method_loads_the_messages_that_its_annotation_names():

@@ -48,14 +48,14 @@ def healthy():
     coordinator.stop()
 
 
-@pytest.fixture(params=["grpc", "lightweight", "asyncio"])
+@pytest.fixture(params=["blocking", "asyncio"])
 def call(request):
     async def call_async(method, *addresses):
         async with AsyncClient(addresses, DEADLINE_S) as client:
             return await client.call(method, method.request())
 
     def call_blocking(method, *addresses):
-        with Client(addresses, DEADLINE_S, lightweight=request.param == "lightweight") as client:
+        with Client(addresses, DEADLINE_S) as client:
             return client.call(method, method.request())
 
     return call_async if request.param == "asyncio" else lambda *args: asyncio.to_thread(call_blocking, *args)

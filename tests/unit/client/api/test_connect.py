@@ -4,13 +4,13 @@ import asyncio
 import subprocess
 import sys
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 from loguru import logger
 
 import cloudless
 from cloudless.adapters.pki import enrollment
-from cloudless.adapters.pki.lightweight_credential_loader import FreshCredentials
 from cloudless.client.api.connection_refresh import REFRESH_PERIOD_S, create_refreshing_client
 from cloudless.client.connection import ConnectionSettings
 from cloudless.client.identity.contexts import Context, ContextConfig, ContextFile
@@ -84,7 +84,7 @@ class Refreshing:
     def _load_credentials(self):
         if self.certificate is None:
             raise BadCredentials("the file is unreadable")
-        return FreshCredentials(b"", self.certificate, b"")
+        return SimpleNamespace(chain_pem=self.certificate, roots_pem=b"")
 
     def call_after(self, seconds):
         self.now_s += seconds
