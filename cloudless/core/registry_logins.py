@@ -46,9 +46,7 @@ def find_login(view: View, namespace: str, registry: str) -> StoredLogin | None:
     An empty `namespace` selects the login that applies to all namespaces.
     """
     stored = view.entries_of(RegistryLogin).get((namespace, registry))
-    if stored is None or not isinstance(stored.record, RegistryLogin):
-        return None
-    return StoredLogin(stored.record, stored.mod_revision)
+    return StoredLogin(stored.record, stored.mod_revision) if stored is not None else None
 
 
 def find_effective_login(view: View, namespace: str, image: str) -> StoredLogin | None:

@@ -43,7 +43,7 @@ class StoredArtifact:
 def find_artifact(view: View, namespace: str, kind: ArtifactKind, name: str) -> StoredArtifact | None:
     key = keys.parse(keys.artifact(namespace, kind.value, name))
     entry = view.entries_of(ArtifactRecord).get(key.parts) if key is not None else None
-    if entry is None or not isinstance(entry.record, ArtifactRecord) or not entry.record.versions:
+    if entry is None or not entry.record.versions:
         return None
     return StoredArtifact(entry.record, entry.mod_revision)
 
@@ -53,7 +53,7 @@ def list_artifacts(view: View, namespace: str = "") -> Iterator[StoredArtifact]:
     entries = view.entries_of(ArtifactRecord)
     for parts in sorted(entries):
         record = entries[parts].record
-        if namespace in ("", parts[0]) and isinstance(record, ArtifactRecord) and record.versions:
+        if namespace in ("", parts[0]) and record.versions:
             yield StoredArtifact(record, entries[parts].mod_revision)
 
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from cloudless.core.model import BackupSettings, BackupStatus
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import find_record
 
 
 def find_settings(view: View) -> BackupSettings | None:
     """Return the backup settings, or None if they have never been set."""
-    record = next((entry.record for entry in view.entries_of(BackupSettings).values()), None)
-    return record if isinstance(record, BackupSettings) else None
+    return find_record(view, BackupSettings)
 
 
 def settings_of(view: View) -> BackupSettings:
@@ -19,8 +19,7 @@ def settings_of(view: View) -> BackupSettings:
 
 def find_status(view: View) -> BackupStatus | None:
     """Return the status of the scheduled backups, or None before the first attempt."""
-    record = next((entry.record for entry in view.entries_of(BackupStatus).values()), None)
-    return record if isinstance(record, BackupStatus) else None
+    return find_record(view, BackupStatus)
 
 
 def status_of(view: View) -> BackupStatus:

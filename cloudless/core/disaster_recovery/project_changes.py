@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from cloudless.core.artifacts.artifact_catalog import list_artifacts
 from cloudless.core.keys import Kind
-from cloudless.core.model import SecretRecord, StateBackupStatus
+from cloudless.core.model import StateBackupStatus
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.inherited_protection import list_project_workloads, map_protected_namespaces
 
@@ -36,5 +36,5 @@ def _list_change_times_ms(view: View, namespace: str) -> Iterator[int]:
         yield from (version.pushed_at_ms for version in artifact.record.versions)
     for kind in (Kind.SECRET, Kind.CONFIG):
         for record in (entry.record for entry in view.entries_of(kind.declaration.record_class).values()):
-            if isinstance(record, SecretRecord) and record.namespace == namespace:
+            if record.namespace == namespace:
                 yield from (version.created_at_ms for version in record.versions)

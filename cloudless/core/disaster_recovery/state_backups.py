@@ -13,7 +13,7 @@ from cloudless.core.backup.file_names import BackupName
 from cloudless.core.backup.retention import RetentionPolicy, plan_prune
 from cloudless.core.disaster_recovery.project_changes import has_due_project
 from cloudless.core.model import ArtifactVersion, BackupTargetRecord, StateBackupStatus
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, find_record
 from cloudless.core.versions import has_reached
 from cloudless.core.volume_backups.catalog import list_repositories, list_volumes_with_data
 from cloudless.core.volume_backups.snapshot_tags import Snapshot
@@ -54,9 +54,9 @@ def list_retained_versions(view: View) -> dict[str, list[RetainedVersion]]:
 
 def get_status(view: View, target: BackupTargetRecord) -> StateBackupStatus:
     """Return the status of a target. The status starts over if the target has a new location."""
-    entry = view.entries_of(StateBackupStatus).get((target.name,))
-    if entry is not None and isinstance(entry.record, StateBackupStatus) and entry.record.url == target.url:
-        return entry.record
+    status = find_record(view, StateBackupStatus, target.name)
+    if status is not None and status.url == target.url:
+        return status
     return StateBackupStatus(target=target.name, url=target.url)
 
 

@@ -9,7 +9,7 @@ from cloudless.core.model import BackupRepository, VolumeRecord
 from cloudless.core.orchestration.restores.backup_selection import Backup, explain_skipped
 from cloudless.core.orchestration.restores.requests import plan_restore
 from cloudless.core.plan import Change
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, list_records
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups import catalog
 from cloudless.core.volume_backups.live_copies import UNCONFIRMED, is_unconfirmed
@@ -22,8 +22,7 @@ from cloudless.errors import Conflict
 
 def list_recovery_volumes(view: View) -> list[VolumeRecord]:
     """Return the volumes that have data or are waiting for a restore to provide it."""
-    records = (entry.record for _, entry in sorted(view.entries_of(VolumeRecord).items()))
-    volumes = (record for record in records if isinstance(record, VolumeRecord))
+    volumes = list_records(view, VolumeRecord)
     return [volume for volume in volumes if volume.node_id or has_unfinished_restore(volume)]
 
 

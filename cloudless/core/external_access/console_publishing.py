@@ -14,11 +14,11 @@ from cloudless.core.external_access.endpoint_reservations import Field, list_cla
 from cloudless.core.external_access.host_port_conflicts import matches_placement
 from cloudless.core.external_access.reserved_ports import PROXY_PORTS
 from cloudless.core.model import ClaimsMark, OwnCertificate, PublishedConsole, RouteTls
-from cloudless.core.network.certificates.certificate_catalog import find_issued, key_of, list_custom, unchanged
+from cloudless.core.network.certificates.certificate_catalog import find_issued, key_of, list_custom
 from cloudless.core.network.console.coordinator_hosts import list_candidates
 from cloudless.core.network.console.publication import CONSOLE_NAMESPACE, find_published_console
 from cloudless.core.plan import Change, PutRecord
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.text.urls import parse_host, split_url, wildcard_of
 from cloudless.errors import Conflict, InvalidSpec, Problem
 
@@ -117,4 +117,6 @@ def _complete_change(view: View, change: Change, reassigned_hosts: Collection[st
         emptied = replace(issued, issuer="", chain=None, key=None, next_key=None, order=None, renew_at_ms=0)
         puts.append(PutRecord(key_of(issued), emptied))
     guarded = {*(put.key for put in puts), *change.deletes, *map(keys.issued_certificate, reassigned_hosts)}
-    return replace(change, puts=tuple(puts), preconditions=tuple(unchanged(view, key) for key in sorted(guarded)))
+    return replace(
+        change, puts=tuple(puts), preconditions=tuple(record_unchanged(view, key) for key in sorted(guarded))
+    )

@@ -35,13 +35,12 @@ from cloudless.core.external_access.host_port_conflicts import (
     list_host_port_conflicts,
 )
 from cloudless.core.external_access.reserved_ports import PROXY_PORTS, map_reserved_ports
-from cloudless.core.membership.membership_queries import revision_of
 from cloudless.core.model import ClaimsMark, WorkloadRecord, WorkloadSpec
 from cloudless.core.network.console.publication import list_reserved_hosts
 from cloudless.core.orchestration.revisions import find_revision, is_rollout_complete
-from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.plan import Change, PutRecord
 from cloudless.core.reason_codes import ReasonCode
-from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.core.state.cluster_view import View, feature_level_of, record_unchanged, workload_unchanged
 from cloudless.core.text.urls import ANY_HOST, wildcard_of
 from cloudless.core.validation_errors import ValidationErrors
 from cloudless.core.versions import has_reached
@@ -113,7 +112,7 @@ def _guard_claims(
             errors.add(conflict)
     if not new and not (has_claims and moves_ports):
         return change
-    marker_unchanged = Precondition(keys.CLAIMS, revision_of(view, keys.CLAIMS))
+    marker_unchanged = record_unchanged(view, keys.CLAIMS)
     # Most workloads claim only their names. They do not write the claims marker, so they do not conflict with each
     # other.
     if not moves_ports and all(claim.field is Field.NAME for claim, _ in new):
@@ -123,9 +122,7 @@ def _guard_claims(
     stored = [workload.record for workload in view.workloads.values()]
     _check_claims(view, new, _map_holders(view, stored, workloads), may_see, errors)
     name_preconditions = (
-        _workload_unchanged(view, record.namespace, claim.subject)
-        for claim, record in new
-        if claim.field is Field.ALIAS
+        workload_unchanged(view, record.namespace, claim.subject) for claim, record in new if claim.field is Field.ALIAS
     )
     return replace(
         change,
@@ -312,8 +309,3 @@ def _describe_conflict(claim: Claim, other: Claim, same_namespace: bool, holder:
                     f"match {holder()}"
                 )
     return ""
-
-
-def _workload_unchanged(view: View, namespace: str, name: str) -> Precondition:
-    existing = view.workloads.get((namespace, name))
-    return Precondition(keys.workload(namespace, name), existing.mod_revision if existing is not None else 0)

@@ -34,7 +34,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.record_kinds import ENCRYPTED_KINDS
-from cloudless.core.state.cluster_view import Enrolment, View
+from cloudless.core.state.cluster_view import Enrolment, View, find_record, record_unchanged
 from cloudless.core.state.store_events import StoredEntry
 from cloudless.errors import Conflict, Unavailable
 
@@ -58,8 +58,7 @@ class KeyStep(Enum):
 
 def find_key_rotation(view: View) -> KeyRotationRecord | None:
     """Return the record of the latest key rotation, or None if the key has never been rotated."""
-    record = next((entry.record for entry in view.entries_of(KeyRotationRecord).values()), None)
-    return record if isinstance(record, KeyRotationRecord) else None
+    return find_record(view, KeyRotationRecord)
 
 
 def is_key_rotating(view: View) -> bool:
@@ -210,8 +209,7 @@ def key_rotation_unchanged(view: View) -> Precondition:
     """Return a transaction precondition that guards against a concurrent cluster key rotation. The precondition fails
     if a rotation starts or advances before the commit.
     """
-    entry = view.entries_of(KeyRotationRecord).get(())
-    return Precondition(keys.KEY_ROTATION, entry.mod_revision if entry else 0)
+    return record_unchanged(view, keys.KEY_ROTATION)
 
 
 def _put(view: View, record: KeyRotationRecord, reason: str) -> Change:

@@ -16,8 +16,8 @@ from cloudless.core.identity.session_lifecycle import CLEANUP_BATCH_SIZE
 from cloudless.core.identity.session_revocation import Revocation, plan_revocation
 from cloudless.core.identity.sessions import find_user, list_sessions
 from cloudless.core.model import IdentityRecord, OidcAccount
-from cloudless.core.plan import Change, Precondition, PutRecord, merge_changes
-from cloudless.core.state.cluster_view import View
+from cloudless.core.plan import Change, PutRecord, merge_changes
+from cloudless.core.state.cluster_view import View, find_record, record_unchanged
 from cloudless.errors import Conflict, NotFound
 
 WAITING_ACCOUNTS_MAX = 100
@@ -44,8 +44,7 @@ def build_account(view: View, issuer: str, claims: Mapping[str, object], now_ms:
 
 def find_account(view: View, account_id: str) -> OidcAccount | None:
     """Return an account. Its `user` is empty if that user was revoked or enrolled again after the role was granted."""
-    entry = view.entries_of(OidcAccount).get((account_id,))
-    if entry is None or not isinstance(account := entry.record, OidcAccount):
+    if (account := find_record(view, OidcAccount, account_id)) is None:
         return None
     user = find_user(view, account.user)
     if user is None or user.enrolled_at_ms != account.user_enrolled_at_ms:
@@ -75,7 +74,9 @@ def plan_account(view: View, account: OidcAccount) -> Change:
     return Change(
         puts=(PutRecord(keys.oidc_account(account.id), account),),
         deletes=tuple(map(keys.oidc_account, evicted)),
-        preconditions=tuple(_require_unchanged(view, account_id) for account_id in (account.id, *evicted)),
+        preconditions=tuple(
+            record_unchanged(view, keys.oidc_account(account_id)) for account_id in (account.id, *evicted)
+        ),
         reason=f"store OIDC account {account.id}",
     )
 
@@ -93,14 +94,9 @@ def plan_account_assignment(view: View, account_id: str, user: IdentityRecord) -
 def plan_account_deletion(view: View, account: OidcAccount, now_ms: int) -> Revocation:
     deletion = Change(
         deletes=(keys.oidc_account(account.id),),
-        preconditions=(_require_unchanged(view, account.id),),
+        preconditions=(record_unchanged(view, keys.oidc_account(account.id)),),
         reason=f"delete OIDC account {account.id}",
     )
     sessions = [session for session in list_sessions(view) if session.account_id == account.id]
     revocation = plan_revocation(view, sessions, now_ms)
     return replace(revocation, change=merge_changes(deletion, revocation.change))
-
-
-def _require_unchanged(view: View, account_id: str) -> Precondition:
-    entry = view.entries_of(OidcAccount).get((account_id,))
-    return Precondition(keys.oidc_account(account_id), entry.mod_revision if entry else 0)

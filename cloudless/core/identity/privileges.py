@@ -35,7 +35,7 @@ from cloudless.core.model import (
     WorkloadRecord,
     WorkloadSpec,
 )
-from cloudless.core.state.cluster_view import Task, View, feature_level_of
+from cloudless.core.state.cluster_view import Task, View, feature_level_of, find_record
 from cloudless.core.tasks.task_template import same_task_template
 from cloudless.core.versions import has_reached
 from cloudless.errors import Problem
@@ -55,8 +55,7 @@ def find_privileges(spec: WorkloadSpec | TaskSpec) -> tuple[str, ...]:
 
 def get_namespace_settings(view: View, namespace: str) -> NamespaceRecord:
     """Return the settings of a namespace, or the defaults if no admin has configured it."""
-    entry = view.entries_of(NamespaceRecord).get((namespace,))
-    return entry.record if entry and isinstance(entry.record, NamespaceRecord) else NamespaceRecord(name=namespace)
+    return find_record(view, NamespaceRecord, namespace) or NamespaceRecord(name=namespace)
 
 
 def is_privileged(view: View, namespace: str) -> bool:

@@ -19,8 +19,8 @@ from cloudless.core.identity.sessions import (
     parse_session_id,
 )
 from cloudless.core.model import ConsoleSession, IdentityRecord
-from cloudless.core.plan import Change, Precondition, PutRecord, merge_changes
-from cloudless.core.state.cluster_view import View
+from cloudless.core.plan import Change, PutRecord, merge_changes
+from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.errors import Conflict, Unauthenticated
 
 LINK_TTL_DEFAULT_S = 3_600
@@ -73,7 +73,7 @@ def plan_session(view: View, session: ConsoleSession) -> Change:
     change = Change(
         puts=(PutRecord(keys.console_session(session.id), session),),
         deletes=tuple(keys.console_session(existing.id) for existing in deleted),
-        preconditions=tuple(_require_unchanged(view, record.id) for record in (session, *deleted)),
+        preconditions=tuple(record_unchanged(view, keys.console_session(record.id)) for record in (session, *deleted)),
         reason=f"create session {session.id} of user {session.user}",
     )
     return merge_changes(change, touch_session(view, session.parent_id)) if session.parent_id else change
@@ -112,7 +112,7 @@ def activate_link(link: ConsoleSession, token: str, now_ms: int) -> ConsoleSessi
 def plan_activation(view: View, session: ConsoleSession) -> Change:
     return Change(
         puts=(PutRecord(keys.console_session(session.id), session),),
-        preconditions=(_require_unchanged(view, session.id),),
+        preconditions=(record_unchanged(view, keys.console_session(session.id)),),
         reason=f"use sign-in link {session.id} of user {session.user}",
     )
 
@@ -121,7 +121,7 @@ def plan_session_deletion(view: View, sessions: list[ConsoleSession]) -> Change:
     """Plan to delete sessions. Their join tokens and their links for other users stay valid."""
     return Change(
         deletes=tuple(keys.console_session(session.id) for session in sessions),
-        preconditions=tuple(_require_unchanged(view, session.id) for session in sessions),
+        preconditions=tuple(record_unchanged(view, keys.console_session(session.id)) for session in sessions),
         reason=f"delete {len(sessions)} console sessions",
     )
 
@@ -143,9 +143,7 @@ def plan_invitation_deletion(view: View, creator: str, now_ms: int) -> Change:
 
 def touch_session(view: View, session_id: str) -> Change:
     """Make the creation of a link or join token conflict with a concurrent revocation of the creator's session."""
-    return Change(touches=(keys.console_session(session_id),), preconditions=(_require_unchanged(view, session_id),))
-
-
-def _require_unchanged(view: View, session_id: str) -> Precondition:
-    entry = view.entries_of(ConsoleSession).get((session_id,))
-    return Precondition(keys.console_session(session_id), entry.mod_revision if entry else 0)
+    return Change(
+        touches=(keys.console_session(session_id),),
+        preconditions=(record_unchanged(view, keys.console_session(session_id)),),
+    )

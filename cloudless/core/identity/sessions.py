@@ -14,7 +14,7 @@ import hmac
 from cloudless.core.identity.authorization import Caller
 from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.core.model import ConsoleSession, IdentityRecord, OidcProvider, PublishedConsole, Role
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, find_record, list_records
 from cloudless.errors import Unauthenticated
 
 
@@ -33,26 +33,22 @@ def find_user(view: View, name: str) -> IdentityRecord | None:
 
 
 def find_provider(view: View) -> OidcProvider | None:
-    entry = view.entries_of(OidcProvider).get(())
-    return entry.record if entry is not None and isinstance(entry.record, OidcProvider) else None
+    return find_record(view, OidcProvider)
 
 
 def find_publication_ms(view: View) -> int | None:
     """Return when the console was published at its current host, or None if the console is private."""
-    entry = view.entries_of(PublishedConsole).get(())
-    return entry.record.published_at_ms if entry is not None and isinstance(entry.record, PublishedConsole) else None
+    console = find_record(view, PublishedConsole)
+    return console.published_at_ms if console is not None else None
 
 
 def find_session(view: View, session_id: str) -> ConsoleSession | None:
-    entry = view.entries_of(ConsoleSession).get((session_id,))
-    return entry.record if entry is not None and isinstance(entry.record, ConsoleSession) else None
+    return find_record(view, ConsoleSession, session_id)
 
 
 def list_sessions(view: View) -> list[ConsoleSession]:
     """Return all stored sessions and links, oldest first. The list includes invalid sessions."""
-    records = (entry.record for entry in view.entries_of(ConsoleSession).values())
-    sessions = (record for record in records if isinstance(record, ConsoleSession))
-    return sorted(sessions, key=lambda session: (session.created_at_ms, session.id))
+    return sorted(list_records(view, ConsoleSession), key=lambda session: (session.created_at_ms, session.id))
 
 
 def is_valid(view: View, session: ConsoleSession, now_ms: int) -> bool:

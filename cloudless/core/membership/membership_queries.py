@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from cloudless.core import keys
 from cloudless.core.model import AutopilotRecord, AutopilotStatus, JoinRecord, ReplacementRecord, Role
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import find_record
+from cloudless.core.state.cluster_view import revision_of as revision_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,14 +27,12 @@ class PendingReplacement:
 
 def autopilot_of(view: View) -> AutopilotRecord:
     """Return the autopilot settings, or the defaults if none are stored."""
-    record = next((entry.record for entry in view.entries_of(AutopilotRecord).values()), None)
-    return record if isinstance(record, AutopilotRecord) else AutopilotRecord()
+    return find_record(view, AutopilotRecord) or AutopilotRecord()
 
 
 def autopilot_status_of(view: View) -> AutopilotStatus:
     """Return the stored autopilot status, or an empty status if the leader has not written one."""
-    record = next((entry.record for entry in view.entries_of(AutopilotStatus).values()), None)
-    return record if isinstance(record, AutopilotStatus) else AutopilotStatus()
+    return find_record(view, AutopilotStatus) or AutopilotStatus()
 
 
 def count_peak_voters(view: View, voters: int) -> int:
@@ -54,7 +53,6 @@ def joins_of(view: View) -> dict[str, JoinRequest]:
     return {
         entry.record.id: JoinRequest(entry.record, entry.create_revision, entry.mod_revision)
         for entry in view.entries_of(JoinRecord).values()
-        if isinstance(entry.record, JoinRecord)
     }
 
 
@@ -63,12 +61,4 @@ def replacements_of(view: View) -> dict[str, PendingReplacement]:
     return {
         entry.record.id: PendingReplacement(entry.record, entry.mod_revision)
         for entry in view.entries_of(ReplacementRecord).values()
-        if isinstance(entry.record, ReplacementRecord)
     }
-
-
-def revision_of(view: View, key: str) -> int:
-    """Return the modification revision of the record at `key`, or 0 if the record does not exist."""
-    parsed = keys.parse(key)
-    entry = view.entries_of(parsed.kind.declaration.record_class).get(parsed.parts) if parsed else None
-    return entry.mod_revision if entry else 0

@@ -39,8 +39,7 @@ class AddressPlan(NamedTuple):
 def find_address(view: View, namespace: str, name: str) -> str:
     """Return the workload's service address, or "" if it has none."""
     entry = view.entries_of(ServiceAddress).get((namespace, name))
-    record = entry.record if entry else None
-    return record.address if isinstance(record, ServiceAddress) and not record.released_at_ms else ""
+    return entry.record.address if entry is not None and not entry.record.released_at_ms else ""
 
 
 def name_server_of(service_range: str) -> str:
@@ -85,7 +84,7 @@ def _list_records(view: View) -> list[ServiceAddress]:
     If two records have the same address, the older record keeps it.
     """
     entries = sorted(view.entries_of(ServiceAddress).values(), key=lambda entry: (entry.mod_revision, entry.key))
-    return [entry.record for entry in entries if isinstance(entry.record, ServiceAddress)]
+    return [entry.record for entry in entries]
 
 
 def _needs_address(view: View, namespace: str, name: str) -> bool:

@@ -12,8 +12,8 @@ if TYPE_CHECKING:
 
 def network_of(view: View) -> NetworkRecord:
     """Return the stored network settings, or the defaults."""
-    record = next((entry.record for entry in view.entries_of(NetworkRecord).values()), None)
-    return record if isinstance(record, NetworkRecord) else NetworkRecord()
+    entry = view.entries_of(NetworkRecord).get(())
+    return entry.record if entry is not None else NetworkRecord()
 
 
 def is_proxy_node(node: Node, settings: NetworkRecord) -> bool:

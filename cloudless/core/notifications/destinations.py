@@ -6,7 +6,7 @@ import re
 
 from cloudless.core.model import NotificationDestination, NotificationStatus
 from cloudless.core.name_patterns import PLAIN_NAME, PLAIN_NAME_DESCRIPTION
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, find_record, list_records
 from cloudless.errors import InvalidSpec, NotFound, Problem
 
 DESTINATIONS_MAX = 10
@@ -14,8 +14,7 @@ URL_LENGTH_MAX = 4096
 
 
 def find_destination(view: View, name: str) -> NotificationDestination | None:
-    entry = view.entries_of(NotificationDestination).get((name,))
-    return entry.record if entry is not None and isinstance(entry.record, NotificationDestination) else None
+    return find_record(view, NotificationDestination, name)
 
 
 def get_destination(view: View, name: str) -> NotificationDestination:
@@ -29,12 +28,11 @@ def get_destination(view: View, name: str) -> NotificationDestination:
 
 
 def list_destinations(view: View) -> list[NotificationDestination]:
-    return [get_destination(view, name) for (name,) in sorted(view.entries_of(NotificationDestination))]
+    return list_records(view, NotificationDestination)
 
 
 def status_of(view: View, name: str) -> NotificationStatus:
-    entry = view.entries_of(NotificationStatus).get((name,))
-    return entry.record if entry is not None and isinstance(entry.record, NotificationStatus) else NotificationStatus()
+    return find_record(view, NotificationStatus, name) or NotificationStatus()
 
 
 def is_paused(view: View) -> bool:

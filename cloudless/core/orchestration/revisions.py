@@ -25,7 +25,7 @@ from cloudless.core.model import (
     WorkloadSpec,
 )
 from cloudless.core.plan import PutRecord
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, find_record
 from cloudless.core.tasks.task_template import build_task_spec, same_task_template, with_template
 
 HISTORY_MAX = 10
@@ -144,11 +144,8 @@ def _change_template(
 
 def find_revision(view: View, record: WorkloadRecord, generation: int) -> RevisionRecord | None:
     """Return the stored template of an earlier generation, or None if it is not in the history."""
-    stored = view.entries_of(RevisionRecord).get((record.namespace, record.name, str(generation)))
-    value = stored.record if stored is not None else None
-    if isinstance(value, RevisionRecord) and value.workload_uid == record.uid:
-        return value
-    return None
+    revision = find_record(view, RevisionRecord, record.namespace, record.name, str(generation))
+    return revision if revision is not None and revision.workload_uid == record.uid else None
 
 
 def find_template(view: View, record: WorkloadRecord, generation: int) -> TaskSpec | None:
@@ -165,9 +162,8 @@ def find_rollout(view: View, record: WorkloadRecord) -> StoredRollout | None:
     The record describes the previous rollout until the leader has written one for the newest rollout.
     """
     stored = view.entries_of(RolloutRecord).get((record.namespace, record.name))
-    value = stored.record if stored is not None else None
-    if stored is not None and isinstance(value, RolloutRecord) and value.workload_uid == record.uid:
-        return StoredRollout(value, stored.mod_revision)
+    if stored is not None and stored.record.workload_uid == record.uid:
+        return StoredRollout(stored.record, stored.mod_revision)
     return None
 
 

@@ -50,7 +50,7 @@ from cloudless.core.orchestration.start_order.conditions import UnmetDependency
 from cloudless.core.orchestration.task_inventory import Slot, TaskInventory
 from cloudless.core.orchestration.task_transactions import DecisionStamp
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import View, Workload
+from cloudless.core.state.cluster_view import View, Workload, record_unchanged
 from cloudless.core.state.releases import is_rolled_back_with_release
 from cloudless.core.volumes.claims import has_move
 
@@ -381,12 +381,11 @@ def _write_status(view: View, workload: Workload, status: RolloutRecord, stamp: 
     """
     record = workload.record
     key = keys.rollout(record.namespace, record.name)
-    existing = view.entries_of(RolloutRecord).get((record.namespace, record.name))
     return Change(
         puts=(PutRecord(key, replace(status, term=stamp.term, at_ms=stamp.now_ms)),),
         preconditions=(
             Precondition(keys.workload(record.namespace, record.name), workload.mod_revision),
-            Precondition(key, existing.mod_revision if existing is not None else 0),
+            record_unchanged(view, key),
         ),
         reason=f"rollout of {record.namespace}/{record.name} to generation {status.generation}: {reason}",
     )

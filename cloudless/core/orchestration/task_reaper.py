@@ -35,7 +35,7 @@ from cloudless.core.orchestration.start_order.failed_hooks import find_blocking_
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.orchestration.task_transactions import delete_task
 from cloudless.core.plan import Change, Precondition
-from cloudless.core.state.cluster_view import Task, View
+from cloudless.core.state.cluster_view import Task, View, find_record
 from cloudless.core.tasks.crash_history import INCIDENTS_MAX, WINDOW_MS
 from cloudless.core.volumes.drive_fencing import may_write
 
@@ -88,11 +88,11 @@ def plan_event_reap(view: View, now_ms: int, keep: int = 5_000) -> tuple[Change,
 def _select_queued_events(view: View, event_ids: set[str]) -> set[str]:
     """Return the events that every notification destination has queued or received."""
     for name, destination in view.entries_of(NotificationDestination).items():
-        if isinstance(destination.record, NotificationDestination) and not destination.record.heartbeat:
-            status = view.entries_of(NotificationStatus).get(name)
-            if status is None or not isinstance(status.record, NotificationStatus):
+        if not destination.record.heartbeat:
+            status = find_record(view, NotificationStatus, *name)
+            if status is None:
                 return set()
-            event_ids = event_ids.intersection(status.record.event_ids)
+            event_ids = event_ids.intersection(status.event_ids)
     return event_ids
 
 

@@ -9,7 +9,7 @@ from cloudless.core.cluster_problem import CRITICAL, ClusterProblem
 from cloudless.core.model import Silence, SilenceList
 from cloudless.core.problem_groups.faults import is_worse, key_of
 from cloudless.core.problem_groups.grouping import ProblemGroup
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, find_record
 from cloudless.errors import Conflict, InvalidSpec, Problem
 
 DURATION_MIN_S, DURATION_MAX_S = 60, 90 * 86_400
@@ -22,8 +22,7 @@ OUTAGES_MAX = 2000
 
 def read_silences(view: View, now_ms: int) -> SilenceList:
     """Return the stored record without the silences that have expired."""
-    entry = view.entries_of(SilenceList).get(())
-    stored = entry.record if entry is not None and isinstance(entry.record, SilenceList) else SilenceList()
+    stored = find_record(view, SilenceList) or SilenceList()
     return replace(stored, silences=tuple(silence for silence in stored.silences if silence.until_ms > now_ms))
 
 

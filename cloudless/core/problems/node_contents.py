@@ -119,6 +119,5 @@ class ContentsIndex:
     def _volumes_by_node(self) -> dict[str, list[VolumeRecord]]:
         volumes: dict[str, list[VolumeRecord]] = {}
         for entry in self._view.entries_of(VolumeRecord).values():
-            if isinstance(entry.record, VolumeRecord):
-                volumes.setdefault(entry.record.node_id, []).append(entry.record)
+            volumes.setdefault(entry.record.node_id, []).append(entry.record)
         return volumes

@@ -15,7 +15,7 @@ NOTIFICATION_FAILING = "notification-failing"
 
 def find_notification_problems(view: View) -> Iterator[ClusterProblem]:
     for (name,), entry in sorted(view.entries_of(NotificationStatus).items()):
-        if isinstance(status := entry.record, NotificationStatus) and status.last_error:
+        if (status := entry.record).last_error:
             test, add = build_action("notify test", name=name), build_action("notify add", name=name, arguments="")
             yield build_problem(
                 NOTIFICATION_FAILING,

@@ -41,7 +41,7 @@ def find_release_problems(view: View, may_see: Callable[[str], bool]) -> Iterato
             covered.update(problem.workloads)
             yield problem
     rollouts = (entry.record for entry in view.entries_of(RolloutRecord).values())
-    refs = [(r.namespace, r.workload) for r in rollouts if isinstance(r, RolloutRecord) and _has_failed(r)]
+    refs = [(r.namespace, r.workload) for r in rollouts if _has_failed(r)]
     for ref in sorted(refs):
         is_listed = ref in view.workloads and may_see(ref[0]) and "/".join(ref) not in covered
         if is_listed and (problem := _find_rollout_problem(view, view.workloads[ref].record)):

@@ -16,7 +16,7 @@ from cloudless.core.volumes.restore_state import build_retry_action, is_data_ava
 def find_restore_problems(view: View, may_see: Callable[[str], bool]) -> Iterator[ClusterProblem]:
     for entry in view.entries_of(VolumeRecord).values():
         record = entry.record
-        if not isinstance(record, VolumeRecord) or (restore := record.restore) is None or not may_see(record.namespace):
+        if (restore := record.restore) is None or not may_see(record.namespace):
             continue
         subject = f"{record.namespace}/{record.name}"
         is_intact = is_data_available(view, record) or restore.source.volume != record.name

@@ -12,9 +12,9 @@ from cloudless.core.model.node_condition import DISK_PRESSURE, POOL_BROKEN, POOL
 from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.catalog import build_problem, join_names
 from cloudless.core.standbys.failover import find_suspension, is_being_replaced
-from cloudless.core.standbys.groups import find_directory, list_volume_records
+from cloudless.core.standbys.groups import find_directory
 from cloudless.core.standbys.standby_status import StandbyState, StandbyStatus, list_standby_statuses
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, list_records
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.standby_state import describe_pending_failover, suggest_failover
 
@@ -41,7 +41,7 @@ def find_standby_problems(
         elif reason := find_suspension(view, status.group, status.lag_s or 0.0):
             yield _report_suspension(status, reason)
     groups: dict[tuple[str, tuple[VolumeFailover, ...]], list[VolumeRecord]] = {}
-    for record in list_volume_records(view):
+    for record in list_records(view, VolumeRecord):
         if record.failovers and may_see(record.namespace):
             history = tuple(replace(failover, displaced_id="") for failover in record.failovers)
             groups.setdefault((record.namespace, history), []).append(record)

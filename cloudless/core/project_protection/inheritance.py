@@ -16,8 +16,7 @@ from cloudless.core.project_protection.services import is_settled
 from cloudless.core.project_protection.standby_plan import PROTECT, list_needed_groups, plan_standby
 from cloudless.core.standbys.groups import VolumeGroup
 from cloudless.core.standbys.switch_records import write_group
-from cloudless.core.state.cluster_view import View
-from cloudless.core.volume_backups import catalog
+from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.volumes.inherited_protection import find_inherited_protection, map_protected_namespaces
 
 
@@ -32,7 +31,7 @@ def plan_late_protections(view: View, now_ms: int) -> Iterator[Change]:
             else:
                 records = (replace(record, protection=settings) for record in group.records)
                 change = write_group(group, records, f"protect {group.describe()} like the rest of its project")
-                guard = catalog.record_unchanged(view, keys.namespace(namespace))
+                guard = record_unchanged(view, keys.namespace(namespace))
                 yield replace(change, preconditions=(*change.preconditions, guard))
 
 

@@ -11,12 +11,11 @@ from dataclasses import replace
 
 from cloudless.core import keys
 from cloudless.core.artifacts.names import normalize_image
-from cloudless.core.membership.membership_queries import revision_of
 from cloudless.core.model import Record, WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration.revisions import find_revision
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import Task, View
+from cloudless.core.state.cluster_view import Task, View, record_unchanged
 from cloudless.core.state.releases import find_project, find_release, is_compose_service
 from cloudless.core.tasks.registry_digests import Digests, read_digests, with_digests
 
@@ -52,7 +51,7 @@ def plan_workload_adoption(view: View, record: WorkloadRecord, digests: Digests)
             puts=tuple(PutRecord(*write) for write in writes),
             preconditions=(
                 unchanged,
-                *(Precondition(key, revision_of(view, key)) for key, _ in writes if key != workload[0]),
+                *(record_unchanged(view, key) for key, _ in writes if key != workload[0]),
             ),
             reason=f"record the image digests of workload {record.namespace}/{record.name}",
         )

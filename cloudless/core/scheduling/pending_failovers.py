@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from cloudless.core.model import VolumeRecord, VolumeStandby
-from cloudless.core.state.cluster_view import Task, View
+from cloudless.core.state.cluster_view import Task, View, find_record
 
 
 def map_pending_failovers(view: View, unreachable_node_ids: Collection[str]) -> dict[str, dict[str, Task]]:
@@ -31,8 +31,6 @@ def has_failed_over(view: View, namespace: str, workload: str) -> bool:
 
 def _list_complete_standbys(view: View) -> Iterator[tuple[VolumeRecord, VolumeStandby]]:
     for ref, entry in view.entries_of(VolumeStandby).items():
-        stored = view.entries_of(VolumeRecord).get(ref)
-        match stored.record if stored is not None else None, entry.record:
-            case VolumeRecord() as volume, VolumeStandby() as standby:
-                if standby.snapshot_id and standby.source_id == volume.id:
-                    yield volume, standby
+        volume, standby = find_record(view, VolumeRecord, *ref), entry.record
+        if volume is not None and standby.snapshot_id and standby.source_id == volume.id:
+            yield volume, standby

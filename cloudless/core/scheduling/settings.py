@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from cloudless.core.model import SchedulerRecord
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, find_record
 from cloudless.errors import Problem
 
 WEIGHTS = ("pack", "balance", "affinity", "locality", "reliability", "cost", "network")
@@ -17,8 +17,7 @@ The minimum gives a reconnected agent time to report its tasks (see `orchestrati
 
 def get_scheduler_settings(view: View) -> SchedulerRecord:
     """Return the stored scheduler settings, or the defaults if none are stored."""
-    record = next((entry.record for entry in view.entries_of(SchedulerRecord).values()), None)
-    return record if isinstance(record, SchedulerRecord) else SchedulerRecord()
+    return find_record(view, SchedulerRecord) or SchedulerRecord()
 
 
 def validate_scheduler_settings(record: SchedulerRecord) -> list[Problem]:

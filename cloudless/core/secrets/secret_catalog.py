@@ -42,7 +42,7 @@ def key_of(kind: Kind, namespace: str, name: str) -> str:
 
 def find_secret(view: View, namespace: str, name: str, kind: Kind = Kind.SECRET) -> StoredSecret | None:
     stored = view.entries_of(kind.declaration.record_class).get((namespace, name))
-    if stored is None or not isinstance(stored.record, SecretRecord) or not stored.record.versions:
+    if stored is None or not stored.record.versions:
         return None
     return StoredSecret(stored.record, stored.mod_revision)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
+from cloudless.core import keys
 from cloudless.core.model import FailoverMode, SwitchKind, VolumeRecord, VolumeStandby, VolumeSwitch
 from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS
 from cloudless.core.plan import Change
@@ -16,10 +17,10 @@ from cloudless.core.standbys.groups import (
 )
 from cloudless.core.standbys.lag_bound import bound_lag_s
 from cloudless.core.standbys.standby_choice import check_pool, check_workloads
-from cloudless.core.standbys.standby_records import build_standby_precondition, is_failing_over
+from cloudless.core.standbys.standby_records import is_failing_over
 from cloudless.core.standbys.switch_records import get_switch, merge_changes, start_switch, update_switch
 from cloudless.core.standbys.writer_stops import limit_lag_s
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.restore_state import find_restore
 from cloudless.core.volumes.standby_state import find_standby, find_switch
@@ -73,7 +74,7 @@ def start_failover(view: View, group: VolumeGroup, request: VolumeSwitch) -> Cha
         snapshot_id=standby.snapshot_id,
         captured_at_ms=standby.captured_at_ms,
     )
-    guards = tuple(build_standby_precondition(view, group.namespace, name) for name in group.names)
+    guards = tuple(record_unchanged(view, keys.volume_standby(group.namespace, name)) for name in group.names)
     return merge_changes(start_switch(view, group, switch), Change(preconditions=guards))
 
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from cloudless.core.model import HeldVolume, TaskState, VolumeProtection, VolumeRecord, VolumeStandby
 from cloudless.core.model.node_condition import find_shutdown
 from cloudless.core.orchestration.volumes.colocation import partition_colocated_names
-from cloudless.core.state.cluster_view import Task, View
+from cloudless.core.state.cluster_view import Task, View, list_records
 from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.standby_state import combine_protections, find_standby
 from cloudless.core.volumes.status import find_tasks_using
@@ -69,7 +69,9 @@ def find_volume_group(view: View, namespace: str, name: str) -> VolumeGroup | No
 
 def list_protected_groups(view: View) -> list[VolumeGroup]:
     """Return the groups that contain a protected volume."""
-    protected = (record for record in list_volume_records(view) if record.protection is not None and record.node_id)
+    protected = (
+        record for record in list_records(view, VolumeRecord) if record.protection is not None and record.node_id
+    )
     disks = sorted({(record.namespace, record.node_id, record.agent_id) for record in protected})
     return [group for disk in disks for group in _list_disk_groups(view, *disk) if group.protection is not None]
 
@@ -82,8 +84,7 @@ def list_namespace_groups(view: View, namespace: str) -> list[VolumeGroup]:
 
 
 def list_volume_records(view: View) -> list[VolumeRecord]:
-    records = (entry.record for _, entry in sorted(view.entries_of(VolumeRecord).items()))
-    return [record for record in records if isinstance(record, VolumeRecord)]
+    return list_records(view, VolumeRecord)
 
 
 def find_complete_standby(view: View, group: VolumeGroup) -> VolumeStandby | None:

@@ -15,9 +15,8 @@ from cloudless.core.standbys.declared_protection import require_consistent_with_
 from cloudless.core.standbys.groups import VolumeGroup, find_volume_group, is_pooled, list_group_tasks
 from cloudless.core.standbys.standby_choice import check_disk, choose_standby
 from cloudless.core.standbys.switch_records import write_group
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.volume_backups.catalog import record_unchanged
 from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.drive_fencing import DRIFT
 from cloudless.core.volumes.inherited_protection import map_protected_namespaces

@@ -13,10 +13,10 @@ from typing import Protocol
 from cloudless.core import keys
 from cloudless.core.model import RetiredStandby, VolumeRecord, VolumeStandby
 from cloudless.core.standbys.fallbacks import is_fallback, is_primary_down
-from cloudless.core.standbys.groups import VolumeGroup, find_directory, is_moving, list_volume_records
+from cloudless.core.standbys.groups import VolumeGroup, find_directory, is_moving
 from cloudless.core.standbys.snapshot_ids import is_cycle_snapshot
 from cloudless.core.standbys.standby_records import is_only_data, list_standbys
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, list_records
 from cloudless.core.volumes.standby_state import find_standby, find_switch
 from cloudless.core.volumes.volume_lookup import list_stale_nodes
 
@@ -34,7 +34,7 @@ def select_obsolete(
     view: View, node_id: str, snapshots: Iterable[ListedSnapshot], current_id: str
 ) -> list[ListedSnapshot]:
     """Return the snapshots to delete on a node. `current_id` is the ID that a new snapshot would get."""
-    records = {record.id: record for record in list_volume_records(view) if record.node_id}
+    records = {record.id: record for record in list_records(view, VolumeRecord) if record.node_id}
     standbys = list_standbys(view)
     pending_ids = {standby.source_id for standby in standbys} | {
         former.source_id

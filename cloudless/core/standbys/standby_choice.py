@@ -85,9 +85,7 @@ def _rank_nodes(view: View, group: VolumeGroup, avoid: Collection[str]) -> list[
     primary = infos.pop(group.node_id, None)
     zone = (primary.region, primary.zone) if primary is not None else None
     records = (entry.record for entry in view.entries_of(VolumeStandby).values())
-    counts = Counter(
-        record.node_id for record in records if isinstance(record, VolumeStandby) and record.source_id not in group.ids
-    )
+    counts = Counter(record.node_id for record in records if record.source_id not in group.ids)
     avoid = {*avoid, *(info.id for info in infos.values() if any(c.kind == POOL_FULL for c in info.conditions))}
     return sorted(
         infos.values(), key=lambda info: (info.id in avoid, (info.region, info.zone) == zone, counts[info.id], info.id)

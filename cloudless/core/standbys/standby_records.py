@@ -15,24 +15,23 @@ from cloudless.core.model import RetiredStandby, SwitchKind, VolumeRecord, Volum
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.standbys.groups import VolumeGroup
 from cloudless.core.standbys.standby_choice import check_pool, is_disk_gone
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, find_record, list_records, record_unchanged
 from cloudless.core.volumes.standby_state import find_switch
 from cloudless.core.volumes.volume_lookup import find_volume
 
 
 def list_standbys(view: View) -> list[VolumeStandby]:
-    records = (entry.record for _, entry in sorted(view.entries_of(VolumeStandby).items()))
-    return [record for record in records if isinstance(record, VolumeStandby)]
+    return list_records(view, VolumeStandby)
 
 
 def build_current_standby(view: View, record: VolumeRecord) -> VolumeStandby:
     """Return the stored standby of a volume's current directory, or a new record without a node."""
-    entry = view.entries_of(VolumeStandby).get((record.namespace, record.name))
-    if entry is None or not isinstance(entry.record, VolumeStandby):
+    standby = find_record(view, VolumeStandby, record.namespace, record.name)
+    if standby is None:
         return VolumeStandby(namespace=record.namespace, name=record.name, source_id=record.id)
-    if entry.record.source_id == record.id:
-        return entry.record
-    return replace(retire(entry.record, keep=is_only_data(view, entry.record.source_id)), source_id=record.id)
+    if standby.source_id == record.id:
+        return standby
+    return replace(retire(standby, keep=is_only_data(view, standby.source_id)), source_id=record.id)
 
 
 def retire(standby: VolumeStandby, *, keep: bool = False) -> VolumeStandby:
@@ -135,7 +134,7 @@ def write_standbys(view: View, standbys: Iterable[VolumeStandby], reason: str) -
         namespace, name = standby.namespace, standby.name
         volume = find_volume(view, namespace, name)
         preconditions.append(Precondition(keys.volume(namespace, name), volume.mod_revision if volume else 0))
-        preconditions.append(build_standby_precondition(view, namespace, name))
+        preconditions.append(record_unchanged(view, keys.volume_standby(namespace, name)))
         if standby.source_id or standby.retired:
             puts.append(PutRecord(keys.volume_standby(namespace, name), standby))
         else:
@@ -143,11 +142,6 @@ def write_standbys(view: View, standbys: Iterable[VolumeStandby], reason: str) -
     return Change(
         puts=tuple(puts), deletes=tuple(deletes), preconditions=tuple(preconditions), reason=reason, routine=True
     )
-
-
-def build_standby_precondition(view: View, namespace: str, name: str) -> Precondition:
-    entry = view.entries_of(VolumeStandby).get((namespace, name))
-    return Precondition(keys.volume_standby(namespace, name), entry.mod_revision if entry is not None else 0)
 
 
 def _assign(standby: VolumeStandby, node_id: str, agent_id: str) -> VolumeStandby:

@@ -34,7 +34,7 @@ def list_active_switches(view: View) -> list[VolumeGroup]:
     switches: dict[tuple[str, str], list[StoredVolume]] = {}
     for _, entry in sorted(view.entries_of(VolumeRecord).items()):
         record = entry.record
-        if isinstance(record, VolumeRecord) and (switch := find_switch(record)) is not None:
+        if (switch := find_switch(record)) is not None:
             switches.setdefault((record.namespace, switch.order), []).append(StoredVolume(record, entry.mod_revision))
     return [VolumeGroup(tuple(volumes)) for volumes in switches.values()]
 
@@ -155,7 +155,7 @@ def _move_backups(view: View, group: VolumeGroup) -> Change:
     new_ids = {record.id: get_switch(record).id for record in group.records}
     puts, preconditions = [], []
     for _, entry in sorted(view.entries_of(BackupRepository).items()):
-        if isinstance(entry.record, BackupRepository) and entry.record.volume_id in new_ids:
+        if entry.record.volume_id in new_ids:
             puts.append(PutRecord(entry.key, replace(entry.record, volume_id=new_ids[entry.record.volume_id])))
             preconditions.append(Precondition(entry.key, entry.mod_revision))
     return Change(puts=tuple(puts), preconditions=tuple(preconditions))

@@ -10,6 +10,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
+from cloudless.core import keys
 from cloudless.core.model import (
     HOSTNAME_LABEL,
     NODE_LABEL,
@@ -36,6 +37,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.model.node import REBOOT_LABEL
 from cloudless.core.model.node_condition import RUNTIME_FAILURES
+from cloudless.core.plan import Precondition
 from cloudless.core.state.store_events import R, StoredEntry
 from cloudless.core.tasks.state_transitions import is_final
 
@@ -275,6 +277,24 @@ def list_records(view: View, record_class: type[R]) -> list[R]:
     """Return all records of one kind, sorted by their key components."""
     entries = view.entries_of(record_class)
     return [entries[parts].record for parts in sorted(entries)]
+
+
+def revision_of(view: View, key: str) -> int:
+    """Return the mod revision of the record at `key`, or 0 if it does not exist. `View.entries_of` limits the kinds."""
+    parsed = keys.parse(key)
+    entry = view.entries_of(parsed.kind.declaration.record_class).get(parsed.parts) if parsed else None
+    return entry.mod_revision if entry else 0
+
+
+def record_unchanged(view: View, key: str) -> Precondition:
+    """Return the precondition that the record at `key` is still as in `view`, or still absent. See `revision_of`."""
+    return Precondition(key, revision_of(view, key))
+
+
+def workload_unchanged(view: View, namespace: str, name: str) -> Precondition:
+    """Return the precondition that a workload is still as in `view`, or still absent."""
+    existing = view.workloads.get((namespace, name))
+    return Precondition(keys.workload(namespace, name), existing.mod_revision if existing is not None else 0)
 
 
 def find_runtime_failure(view: View, task: Task) -> NodeCondition | None:

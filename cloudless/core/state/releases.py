@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from cloudless.core import feature_gates
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL
 from cloudless.core.model import ComposeProjectRecord, ReleaseRecord, ReleaseSummary, WorkloadRecord
-from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.core.state.cluster_view import View, feature_level_of, find_record, list_records
 from cloudless.core.versions import has_reached
 
 
@@ -23,25 +23,22 @@ def is_compose_service(record: WorkloadRecord) -> bool:
 
 
 def find_project(view: View, namespace: str) -> ComposeProjectRecord | None:
-    entry = view.entries_of(ComposeProjectRecord).get((namespace,))
-    record = entry.record if entry is not None else None
-    return record if isinstance(record, ComposeProjectRecord) and record.releases else None
+    project = find_record(view, ComposeProjectRecord, namespace)
+    return project if project is not None and project.releases else None
 
 
 def list_projects(view: View) -> list[ComposeProjectRecord]:
-    projects = (find_project(view, namespace) for (namespace,) in sorted(view.entries_of(ComposeProjectRecord)))
-    return [project for project in projects if project is not None]
+    return [project for project in list_records(view, ComposeProjectRecord) if project.releases]
 
 
 def find_release(view: View, namespace: str, number: int) -> ReleaseRecord | None:
-    entry = view.entries_of(ReleaseRecord).get((namespace, str(number)))
-    return entry.record if entry is not None and isinstance(entry.record, ReleaseRecord) else None
+    return find_record(view, ReleaseRecord, namespace, str(number))
 
 
 def list_released_services(view: View, namespace: str = "") -> Iterator[WorkloadRecord]:
     """Yield the services of every stored release. An empty `namespace` selects all namespaces."""
     for entry in view.entries_of(ReleaseRecord).values():
-        if isinstance(entry.record, ReleaseRecord) and namespace in ("", entry.record.namespace):
+        if namespace in ("", entry.record.namespace):
             yield from entry.record.services
 
 

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import TypeVar
 
 from cloudless.core import keys
-from cloudless.core.keys import Kind
 from cloudless.core.model import (
     BackupPolicy,
     BackupRepository,
@@ -16,13 +14,12 @@ from cloudless.core.model import (
     VolumeRecord,
     VolumeSnapshot,
 )
-from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import View
+from cloudless.core.plan import Change, PutRecord
+from cloudless.core.state.cluster_view import View, find_record, list_records
+from cloudless.core.state.cluster_view import record_unchanged as record_unchanged
 from cloudless.core.volume_backups.storage_nodes import LOCATION_PREFIX, StorageNode, find_node
 from cloudless.core.volumes.restore_state import find_restore
 from cloudless.errors import NotFound
-
-R = TypeVar("R")
 
 
 def is_paused(view: View) -> bool:
@@ -30,11 +27,11 @@ def is_paused(view: View) -> bool:
 
 
 def find_recovery_key(view: View) -> RecoveryKeyRecord | None:
-    return _find(view, Kind.RECOVERY_KEY, RecoveryKeyRecord)
+    return find_record(view, RecoveryKeyRecord)
 
 
 def find_target(view: View, name: str) -> BackupTargetRecord | None:
-    return _find(view, Kind.BACKUP_TARGET, BackupTargetRecord, name)
+    return find_record(view, BackupTargetRecord, name)
 
 
 def get_target(view: View, name: str) -> BackupTargetRecord:
@@ -47,17 +44,17 @@ def get_target(view: View, name: str) -> BackupTargetRecord:
 
 def list_targets(view: View) -> list[BackupTargetRecord]:
     """Return the targets, oldest first. The first target is the default."""
-    return sorted(_list(view, Kind.BACKUP_TARGET, BackupTargetRecord), key=lambda target: target.created_at_ms)
+    return sorted(list_records(view, BackupTargetRecord), key=lambda target: target.created_at_ms)
 
 
 def list_policies(view: View) -> list[BackupPolicy]:
-    return [_inherit_settings(view, policy) for policy in _list(view, Kind.BACKUP_POLICY, BackupPolicy)]
+    return [_inherit_settings(view, policy) for policy in list_records(view, BackupPolicy)]
 
 
 def resolve_policy(view: View, namespace: str, volume: str) -> BackupPolicy:
     """Return the most specific policy for a volume name, or a disabled policy with the default settings."""
     for scope in ((namespace, volume), (namespace, ""), ("", "")):
-        if (policy := _find(view, Kind.BACKUP_POLICY, BackupPolicy, *scope)) is not None:
+        if (policy := find_record(view, BackupPolicy, *scope)) is not None:
             return _inherit_settings(view, policy)
     return BackupPolicy()
 
@@ -70,14 +67,14 @@ def _inherit_settings(view: View, policy: BackupPolicy) -> BackupPolicy:
 
 
 def find_repository(view: View, namespace: str, repository_id: str) -> BackupRepository | None:
-    return _find(view, Kind.BACKUP_REPOSITORY, BackupRepository, namespace, repository_id)
+    return find_record(view, BackupRepository, namespace, repository_id)
 
 
 def list_repositories(view: View, namespace: str = "", volume: str = "") -> list[BackupRepository]:
     """Return the repositories of a volume name, including earlier volumes. An empty argument matches everything."""
     return [
         repository
-        for repository in _list(view, Kind.BACKUP_REPOSITORY, BackupRepository)
+        for repository in list_records(view, BackupRepository)
         if namespace in ("", repository.namespace) and volume in ("", repository.volume)
     ]
 
@@ -91,12 +88,12 @@ def index_repositories(view: View) -> dict[tuple[str, str], list[BackupRepositor
 
 
 def list_volumes_with_data(view: View) -> list[VolumeRecord]:
-    return [volume for volume in _list(view, Kind.VOLUME, VolumeRecord) if volume.node_id]
+    return [volume for volume in list_records(view, VolumeRecord) if volume.node_id]
 
 
 def find_source_volume(view: View, repository: BackupRepository) -> VolumeRecord | None:
     """Return the volume that a repository backs up, or None if the volume was deleted, released or replaced."""
-    volume = _find(view, Kind.VOLUME, VolumeRecord, repository.namespace, repository.volume)
+    volume = find_record(view, VolumeRecord, repository.namespace, repository.volume)
     return volume if volume is not None and volume.node_id and volume.id == repository.volume_id else None
 
 
@@ -129,7 +126,7 @@ def list_restore_sources(view: View) -> set[tuple[str, str]]:
     """Return the namespace and ID of each repository that an active restore reads."""
     return {
         (volume.namespace, restore.source.repository_id)
-        for volume in _list(view, Kind.VOLUME, VolumeRecord)
+        for volume in list_records(view, VolumeRecord)
         if (restore := find_restore(volume)) is not None
     }
 
@@ -142,24 +139,7 @@ def repository_key(repository: BackupRepository) -> str:
     return keys.backup_repository(repository.namespace, repository.id)
 
 
-def record_unchanged(view: View, key: str) -> Precondition:
-    """Return the precondition that a volume or backup record is still the same as in `view`."""
-    parsed = keys.parse(key)
-    entry = view.entries_of(parsed.kind.declaration.record_class).get(parsed.parts) if parsed is not None else None
-    return Precondition(key, entry.mod_revision if entry is not None else 0)
-
-
 def plan_repository_update(view: View, repositories: Iterable[BackupRepository], reason: str) -> Change:
     """Return a change that stores the records unless one of them has changed since `view`."""
     puts = tuple(PutRecord(repository_key(repository), repository) for repository in repositories)
     return Change(puts=puts, preconditions=tuple(record_unchanged(view, put.key) for put in puts), reason=reason)
-
-
-def _find(view: View, kind: Kind, record_class: type[R], *parts: str) -> R | None:
-    entry = view.entries_of(kind.declaration.record_class).get(parts)
-    return entry.record if entry is not None and isinstance(entry.record, record_class) else None
-
-
-def _list(view: View, kind: Kind, record_class: type[R]) -> list[R]:
-    records = (entry.record for _, entry in sorted(view.entries_of(kind.declaration.record_class).items()))
-    return [record for record in records if isinstance(record, record_class)]

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from cloudless.core import keys
 from cloudless.core.model import BackupAttempt, BackupPolicy, BackupRepository
 from cloudless.core.plan import Change
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.volume_backups import catalog, placement, schedule
 from cloudless.core.volume_backups.attempts import record_interruption
 from cloudless.core.volume_backups.catalog import repository_key
@@ -93,14 +93,14 @@ def plan_repository_write(view: View, repository: BackupRepository, reason: str)
     """Store a record that may be new, unless its volume or target has changed."""
     change = catalog.plan_repository_update(view, [repository], reason)
     guarded = (keys.volume(repository.namespace, repository.volume), keys.backup_target(repository.target))
-    guards = (catalog.record_unchanged(view, key) for key in guarded)
+    guards = (record_unchanged(view, key) for key in guarded)
     return replace(change, preconditions=(*change.preconditions, *guards))
 
 
 def plan_record_removal(view: View, repository: BackupRepository) -> Change:
     key = repository_key(repository)
     reason = f"remove repository {repository.id} of volume {repository.volume}"
-    return Change(deletes=(key,), preconditions=(catalog.record_unchanged(view, key),), reason=reason)
+    return Change(deletes=(key,), preconditions=(record_unchanged(view, key),), reason=reason)
 
 
 def _is_abandoned(view: View, repository: BackupRepository) -> bool:

@@ -64,8 +64,7 @@ def list_stored_volumes(view: View, namespace: str) -> Iterator[StoredVolume]:
     """Yield the volume records of a namespace, sorted by name."""
     stored = view.entries_of(VolumeRecord)
     for key in sorted(key for key in stored if key[0] == namespace):
-        if isinstance(record := stored[key].record, VolumeRecord):
-            yield StoredVolume(record, stored[key].mod_revision)
+        yield StoredVolume(stored[key].record, stored[key].mod_revision)
 
 
 def list_placed_volumes(view: View, namespace: str, group: ClaimGroup) -> list[StoredVolume]:

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator
 
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.core.model import NamespaceRecord, VolumeProtection, WorkloadMode, WorkloadRecord
-from cloudless.core.state.cluster_view import Node, View
+from cloudless.core.state.cluster_view import Node, View, list_records
 from cloudless.core.tasks.node_features import PROTECT_VOLUMES
 from cloudless.core.volumes.names import parse_name
 
@@ -15,8 +15,7 @@ COORDINATORS_MIN = 3
 
 
 def map_protected_namespaces(view: View) -> dict[str, NamespaceRecord]:
-    records = (entry.record for _, entry in sorted(view.entries_of(NamespaceRecord).items()))
-    return {record.name: record for record in records if isinstance(record, NamespaceRecord) and record.protected_at_ms}
+    return {record.name: record for record in list_records(view, NamespaceRecord) if record.protected_at_ms}
 
 
 def find_inherited_protection(view: View, namespace: str, names: Collection[str]) -> VolumeProtection | None:

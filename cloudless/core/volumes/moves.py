@@ -56,7 +56,7 @@ def find_active_moves(view: View) -> dict[str, list[StoredVolume]]:
     moves: dict[str, list[StoredVolume]] = {}
     for _, stored in sorted(view.entries_of(VolumeRecord).items()):
         record = stored.record
-        if isinstance(record, VolumeRecord) and (move := find_move(record)) is not None:
+        if (move := find_move(record)) is not None:
             moves.setdefault(move.order, []).append(StoredVolume(record, stored.mod_revision))
     return moves
 
@@ -162,7 +162,7 @@ def switch_to_copies(view: View, volumes: Sequence[StoredVolume]) -> Change:
         to_delete[record.id] = record.node_id
         for _, entry in sorted(view.entries_of(BackupRepository).items()):  # the backups follow the volume
             backups = entry.record
-            if isinstance(backups, BackupRepository) and backups.volume_id == record.id:
+            if backups.volume_id == record.id:
                 puts.append(PutRecord(entry.key, replace(backups, volume_id=moved.id)))
                 preconditions.append(Precondition(entry.key, entry.mod_revision))
     # The target node's agent and its list of volumes must not change before the commit.

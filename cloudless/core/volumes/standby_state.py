@@ -14,7 +14,7 @@ from cloudless.core.model import (
     VolumeStandby,
     VolumeSwitch,
 )
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, find_record
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import Conflict
@@ -28,10 +28,8 @@ _ACTIVITIES = {
 
 def find_standby(view: View, record: VolumeRecord) -> VolumeStandby | None:
     """Return the standby of a volume's current directory. The standby of an earlier directory is never returned."""
-    stored = view.entries_of(VolumeStandby).get((record.namespace, record.name))
-    if stored is None or not isinstance(stored.record, VolumeStandby) or stored.record.source_id != record.id:
-        return None
-    return stored.record
+    standby = find_record(view, VolumeStandby, record.namespace, record.name)
+    return standby if standby is not None and standby.source_id == record.id else None
 
 
 def find_switch(record: VolumeRecord) -> VolumeSwitch | None:

@@ -48,15 +48,14 @@ def list_volumes(view: View) -> list[VolumeStatus]:
     records: dict[str, VolumeRecord] = {}
     arriving: set[str] = set()
     for entry in view.entries_of(VolumeRecord).values():
-        if isinstance(entry.record, VolumeRecord):
-            recorded.append(describe_volume(view, entry.record, entry.mod_revision))
-            records[entry.record.id] = entry.record
-            if (move := find_move(entry.record)) is not None:
-                arriving.add(move.id)
-            if (restore := find_restore(entry.record)) is not None:
-                arriving.add(restore.id)
-            if (switch := find_switch(entry.record)) is not None and switch.id != entry.record.id:
-                arriving.add(switch.id)
+        recorded.append(describe_volume(view, entry.record, entry.mod_revision))
+        records[entry.record.id] = entry.record
+        if (move := find_move(entry.record)) is not None:
+            arriving.add(move.id)
+        if (restore := find_restore(entry.record)) is not None:
+            arriving.add(restore.id)
+        if (switch := find_switch(entry.record)) is not None and switch.id != entry.record.id:
+            arriving.add(switch.id)
     copies = [
         _describe_copy(view, copy)
         for copy in list_copies(view)

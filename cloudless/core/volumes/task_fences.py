@@ -35,7 +35,6 @@ def plan_fence_updates(view: View) -> tuple[Change, ...]:
     volumes = {
         entry.record.id: StoredVolume(entry.record, entry.mod_revision)
         for entry in view.entries_of(VolumeRecord).values()
-        if isinstance(entry.record, VolumeRecord)
     }
     changes = []
     for node_id in sorted({volume.record.node_id for volume in volumes.values()}):

@@ -29,15 +29,12 @@ class StoredVolume:
 def find_volume(view: View, namespace: str, name: str) -> StoredVolume | None:
     """Return a volume's record, or None if the record does not exist."""
     stored = view.entries_of(VolumeRecord).get((namespace, name))
-    if stored is None or not isinstance(stored.record, VolumeRecord):
-        return None
-    return StoredVolume(stored.record, stored.mod_revision)
+    return StoredVolume(stored.record, stored.mod_revision) if stored is not None else None
 
 
 def uses_standbys(view: View) -> bool:
     """Return whether any volume is protected or has an unacknowledged failover."""
-    records = (entry.record for entry in view.entries_of(VolumeRecord).values())
-    return any(isinstance(record, VolumeRecord) and (record.protection or record.failovers) for record in records)
+    return any(entry.record.protection or entry.record.failovers for entry in view.entries_of(VolumeRecord).values())
 
 
 def find_move(record: VolumeRecord) -> VolumeMove | None:
@@ -54,7 +51,7 @@ def find_blocking_move(record: VolumeRecord) -> VolumeMove | None:
 def is_handing_over(view: View, node_id: str) -> bool:
     """Return whether a protected volume is being moved off a node."""
     records = (entry.record for entry in view.entries_of(VolumeRecord).values())
-    moves = (find_move(record) for record in records if isinstance(record, VolumeRecord) and record.node_id == node_id)
+    moves = (find_move(record) for record in records if record.node_id == node_id)
     return any(move is not None and move.incremental for move in moves)
 
 

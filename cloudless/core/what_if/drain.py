@@ -15,8 +15,8 @@ from cloudless.core.model import TaskDesired, VolumeRecord, WorkloadMode
 from cloudless.core.orchestration.condition_evictions import has_unmanaged_data
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.standbys.drain_moves import is_draining, plan_drain_move
-from cloudless.core.standbys.groups import list_protected_groups, list_volume_records
-from cloudless.core.state.cluster_view import Task, View
+from cloudless.core.standbys.groups import list_protected_groups
+from cloudless.core.state.cluster_view import Task, View, list_records
 from cloudless.core.volumes.moves import find_active_moves, switch_to_copies
 from cloudless.core.volumes.names import IMAGE_VOLUME
 from cloudless.core.what_if.dry_run import DryRun
@@ -109,7 +109,7 @@ def predict_drain(view: View, node_id: str, now_ms: int, *, has_deadline: bool =
     stopped = [task for task in tasks if task.outcome != STAYS]
     moved = [view.tasks[task.task_id] for task in tasks if task.outcome == MOVES]
     interrupted = run.interrupted & {(task.desired.namespace, task.desired.workload) for task in moved}
-    volumes = (record for record in list_volume_records(view) if record.node_id == node_id)
+    volumes = (record for record in list_records(view, VolumeRecord) if record.node_id == node_id)
     return DrainReport(
         tasks=tuple(sorted(tasks, key=lambda task: (task.namespace, task.workload, task.slot, task.task_id))),
         volumes=tuple(_describe_volume(run, record) for record in volumes),
@@ -149,7 +149,7 @@ def _describe_task(run: _DrainRun, task: TaskDesired) -> TaskOutcome:
 
 def _explain_obstacle(run: _DrainRun, task: TaskDesired) -> str:
     volume_ids = {volume_id for mount, volume_id in task.volume_ids.items() if mount != IMAGE_VOLUME}
-    for record in list_volume_records(run.view) if volume_ids else ():
+    for record in list_records(run.view, VolumeRecord) if volume_ids else ():
         if record.id in volume_ids and record.node_id == run.node_id:
             return f"volume {record.name} stays on node {run.node_id}"
     plan = run.plans[task.namespace, task.workload]

@@ -21,7 +21,6 @@ from cloudless.core.compose.releases.services import (
     map_released,
 )
 from cloudless.core.compose.releases.status import evaluate_release, interrupt
-from cloudless.core.membership.membership_queries import revision_of
 from cloudless.core.model import (
     ComposeProjectRecord,
     ReleaseKind,
@@ -30,9 +29,9 @@ from cloudless.core.model import (
     ReleaseSummary,
     ServiceChange,
 )
-from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.plan import Change, PutRecord
 from cloudless.core.registry_images.rollbacks import reject_pulls
-from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.core.state.cluster_view import View, feature_level_of, record_unchanged
 from cloudless.core.state.releases import defaults_to_safe_releases, find_project, find_reverted, get_failed_workload
 from cloudless.core.tasks.task_template import same_task_template
 from cloudless.core.versions import has_reached
@@ -62,7 +61,7 @@ class HistoryUpdate:
         return Change(
             puts=(PutRecord(key, self.project),),
             deletes=tuple(keys.release(namespace, number) for number in self.deleted_numbers),
-            preconditions=(Precondition(key, revision_of(view, key)),),
+            preconditions=(record_unchanged(view, key),),
         )
 
 
@@ -203,7 +202,7 @@ def plan_history_deletion(view: View, namespace: str) -> Change | None:
         )
     return Change(
         deletes=(key, *(keys.release(namespace, release.number) for release in project.releases)),
-        preconditions=(Precondition(key, revision_of(view, key)),),
+        preconditions=(record_unchanged(view, key),),
         reason=f"delete the releases in namespace {namespace}",
     )
 

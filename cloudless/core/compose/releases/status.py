@@ -7,15 +7,14 @@ from dataclasses import replace
 from cloudless.core import feature_gates, keys
 from cloudless.core.compose.releases.service_state import Failure, ServiceState, observe_services
 from cloudless.core.compose.releases.services import is_stopped, map_released
-from cloudless.core.membership.membership_queries import revision_of
 from cloudless.core.model import (
     AutoRollbackState,
     ComposeProjectRecord,
     ReleaseStatus,
     ReleaseSummary,
 )
-from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.core.plan import Change, PutRecord
+from cloudless.core.state.cluster_view import View, feature_level_of, record_unchanged
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.versions import has_reached
 from cloudless.core.volumes.claims import list_stored_volumes
@@ -32,7 +31,7 @@ def plan_status_update(view: View, project: ComposeProjectRecord, evaluated: Rel
     key = keys.project(project.namespace)
     return Change(
         puts=(PutRecord(key, replace(project, releases=(*project.releases[:-1], evaluated))),),
-        preconditions=(Precondition(key, revision_of(view, key)),),
+        preconditions=(record_unchanged(view, key),),
         reason=f"release {newest.number} in namespace {project.namespace} is {evaluated.status.value.lower()}",
     )
 

@@ -6,31 +6,29 @@ import hashlib
 
 from cloudless.core import keys
 from cloudless.core.model import CertificateIssuer, IssuedCertificate, OwnCertificate
-from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import View
+from cloudless.core.plan import Change, PutRecord
+from cloudless.core.state.cluster_view import View, find_record, list_records, record_unchanged
 
 INTERNAL = "internal"
 """Identifies the internal CA. An ACME CA is identified by its directory URL or by `account_id`."""
 
+unchanged = record_unchanged
+
 
 def find_issued(view: View, host: str) -> IssuedCertificate | None:
-    entry = view.entries_of(IssuedCertificate).get((host,))
-    return entry.record if entry is not None and isinstance(entry.record, IssuedCertificate) else None
+    return find_record(view, IssuedCertificate, host)
 
 
 def list_issued(view: View) -> list[IssuedCertificate]:
-    records = (entry.record for _, entry in sorted(view.entries_of(IssuedCertificate).items()))
-    return [record for record in records if isinstance(record, IssuedCertificate)]
+    return list_records(view, IssuedCertificate)
 
 
 def list_custom(view: View) -> list[OwnCertificate]:
-    records = (entry.record for _, entry in sorted(view.entries_of(OwnCertificate).items()))
-    return [record for record in records if isinstance(record, OwnCertificate)]
+    return list_records(view, OwnCertificate)
 
 
 def find_issuer(view: View, issuer_id: str) -> CertificateIssuer | None:
-    entry = view.entries_of(CertificateIssuer).get((issuer_id,))
-    return entry.record if entry is not None and isinstance(entry.record, CertificateIssuer) else None
+    return find_record(view, CertificateIssuer, issuer_id)
 
 
 def account_id(directory: str) -> str:
@@ -52,13 +50,6 @@ def key_of(record: IssuedCertificate | OwnCertificate | CertificateIssuer) -> st
             return keys.certificate_issuer(record.id)
 
 
-def unchanged(view: View, key: str) -> Precondition:
-    """Return a transaction precondition that fails if the record at `key` was modified after `view` was read."""
-    parsed = keys.parse(key)
-    entry = view.entries_of(parsed.kind.declaration.record_class).get(parsed.parts) if parsed is not None else None
-    return Precondition(key, entry.mod_revision if entry is not None else 0)
-
-
 def plan_put(view: View, record: IssuedCertificate | OwnCertificate | CertificateIssuer, reason: str) -> Change:
     key = key_of(record)
-    return Change(puts=(PutRecord(key, record),), preconditions=(unchanged(view, key),), reason=reason)
+    return Change(puts=(PutRecord(key, record),), preconditions=(record_unchanged(view, key),), reason=reason)

@@ -8,14 +8,14 @@ from datetime import UTC, datetime
 
 from cloudless.core import keys
 from cloudless.core.model import CertificateChain, ClaimsMark, IssuedCertificate, OwnCertificate
-from cloudless.core.network.certificates.certificate_catalog import find_issued, list_custom, plan_put, unchanged
+from cloudless.core.network.certificates.certificate_catalog import find_issued, list_custom, plan_put
 from cloudless.core.network.certificates.clock_skew import is_not_yet_valid
 from cloudless.core.network.certificates.issuance import MINUTE_MS, allowed_from_ms, request_renewal
 from cloudless.core.network.certificates.status import REPUBLISH_HINT, find_order_blocker
 from cloudless.core.network.certificates.tls_hosts import TlsHost, map_tls_hosts
 from cloudless.core.network.console.publication import CONSOLE_NAMESPACE, list_reserved_hosts
 from cloudless.core.plan import Change, PutRecord
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.text.urls import wildcard_of
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
@@ -80,13 +80,13 @@ def plan_storing(view: View, record: OwnCertificate) -> Change | None:
     return replace(
         change,
         puts=(*change.puts, PutRecord(keys.CLAIMS, ClaimsMark())),
-        preconditions=(*change.preconditions, unchanged(view, keys.CLAIMS)),
+        preconditions=(*change.preconditions, record_unchanged(view, keys.CLAIMS)),
     )
 
 
 def plan_deletion(view: View, namespace: str, name: str) -> Change:
     """Return the change that deletes a custom certificate. Raises NotFound."""
-    condition = unchanged(view, keys.own_certificate(namespace, name))
+    condition = record_unchanged(view, keys.own_certificate(namespace, name))
     if not condition.mod_revision:
         hint = (
             f"{_LIST_HINT}; certificates from ACME or the internal CA are deleted automatically some time after "

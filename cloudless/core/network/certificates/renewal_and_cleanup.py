@@ -12,14 +12,13 @@ from cloudless.core.network.certificates.certificate_catalog import (
     key_of,
     list_issued,
     plan_put,
-    unchanged,
 )
 from cloudless.core.network.certificates.clock_skew import correct_future_timestamps
 from cloudless.core.network.certificates.issuance import DAY_MS, next_try_ms, order_at
 from cloudless.core.network.certificates.status import find_order_blocker
 from cloudless.core.network.certificates.tls_hosts import TlsHost
 from cloudless.core.plan import Change
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, record_unchanged
 
 ACME_RETENTION_MS = 30 * DAY_MS
 """Retention period of an unused ACME certificate.
@@ -80,5 +79,5 @@ def _plan_cleanup(view: View, record: IssuedCertificate, issuer: str, now_ms: in
     )
     if not issuer and now_ms - updated.unused_since_ms >= retention_ms:
         key, reason = key_of(record), f"delete the certificate for host {record.host} because it is no longer in use"
-        return Change(deletes=(key,), preconditions=(unchanged(view, key),), reason=reason)
+        return Change(deletes=(key,), preconditions=(record_unchanged(view, key),), reason=reason)
     return plan_put(view, updated, f"clean up the certificate record of {record.host}") if updated != record else None

@@ -14,10 +14,9 @@ from cloudless.core import keys
 from cloudless.core.discovery.addresses import join_address
 from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.core.model import ConsoleNode
-from cloudless.core.network.certificates.certificate_catalog import unchanged
 from cloudless.core.network.console.publication import find_active_identity, find_published_console, list_console_nodes
 from cloudless.core.plan import Change, PutRecord
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, record_unchanged
 
 
 class Candidate(NamedTuple):
@@ -68,7 +67,7 @@ def plan_hosts(view: View, members: Collection[str], verified: Collection[Consol
         return None
     return Change(
         puts=(PutRecord(keys.PUBLISHED_CONSOLE, updated),),
-        preconditions=(unchanged(view, keys.PUBLISHED_CONSOLE),),
+        preconditions=(record_unchanged(view, keys.PUBLISHED_CONSOLE),),
         reason="update the hosts that serve the console",
     )
 

@@ -19,7 +19,7 @@ HTTPS_PORT = 443
 
 def find_published_console(view: View) -> PublishedConsole | None:
     entry = view.entries_of(PublishedConsole).get(())
-    return entry.record if entry is not None and isinstance(entry.record, PublishedConsole) else None
+    return entry.record if entry is not None else None
 
 
 def find_console_origin(view: View) -> str:

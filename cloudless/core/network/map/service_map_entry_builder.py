@@ -242,11 +242,7 @@ def _find_unpromoted_rollout(view: View, record: WorkloadRecord) -> RolloutRecor
     """
     entry = view.entries_of(RolloutRecord).get((record.namespace, record.name))
     rollout = entry.record if entry and record.spec.rollout.strategy is RolloutStrategy.BLUE_GREEN else None
-    return (
-        rollout
-        if isinstance(rollout, RolloutRecord) and rollout.workload_uid == record.uid and not rollout.promoted
-        else None
-    )
+    return rollout if rollout is not None and rollout.workload_uid == record.uid and not rollout.promoted else None
 
 
 def _derive_task(view: View, task_id: str) -> MapEntry:

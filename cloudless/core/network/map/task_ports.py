@@ -24,7 +24,7 @@ def list_earlier_route_ports(view: View, record: WorkloadRecord) -> list[Earlier
     entries = []
     for generation in record.history if record.spec.service.routes else ():
         stored = view.entries_of(RevisionRecord).get((record.namespace, record.name, str(generation)))
-        if stored is not None and isinstance(stored.record, RevisionRecord):
+        if stored is not None:
             names = match_route_ports(record.spec, stored.record.spec)
             entries.append(EarlierRoutePorts(generation=generation, names=names))
     return entries if any(entry.names for entry in entries) else []

@@ -128,7 +128,7 @@ def _reserve_other_restores(view: View, capacity: FreeCapacity) -> Counter[str]:
     """Account for the tasks that will follow other restores to a new node. Return each node's number of restores."""
     incoming: dict[tuple[str, str], list[str]] = {}
     for (namespace, name), entry in sorted(view.entries_of(VolumeRecord).items()):
-        if not isinstance(entry.record, VolumeRecord) or (restore := find_restore(entry.record)) is None:
+        if (restore := find_restore(entry.record)) is None:
             continue
         if restore.node_id in capacity.nodes and restore.agent_id != entry.record.agent_id:
             incoming.setdefault((restore.node_id, namespace), []).append(name)

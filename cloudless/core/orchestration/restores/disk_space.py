@@ -25,7 +25,7 @@ def estimate_missing_bytes(
     needed_bytes += sum(_estimate_size(view, record) for record in related if record.name not in sources)
     remaining = dict(free_bytes)
     for entry in view.entries_of(VolumeRecord).values():
-        restore = find_restore(entry.record) if isinstance(entry.record, VolumeRecord) else None
+        restore = find_restore(entry.record)
         if restore is not None and restore.node_id in remaining:
             remaining[restore.node_id] -= restore.source.size_bytes - restore.restored_bytes
     return {node_id: max(0, needed_bytes - remaining_bytes) for node_id, remaining_bytes in remaining.items()}

@@ -12,10 +12,9 @@ from cloudless.core.orchestration.restores.destination import list_related_volum
 from cloudless.core.orchestration.restores.steps import abort_restore, find_active_restores, write_records
 from cloudless.core.orchestration.volumes.colocation import find_dependent_workloads
 from cloudless.core.plan import Change
-from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.core.state.cluster_view import View, feature_level_of, record_unchanged
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.versions import has_reached
-from cloudless.core.volume_backups.catalog import record_unchanged
 from cloudless.core.volumes.network_drive_volumes import find_drive_volume
 from cloudless.core.volumes.restore_state import (
     find_restore,

@@ -45,7 +45,7 @@ def find_active_restores(view: View) -> dict[tuple[str, str], list[StoredVolume]
     restores: dict[tuple[str, str], list[StoredVolume]] = {}
     for _, stored in sorted(view.entries_of(VolumeRecord).items()):
         record = stored.record
-        if isinstance(record, VolumeRecord) and (restore := find_restore(record)) is not None:
+        if (restore := find_restore(record)) is not None:
             restores.setdefault((record.namespace, restore.order), []).append(StoredVolume(record, stored.mod_revision))
     return restores
 

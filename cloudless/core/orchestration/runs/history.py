@@ -17,7 +17,7 @@ from cloudless.core.orchestration.runs.status import (
     find_rolled_back_step,
 )
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import View, Workload
+from cloudless.core.state.cluster_view import View, Workload, record_unchanged
 
 HISTORY_MAX = 20
 CONCURRENT_RUNS_MAX = 10
@@ -36,13 +36,12 @@ def update_run(history: RunHistory, updated: Run) -> RunHistory:
 def store_history(view: View, workload: Workload, history: RunHistory, change: Change) -> Change:
     """Extend a change so that it also stores the history. Old entries are dropped unless a decision depends on them."""
     ref = history.namespace, history.workload
-    existing = view.entries_of(RunHistory).get(ref)
     steps = find_current_step(history, workload.record), find_rolled_back_step(history, workload.record)
     kept = (*history.runs[-HISTORY_MAX:], find_last_result(history), find_first_unsuccessful(history), *steps)
     runs = tuple(run for run in history.runs if run.active or run in kept)
     preconditions = (
         *change.preconditions,
-        Precondition(keys.runs(*ref), existing.mod_revision if existing is not None else 0),
+        record_unchanged(view, keys.runs(*ref)),
         Precondition(keys.workload(*ref), workload.mod_revision),
     )
     put = PutRecord(keys.runs(*ref), replace(history, runs=runs))

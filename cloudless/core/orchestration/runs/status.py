@@ -10,7 +10,7 @@ from cloudless.core.orchestration.node_downtime import REMOVED_S, node_downtime_
 from cloudless.core.orchestration.revisions import SpecChange, find_revision
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.reason_codes import ReasonCode
-from cloudless.core.state.cluster_view import Task, View
+from cloudless.core.state.cluster_view import Task, View, find_record
 from cloudless.core.state.releases import is_compose_service
 from cloudless.core.tasks.task_template import same_task_template
 
@@ -22,9 +22,9 @@ def uses_runs(view: View, record: WorkloadRecord) -> bool:
 
 def read_history(view: View, record: WorkloadRecord) -> RunHistory:
     """Return the workload's stored run history, or an empty history."""
-    stored = view.entries_of(RunHistory).get((record.namespace, record.name))
-    if stored is not None and isinstance(stored.record, RunHistory) and stored.record.workload_uid == record.uid:
-        return stored.record
+    history = find_record(view, RunHistory, record.namespace, record.name)
+    if history is not None and history.workload_uid == record.uid:
+        return history
     return RunHistory(namespace=record.namespace, workload=record.name, workload_uid=record.uid)
 
 

@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from cloudless.core import keys
 from cloudless.core.model import WorkloadRecord
-from cloudless.core.plan import Change, Precondition
-from cloudless.core.state.cluster_view import View
+from cloudless.core.plan import Change
+from cloudless.core.state.cluster_view import View, workload_unchanged
 from cloudless.errors import InvalidSpec, Problem
 
 Ref = tuple[str, str]
@@ -43,7 +42,7 @@ def guard_against_cycles(
             )
     if problems:
         raise InvalidSpec(problems)
-    preconditions = tuple(_require_unchanged(view, ref) for ref in sorted(visited - updated.keys()))
+    preconditions = tuple(workload_unchanged(view, *ref) for ref in sorted(visited - updated.keys()))
     return replace(change, preconditions=(*change.preconditions, *preconditions)) if preconditions else change
 
 
@@ -74,8 +73,3 @@ def _find_cycle(came_from: Mapping[Ref, Ref], record: WorkloadRecord) -> list[st
         names.append(ref[1])
         ref = came_from[ref]
     return [start[1], *reversed(names)]
-
-
-def _require_unchanged(view: View, ref: Ref) -> Precondition:
-    existing = view.workloads.get(ref)
-    return Precondition(keys.workload(*ref), existing.mod_revision if existing is not None else 0)

@@ -7,15 +7,14 @@ from __future__ import annotations
 
 from cloudless.core.model import Resources, VolumeStandby
 from cloudless.core.scheduling.free_capacity import FreeCapacity, resources_used_by
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, list_records
 from cloudless.core.volumes.status import find_tasks_using
 from cloudless.core.volumes.volume_lookup import find_volume
 
 
 def list_contested_standby_nodes(view: View, capacity: FreeCapacity) -> tuple[str, ...]:
     """Return the standby nodes of unreachable primaries that lack the resources for all tasks of the primary's node."""
-    records = (entry.record for entry in view.entries_of(VolumeStandby).values())
-    standbys = (record for record in records if isinstance(record, VolumeStandby) and record.snapshot_id)
+    standbys = (standby for standby in list_records(view, VolumeStandby) if standby.snapshot_id)
     return tuple(sorted({standby.node_id for standby in standbys if _is_contested(view, capacity, standby)}))
 
 

@@ -26,11 +26,10 @@ from cloudless.core.model import (
     ComposeProjectRecord,
     ReleaseStatus,
     ReleaseSummary,
-    RunHistory,
 )
 from cloudless.core.orchestration.task_transactions import build_task_id, newest_by_slot
 from cloudless.core.plan import Precondition
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.errors import UserError
 
@@ -156,8 +155,7 @@ def _require_same_tasks(view: View, changed: Iterable[ServiceState]) -> Iterator
     for state in changed:
         ref = state.record.namespace, state.record.name
         if state.record.spec.pre_deploy:
-            runs = view.entries_of(RunHistory).get(ref)
-            yield Precondition(keys.runs(*ref), runs.mod_revision if runs is not None else 0)
+            yield record_unchanged(view, keys.runs(*ref))
         if not state.is_job and not has_writable_volume(state):
             continue
         for task in state.tasks:
