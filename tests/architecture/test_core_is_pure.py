@@ -56,6 +56,30 @@ def test_the_core_is_pure() -> None:
     assert not found, "\n".join(found)
 
 
+def list_deferred_imports(tree: ast.AST) -> set[str]:
+    """Return the project modules that are imported inside a function."""
+    modules = set()
+    for function in ast.walk(tree):
+        for node in ast.walk(function) if isinstance(function, ast.FunctionDef) else ():
+            if isinstance(node, ast.Import):
+                modules.update(alias.name for alias in node.names)
+            elif isinstance(node, ast.ImportFrom):
+                modules.add("." * node.level + (node.module or ""))
+    return {module for module in modules if module.partition(".")[0] in ("cloudless", "")}
+
+
+def test_the_core_imports_no_project_module_inside_a_function() -> None:
+    found = {(name_of(path), module) for path in CORE for module in list_deferred_imports(parsed(path))}
+    # `compose ps` imports this module, and must not load the model (tests/unit/cli/test_loaded_modules.py).
+    assert found == {("cloudless/core/compose/compose_terms.py", "cloudless.core.manifest.declarations")}
+
+
+@pytest.mark.parametrize("statement", ["import cloudless.errors", "from cloudless import errors", "from . import keys"])
+def test_an_import_inside_a_function_is_found(statement: str) -> None:
+    assert list_deferred_imports(ast.parse(f"class C:\n  def f(self):\n    if self: {statement}"))
+    assert not list_deferred_imports(ast.parse(f"{statement}\ndef f(): import zoneinfo"))
+
+
 def test_there_are_core_modules_to_check() -> None:
     assert len(CORE) > 10
 

@@ -67,9 +67,6 @@ class Manifest:
     members: tuple[BackupMember, ...] = ()
     parts: tuple[Part, ...] = ()
 
-    def find_part(self, name: str) -> Part | None:
-        return next((part for part in self.parts if part.name == name), None)
-
     def to_document(self) -> dict[str, Any]:
         """Convert the manifest to JSON-compatible values."""
         members = [{**asdict(member), "peer_urls": list(member.peer_urls)} for member in self.members]

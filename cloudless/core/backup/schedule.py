@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.backup.schedule_and_status_queries import settings_of, status_of
 from cloudless.core.model import BackupSettings, BackupStatus
 from cloudless.core.state import View
@@ -64,7 +65,7 @@ def plan_backup(view: View, now_ms: int, *, last_is_missing: bool = False) -> Ba
 
 def _next_due_time(settings: BackupSettings, status: BackupStatus, created_at_ms: int) -> tuple[int, str]:
     if status.failures_in_a_row:
-        backoff_s = min(RETRY_DELAY_S * 2 ** min(status.failures_in_a_row - 1, 20), settings.interval_s)
+        backoff_s = int(compute_backoff(status.failures_in_a_row, RETRY_DELAY_S, settings.interval_s))
         return status.last_failure_at_ms + backoff_s * 1000, f"the last attempt failed: {status.last_error}"
     if status.last_success_at_ms:
         return status.last_success_at_ms + settings.interval_s * 1000, (

@@ -119,6 +119,6 @@ def _is_field(parts: list[str]) -> bool:
 
 @functools.cache
 def _list_field_paths() -> list[list[str]]:
-    from cloudless.core.manifest.declarations import SECTIONS  # slow to import, and most messages name no field
+    from cloudless.core.manifest.declarations import SECTIONS  # `compose ps` must not load the model
 
     return [field.path.split(".") for fields in SECTIONS.values() for field in fields]

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from cloudless.core import feature_gates
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, list_artifacts
 from cloudless.core.artifacts.references import find_uses, map_uses
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.backup.file_names import BackupName
 from cloudless.core.backup.retention import RetentionPolicy, plan_prune
 from cloudless.core.disaster_recovery.project_changes import has_due_project
@@ -110,7 +111,7 @@ def is_uploading_artifacts(status: StateBackupStatus) -> bool:
 
 
 def _compute_delay_ms(failures: int) -> int:
-    return min(RETRY_DELAY_MS << min(failures - 1, 10), INTERVAL_MS) if failures else INTERVAL_MS
+    return int(compute_backoff(failures, RETRY_DELAY_MS, INTERVAL_MS)) if failures else INTERVAL_MS
 
 
 def is_maintenance_due(status: StateBackupStatus, now_ms: int) -> bool:

@@ -56,10 +56,3 @@ def prune_cache(known: Iterable[KnownCoordinator], now_ms: int) -> tuple[KnownCo
     unexpired = [entry for entry in known if now_ms - entry.confirmed_ms <= AGE_MAX_MS]
     newest = sorted(unexpired, key=lambda entry: (-entry.confirmed_ms, entry.id))[:KNOWN_MAX]
     return tuple(sorted(newest, key=lambda entry: entry.id))
-
-
-def find_retired_addresses(before: Iterable[KnownCoordinator], after: Iterable[KnownCoordinator]) -> frozenset[str]:
-    """Return the addresses of removed coordinators. Addresses that a remaining coordinator uses are excluded."""
-    remaining = tuple(after)
-    ids, addresses = {entry.id for entry in remaining}, {entry.address for entry in remaining}
-    return frozenset(entry.address for entry in before if entry.id not in ids and entry.address not in addresses)

@@ -100,7 +100,7 @@ def has_older_defaults(record: WorkloadRecord, level: str) -> bool:
     """Return whether feature level `level` has newer default settings than those stored for the workload."""
     older = any(
         has_reached(level, changed_at) and not has_reached(record.defaults_level, changed_at)
-        for changed_at in (feature_gates.MANIFEST_DEFAULTS, "0.3")
+        for changed_at in (feature_gates.MANIFEST_DEFAULTS, feature_gates.SERVICE_NETWORK)
     )
     return older or record.spec.gives_gpus != _gives_gpus(record.spec, None, level, renew=True)
 
@@ -129,7 +129,7 @@ def _check_feature_level(spec: WorkloadSpec, level: str) -> None:
 
 def _gives_gpus(spec: WorkloadSpec, existing: WorkloadRecord | None, level: str, *, renew: bool) -> bool:
     counted = existing is not None and existing.spec.requests.gpus > 0 and not existing.spec.gives_gpus
-    return spec.requests.gpus > 0 and has_reached(level, "0.3") and (renew or not counted)
+    return spec.requests.gpus > 0 and has_reached(level, feature_gates.TASK_GPUS) and (renew or not counted)
 
 
 def _has_no_user(spec: WorkloadSpec) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
+from cloudless.core.cron import parse_cron, parse_time_zone
 from cloudless.core.model import Limits, PreDeployStep, RestartCondition, SecurityContext, WorkloadMode, WorkloadSpec
 from cloudless.core.tasks.image_name import find_image_name_error
 from cloudless.core.text.field_reader import Fields
@@ -12,14 +13,10 @@ from cloudless.errors import UserError
 
 
 def read_cron(fields: Fields, name: str) -> str:
-    from cloudless.core.cron import parse_cron
-
     return _read_validated(fields, name, parse_cron)
 
 
 def read_time_zone(fields: Fields, name: str) -> str:
-    from cloudless.core.cron import parse_time_zone
-
     return _read_validated(fields, name, parse_time_zone)
 
 

@@ -23,6 +23,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import RestartCondition, RestartPolicy, TaskState
 from cloudless.core.state.cluster_view import Task
 
@@ -60,7 +61,7 @@ def evaluate_exits(ended: Sequence[Task], policy: RestartPolicy, now_ms: int) ->
     if is_done(ended, policy):
         return SlotOutcome(done=last, last=last)
     exits = _count_consecutive_exits(ended)
-    delay_s = min(BACKOFF_MAX_S, 2.0 ** (min(exits, TRACKED_EXITS_MAX) - 1))
+    delay_s = compute_backoff(exits, 1.0, BACKOFF_MAX_S)
     return SlotOutcome(last=last, consecutive_exits=exits, resume_in_s=_remaining_s(last, delay_s, now_ms))
 
 

@@ -19,6 +19,7 @@ from cloudless.core.orchestration.per_node_planner import count_desired_tasks, c
 from cloudless.core.orchestration.prefetch.prefetch_status import list_prefetch_failures
 from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.rollout import find_rollback_in_s
+from cloudless.core.orchestration.runs.explanation import describe_runs, describe_schedule
 from cloudless.core.orchestration.runs.status import find_pre_deploy_error, uses_runs
 from cloudless.core.orchestration.slot_selection import is_second_server
 from cloudless.core.orchestration.start_first.update_order import list_stop_first_notices
@@ -274,8 +275,6 @@ def _describe_state(view: View, summary: WorkloadSummary, now_ms: int) -> tuple[
     record, headline = _get_workload(view, summary.namespace, summary.name).record, _format_headline(summary)
     if not uses_runs(view, record):
         return (headline,)
-    from cloudless.core.orchestration.runs.explanation import describe_runs, describe_schedule
-
     if record.spec.schedule and not record.deleted_at_ms:
         headline = f"{summary.state.value}: {describe_schedule(view, record, now_ms)}"
     return (headline, *describe_runs(view, record))

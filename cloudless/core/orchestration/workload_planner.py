@@ -28,6 +28,7 @@ from cloudless.core.orchestration.per_node_planner import (
 from cloudless.core.orchestration.revisions import find_rollout, related_keys
 from cloudless.core.orchestration.rollout import RolloutStep, fail_rollout, plan_rollout
 from cloudless.core.orchestration.rollout_limits import allow_drain_moves, hold_back_slots
+from cloudless.core.orchestration.runs.run_planner import RunPlanner
 from cloudless.core.orchestration.runs.status import (
     describe_pre_deploy_wait,
     find_pre_deploy_error,
@@ -214,8 +215,6 @@ def _plan_active_workload(
         capacity = FreeCapacity(view, unreachable_s)
     if step.overdue or not uses_runs(view, record):
         return _plan_replicas(view, workload, inventory, kept, node_slots, step, awaited, stamp, capacity)
-
-    from cloudless.core.orchestration.runs.run_planner import RunPlanner
 
     planner = RunPlanner(view, workload, inventory, stamp, capacity)
     runs = planner.plan(dependencies)

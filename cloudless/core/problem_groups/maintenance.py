@@ -11,6 +11,7 @@ from cloudless.core.cluster_problem import ERROR, ClusterProblem
 from cloudless.core.model import Silence
 from cloudless.core.model.node_condition import NAME_SERVER_DOWN, PROXY_DOWN, RUNTIME_FAILURES, SHUTTING_DOWN
 from cloudless.core.problem_groups.faults import key_of
+from cloudless.core.standbys.standby_status import list_standby_statuses
 from cloudless.core.state.cluster_view import View
 
 MAINTENANCE_PREFIX = "maintenance/"
@@ -43,8 +44,6 @@ def _select_expected(view: View, problems: Sequence[ClusterProblem], host: str, 
     # A new standby can be on any node, and does not record which standby it replaces.
     expected = [p for p in problems if (p.kind in _HOST_KINDS and p.subject == host) or p.kind == _NEW_STANDBY]
     if standby_problems := [problem for problem in problems if problem.kind in _STANDBY_KINDS]:
-        from cloudless.core.standbys.standby_status import list_standby_statuses
-
         subjects = {s.subject for s in list_standby_statuses(view, now_ms) if host in (s.node_id, s.group.node_id)}
         expected += (problem for problem in standby_problems if problem.subject in subjects)
     return expected

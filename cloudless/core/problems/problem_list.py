@@ -14,6 +14,7 @@ from cloudless.core.orchestration.workload_planner import WorkloadPlan, count_pl
 from cloudless.core.problems.artifact_problems import find_artifact_problems
 from cloudless.core.problems.backup_problems import find_backup_problems
 from cloudless.core.problems.catalog import build_problem
+from cloudless.core.problems.console_problems import find_console_problems
 from cloudless.core.problems.coordinator_problems import (
     Observations,
     find_authority_problems,
@@ -26,9 +27,13 @@ from cloudless.core.problems.node_problems import blocks_tasks, find_node_proble
 from cloudless.core.problems.notification_problems import find_notification_problems
 from cloudless.core.problems.recovery_problems import find_recovery_problems
 from cloudless.core.problems.release_problems import find_release_problems
+from cloudless.core.problems.restore_problems import find_restore_problems
 from cloudless.core.problems.routes.route_problems import find_route_problems
 from cloudless.core.problems.rule_guard import UNGUARDED, RuleGuard
+from cloudless.core.problems.run_problems import find_run_problems
+from cloudless.core.problems.standby_problems import find_standby_problems
 from cloudless.core.problems.stuck_operations import find_stuck_drains, find_stuck_moves, find_unfinished_reboots
+from cloudless.core.problems.volume_backup_problems import find_volume_backup_problems
 from cloudless.core.problems.workload_problems import Blockers, WorkloadAnalysis
 from cloudless.core.problems.workload_scan import Ref, scan_workloads
 from cloudless.core.problems.workloads.causes import link_workload_causes
@@ -94,8 +99,6 @@ def find_workload_problems(
     problems = [problem for ref in refs for problem in guard.run(analyze_workload, ref)]
     problems += suspects.mixed_versions
     if view.entries_of(RunHistory):
-        from cloudless.core.problems.run_problems import find_run_problems
-
         problems += guard.run(find_run_problems, view, suspects.blockers, now_ms)
     return WorkloadProblems(
         tuple(sorted(problems, key=lambda problem: problem.subject)),
@@ -165,22 +168,15 @@ def list_problems(
     problems = guard.run(link_workload_causes, view, problems) or problems
     problems += guard.run(find_route_problems, view, problems, now_ms, may_see, observed.self_reported)
     if view.entries_of(PublishedConsole) and not restricted:
-        from cloudless.core.problems.console_problems import find_console_problems
-
         problems += guard.run(find_console_problems, view, now_ms)
-    if uses_standbys(view):  # other clusters do not load the standby code
-        from cloudless.core.problems.standby_problems import find_standby_problems
-
+    if uses_standbys(view):
         problems += guard.run(find_standby_problems, view, now_ms, may_see, nodes)
     return sorted(problems, key=lambda problem: problem.severity == WARNING)
 
 
 def _find_volume_backup_problems(view: View, now_ms: int, may_see: Callable[[str], bool]) -> list[ClusterProblem]:
-    if not view.entries_of(RecoveryKeyRecord):  # a cluster without volume backups does not load their code
+    if not view.entries_of(RecoveryKeyRecord):
         return []
-    from cloudless.core.problems.restore_problems import find_restore_problems
-    from cloudless.core.problems.volume_backup_problems import find_volume_backup_problems
-
     return [*find_restore_problems(view, may_see), *find_volume_backup_problems(view, now_ms, may_see)]
 
 

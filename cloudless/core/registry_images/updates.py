@@ -6,18 +6,14 @@ from cloudless.core import feature_gates
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.orchestration import SpecChange, change_spec
 from cloudless.core.registry_images.deployed_images import list_container_workloads
-from cloudless.core.registry_images.selection import follows_tag, pins_images
-from cloudless.core.state.cluster_view import View
+from cloudless.core.registry_images.selection import follows_tag
+from cloudless.core.state.cluster_view import View, require_level
 from cloudless.core.tasks.registry_digests import read_digests, with_digests
-from cloudless.errors import Conflict, NotFound
+from cloudless.errors import NotFound
 
 
 def require_pinning(view: View) -> None:
-    if not pins_images(view):
-        raise Conflict(
-            f"image updates require feature level {feature_gates.REGISTRY_DIGESTS}",
-            hint="run `cloudless cluster upgrade --finish` to complete the upgrade",
-        )
+    require_level(view, "image updates", feature_gates.REGISTRY_DIGESTS)
 
 
 def get_tag_users(view: View, namespace: str, image: str) -> list[WorkloadRecord]:

@@ -40,6 +40,8 @@ from cloudless.core.model.node_condition import RUNTIME_FAILURES
 from cloudless.core.plan import Precondition
 from cloudless.core.state.store_events import R, StoredEntry
 from cloudless.core.tasks.state_transitions import is_final
+from cloudless.core.versions import has_reached
+from cloudless.errors import Conflict
 
 
 @dataclass(frozen=True, slots=True)
@@ -306,3 +308,15 @@ def find_runtime_failure(view: View, task: Task) -> NodeCondition | None:
 def feature_level_of(view: View) -> str:
     """Return the cluster's feature level, or "" if the cluster record does not exist yet."""
     return view.cluster.feature_level if view.cluster else ""
+
+
+def require_level(view: View, feature: str, level: str, *, alternative: str = "") -> None:
+    """Raise Conflict if the cluster has not reached `level`.
+
+    `feature` is a plural noun, such as "volume moves". `alternative` is what the user can do instead of upgrading.
+    """
+    if not has_reached(feature_level_of(view), level):
+        hint = "run `cloudless cluster upgrade --finish` to complete the upgrade"
+        raise Conflict(
+            f"{feature} require feature level {level}", hint=f"{hint}, or {alternative}" if alternative else hint
+        )

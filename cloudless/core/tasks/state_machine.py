@@ -24,6 +24,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import Desired, Instance, RestartCondition, TaskDesired, TaskObserved, TaskState
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.tasks.crash_history import FailureReason, classify_exit, record_crash
@@ -170,8 +171,7 @@ def observe(task: LocalTask, *, node_id: str, host: str) -> TaskObserved:
 
 def backoff_s(task: LocalTask, retries: int) -> float:
     """Return the backoff delay before the next restart, after `retries` consecutive restarts."""
-    # The exponent is bounded too: 2.0 ** 2000 is an OverflowError.
-    return float(min(BACKOFF_MAX_S, task.desired.spec.restart_policy.backoff_s * 2.0 ** min(retries, 32)))
+    return compute_backoff(retries + 1, task.desired.spec.restart_policy.backoff_s, BACKOFF_MAX_S)
 
 
 def _record_only(task: LocalTask, event: Any, now: Moment) -> Outcome:

@@ -7,13 +7,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from cloudless.core import feature_gates
 from cloudless.core.model import BackupRepository, BackupTargetRecord
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, feature_level_of, require_level
 from cloudless.core.versions import has_reached
 from cloudless.core.volume_backups import catalog
 from cloudless.core.volume_backups.schedule import FULL_CHECK_INTERVAL_MS
 from cloudless.core.volume_backups.snapshot_list import MISSING, SUSPECTED
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import InvalidSpec, Problem
 
 ALL_DATA = "1/1"
 PARTS_MAX = 256
@@ -24,15 +25,15 @@ S3_VERIFY_INTERVAL_S = 7 * 86_400.0
 
 def can_record_checks(view: View) -> bool:
     """Return whether all coordinators support rotating checks and the list of damaged cluster states."""
-    return view.cluster is not None and has_reached(view.cluster.feature_level, "0.12")
+    return has_reached(feature_level_of(view), feature_gates.PARTIAL_CHECKS)
 
 
 def configure_checks(view: View, target: BackupTargetRecord, parts: int) -> BackupTargetRecord:
     """Set the number of parts, unless it is 0. A new S3 target reads less by default, because downloads are billed."""
     if not 0 <= parts <= PARTS_MAX:
         raise InvalidSpec([Problem("check_parts", f"must be between 1 and {PARTS_MAX}")])
-    if parts and not can_record_checks(view):
-        raise Conflict("partial checks require feature level 0.12", hint="run `cloudless cluster upgrade --finish`")
+    if parts:
+        require_level(view, "partial checks", feature_gates.PARTIAL_CHECKS)
     if can_record_checks(view) and target.url.startswith("s3://") and catalog.find_target(view, target.name) is None:
         target = replace(target, check_parts=S3_PARTS, verify_interval_s=S3_VERIFY_INTERVAL_S)
     return replace(target, check_parts=parts or target.check_parts)

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-from cloudless.core.model import BackupRepository
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volume_backups.catalog import list_repositories, list_restorable
 
 
 def suggest_restore(view: View, namespace: str, name: str) -> str:
     """Return a clause that explains how to restore a volume, or "" if the volume has no usable backup."""
-    if not view.entries_of(BackupRepository):
-        return ""
-    from cloudless.core.volume_backups.catalog import list_repositories, list_restorable
-
     if not any(list_restorable(view, repository) for repository in list_repositories(view, namespace, name)):
         return ""
     return f"run `cloudless backup restore {qualified(namespace, name)}` to restore the volume from its backup"

@@ -12,10 +12,9 @@ from dataclasses import replace
 from cloudless.core import feature_gates, keys
 from cloudless.core.model import ExecutorKind, HeldVolume, VolumeRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import Node, View, feature_level_of
+from cloudless.core.state.cluster_view import Node, View, require_level
 from cloudless.core.tasks.node_features import FIELDS_OF_0_4, MOVE_VOLUMES
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.versions import has_reached
 from cloudless.core.volumes.claims import find_group, list_claimed_nodes, list_placed_volumes
 from cloudless.core.volumes.names import is_claim
 from cloudless.core.volumes.restore_state import require_not_restoring
@@ -45,20 +44,11 @@ def require_new(view: View, directory: HeldVolume) -> None:
     Raises AlreadyExists if data with the same name exists and has not been released. Raises Conflict if that cannot be
     determined or the feature level is too low.
     """
-    if not has_reached(feature_level_of(view), feature_gates.VOLUME_IMPORTS):
-        hint = "run `cloudless cluster upgrade --finish` to complete the upgrade or to see what blocks it"
-        raise Conflict(
-            f"volumes cannot be imported until all coordinators run version {feature_gates.VOLUME_IMPORTS}", hint=hint
-        )
-    if not is_claim(directory.name) and not has_reached(feature_level_of(view), feature_gates.REPLICA_VOLUME_IMPORTS):
-        hint = (
-            "import the data as a volume claim, or run `cloudless cluster upgrade --finish` to enable "
-            "importing other types of volumes"
-        )
-        raise Conflict(
-            f"cannot import volume {directory.name}: only volume claims can be imported until the cluster is "
-            f"upgraded to feature level {feature_gates.REPLICA_VOLUME_IMPORTS}",
-            hint=hint,
+    require_level(view, "volume imports", feature_gates.VOLUME_IMPORTS)
+    if not is_claim(directory.name):
+        feature = f"cannot import volume {directory.name}: imports of volumes other than volume claims"
+        require_level(
+            view, feature, feature_gates.REPLICA_VOLUME_IMPORTS, alternative="import the data as a volume claim"
         )
     stored, full_name = (
         find_volume(view, directory.namespace, directory.name),

@@ -9,13 +9,12 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
+from cloudless.core.compose_labels import IMAGE_VOLUME as IMAGE_VOLUME
 from cloudless.core.model import Volume
 from cloudless.core.name_patterns import NAME_PATTERN
 
 NODE_VOLUMES_MAX = 1_000
 """The maximum number of persistent volumes on a node. The node's record lists all of them."""
-IMAGE_VOLUME = "image-volumes"
-"""The name of the volume that stores an image's `VOLUME` paths that a Compose service does not mount."""
 NODE_TRASH_MAX = 1_000
 """The maximum number of entries in a node's trash. They do not count toward `NODE_VOLUMES_MAX`."""
 _CLAIM = re.compile(r"[a-z0-9][a-z0-9-]{0,62}")

@@ -80,8 +80,9 @@ def plan_restore(view: View, request: UndeleteRequest, now_ms: int) -> Restore:
         )
     if not trash.has_trash(view, node.id):
         raise Conflict(
-            f"cannot undelete volume {request.name}: the cluster must be at feature level 0.4, and node {node.id} "
-            "must run agent version 0.4 or later",
+            f"cannot undelete volume {request.name}: the cluster must be at feature level "
+            f"{feature_gates.VOLUME_TRASH}, and node {node.id} must run agent version {feature_gates.VOLUME_TRASH} "
+            "or later",
             hint="to enable undeleting volumes, upgrade the node's agent and then run `cloudless cluster "
             "upgrade --finish`",
         )

@@ -12,7 +12,6 @@ from cloudless.core.discovery.address_cache import (
     CONFIRM_EVERY_MS,
     KNOWN_MAX,
     KnownCoordinator,
-    find_retired_addresses,
     prune_cache,
     update_cache,
 )
@@ -206,14 +205,6 @@ def test_the_cache_is_bounded_in_age_and_size() -> None:
     )
     many = tuple(KnownCoordinator(f"c{n:03}", f"h{n}:1", NOW + n) for n in range(KNOWN_MAX + 5))
     assert prune_cache(many, NOW) == many[5:]
-
-
-def test_the_address_of_a_removed_coordinator_is_retired_unless_another_has_it() -> None:
-    assert find_retired_addresses((ONE, TWO), (ONE,)) == {"b:1"}
-    assert find_retired_addresses((ONE, TWO), (ONE, KnownCoordinator("c3", "b:1"))) == frozenset()
-    assert find_retired_addresses((ONE,), (KnownCoordinator("c1", "z:1"),)) == frozenset(), (
-        "moved, not removed: others may still lead there"
-    )
 
 
 # --- who answers ---

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.bind_mounts import BindMounts
 from cloudless.core.compose.convert.conversion_report import ConversionOutcome, SettingResult
 from cloudless.core.compose.convert.network_features.facts import NetworkFacts
@@ -92,7 +93,7 @@ class DeploymentFacts:
 
 def is_older_agent(executors: Collection[str], capabilities: Collection[str]) -> bool:
     """Return whether a node counts for `DeploymentFacts.has_older_agents`. A node without Docker does not."""
-    return "docker" in executors and field_feature_of("0.7") not in capabilities
+    return "docker" in executors and field_feature_of(feature_gates.COMPOSE_NETWORK_FEATURES) not in capabilities
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

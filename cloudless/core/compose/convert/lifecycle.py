@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, Prerequisites
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
@@ -115,7 +116,7 @@ def _convert_restart(draft: ManifestDraft, *, stack: bool) -> None:
 def _convert_healthcheck(draft: ManifestDraft, check: ComposeSetting, facts: DeploymentFacts, *, stack: bool) -> None:
     kind, *arguments = check["test"].value or [""]
     if check["disable"].value or kind == "NONE":
-        if facts.supports("0.7"):
+        if facts.supports(feature_gates.DISABLED_HEALTHCHECKS):
             draft.put("noHealthcheck", True, check)
         else:
             check.mark_different(
@@ -152,7 +153,7 @@ def _convert_healthcheck(draft: ManifestDraft, check: ComposeSetting, facts: Dep
     grace_s = start_period_s + max(0, retries - THRESHOLD_MAX) * (overrides["period"] or _CHECK_DEFAULTS["period"])
     if facts.safe_releases and grace_s:
         draft.put("readinessProbe.startPeriod", min(grace_s, _PROGRESS_DEADLINE_MAX_S))
-    if facts.supports("0.7") and startup_s > Rollout().progress_deadline_s:
+    if facts.supports(feature_gates.HEALTHCHECK_DEADLINES) and startup_s > Rollout().progress_deadline_s:
         draft.put("rollout.progressDeadline", min(startup_s, _PROGRESS_DEADLINE_MAX_S))
 
 

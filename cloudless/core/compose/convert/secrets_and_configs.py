@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from posixpath import dirname
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, PathKind, Prerequisites, SecretOrConfig
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
@@ -37,14 +38,18 @@ def mark_unused_declarations(declarations: ComposeSetting, used: dict[str, Secre
 def _add_file(
     draft: ManifestDraft, field: str, item: dict[str, str], reference: ComposeSetting, facts: DeploymentFacts
 ) -> None:
-    if not facts.supports("0.4"):
+    if not facts.supports(feature_gates.FILE_PERMISSIONS):
         draft.add(field, item, reference["source"], reference["target"])
         _report_unsupported_permissions(reference)
         return
     permissions = _convert_permissions(reference)
     declaration = reference.report.root[str(reference.path[2])][reference.value["source"]]
     # Docker Compose mounts the local file, so a script stays executable.
-    if declaration["file"].value in facts.programs and not reference["mode"] and facts.supports("0.7"):
+    if (
+        declaration["file"].value in facts.programs
+        and not reference["mode"]
+        and facts.supports(feature_gates.EXECUTABLE_FILES)
+    ):
         permissions["mode"] = _EXECUTABLE_MODE
     added = draft.add(field, item | permissions, reference["source"], reference["target"])
     for key in _PERMISSION_KEYS:

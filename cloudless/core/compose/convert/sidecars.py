@@ -9,10 +9,12 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Any
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, Prerequisites
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 from cloudless.core.compose.convert.network import NO_NETWORK
+from cloudless.core.identity.privileges import find_privileges
 from cloudless.core.manifest import parse_manifest
 from cloudless.errors import InvalidSpec
 
@@ -83,8 +85,6 @@ def allow_privileged_owners(manifests: Collection[dict[str, Any]]) -> None:
 
 
 def _has_privileges(manifest: dict[str, Any] | None) -> bool:
-    from cloudless.core.identity.privileges import find_privileges  # slow to import, and only sidecars need it
-
     try:
         return manifest is not None and bool(find_privileges(parse_manifest(manifest).spec))
     except InvalidSpec:  # The conversion has already reported the problem.
@@ -104,8 +104,11 @@ def _check_owner(draft: ManifestDraft, owner: ManifestDraft | None, facts: Deplo
     """Return why a service cannot be a sidecar of `owner`, or "" if it can."""
     if owner is None or owner is draft:
         return "must refer to another service that this project starts, as `service:NAME` or by its `container_name`"
-    if not facts.supports("0.7"):
-        return "joining another service requires feature level 0.7; run `cloudless cluster upgrade --finish`"
+    if not facts.supports(feature_gates.SIDECARS):
+        return (
+            f"joining another service requires feature level {feature_gates.SIDECARS}; "
+            "run `cloudless cluster upgrade --finish`"
+        )
     if draft.spec.get("sidecarOf", {}).get("workload", owner.name) != owner.name:
         return "`network_mode`, `pid` and `ipc` must refer to the same service"
     if draft.spec.get("mode") == "PER_NODE":

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.convert.host_references import list_command_and_env_values
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 
@@ -41,7 +42,8 @@ def list_warnings(drafts: Mapping[str, ManifestDraft], unused_ignores: Sequence[
         )
     if renamed := [f"{draft.name} to reach service {name}" for name, draft in drafts.items() if _is_renamed(draft)]:
         yield (
-            f"other services must use the name {', '.join(renamed)}, because names with dots require feature level 0.7"
+            f"other services must use the name {', '.join(renamed)}, because names with dots require "
+            f"feature level {feature_gates.COMPOSE_NETWORK_FEATURES}"
         )
     if copied := [service for service, draft in drafts.items() if writes_to_folder(draft)]:
         yield f"the bind-mounted files of {', '.join(copied)} are copied one way, to the cluster; {_COPY_ADVICE}"

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Generic, Protocol, TypeVar
 
 from cloudless.core.compose.names import NAME_ANNOTATION, SERVICE_ANNOTATION, STOPPED_ANNOTATION, to_object_name
-from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PENDING_START_ANNOTATION, PROJECT_LABEL
+from cloudless.core.compose_labels import IMAGE_VOLUME, ONE_OFF_ANNOTATION, PENDING_START_ANNOTATION, PROJECT_LABEL
 from cloudless.errors import Conflict, NotFound
 
 
@@ -105,9 +105,6 @@ def mounts_volume(workload: AnyWorkload, volume: str) -> bool:
 
 def list_mounted(workload: AnyWorkload) -> set[str]:
     """Return the names of the workload's persistent volumes, without the slot number suffix."""
-    # This import loads the model, which `ps` and `ls` do not need.
-    from cloudless.core.volumes.names import IMAGE_VOLUME
-
     record = workload.record
     names = {mount.claim or f"{record.name}.{mount.name}" for mount in record.spec.volumes if mount.persistent}
     return names | {f"{record.name}.{IMAGE_VOLUME}"}

@@ -12,9 +12,8 @@ from cloudless.core.orchestration.restores.destination import list_related_volum
 from cloudless.core.orchestration.restores.steps import abort_restore, find_active_restores, write_records
 from cloudless.core.orchestration.volumes.colocation import find_dependent_workloads
 from cloudless.core.plan import Change
-from cloudless.core.state.cluster_view import View, feature_level_of, record_unchanged
+from cloudless.core.state.cluster_view import View, record_unchanged, require_level
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.versions import has_reached
 from cloudless.core.volumes.network_drive_volumes import find_drive_volume
 from cloudless.core.volumes.restore_state import (
     find_restore,
@@ -41,11 +40,7 @@ def plan_restore(
     The volumes are restored on one node and switch together, so `order_id` must be unique to this call. Without `node`,
     the leader chooses a node as soon as one is suitable. Raises Conflict.
     """
-    if not has_reached(feature_level_of(view), feature_gates.VOLUME_BACKUPS):
-        raise Conflict(
-            f"volumes cannot be restored until the cluster is upgraded to feature level {feature_gates.VOLUME_BACKUPS}",
-            hint="run `cloudless cluster upgrade --finish`",
-        )
+    require_level(view, "volume restores", feature_gates.VOLUME_BACKUPS)
     require_restorable(view, namespace, list(sources))
     volumes = []
     for name, source in sources.items():

@@ -13,9 +13,8 @@ from cloudless.core.orchestration.restores.previous_data import get_previous_dat
 from cloudless.core.orchestration.restores.requests import require_restorable
 from cloudless.core.orchestration.restores.steps import get_restore, update_restores
 from cloudless.core.orchestration.restores.user_requests import RestoreDecision
-from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.core.state.cluster_view import View, require_level
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.versions import has_reached
 from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.restore_state import require_not_restoring
 from cloudless.core.volumes.status import find_tasks_using
@@ -25,11 +24,12 @@ from cloudless.errors import Conflict, NotFound
 
 def decide_undo(view: View, namespace: str, name: str, *, only: bool = False) -> RestoreDecision:
     """Plan the undo of a volume's last restore. A repeated request changes nothing. Raises NotFound or Conflict."""
-    if not has_reached(feature_level_of(view), feature_gates.RESTORE_UNDO):
-        raise Conflict(
-            f"a restore cannot be undone until the cluster is upgraded to feature level {feature_gates.RESTORE_UNDO}",
-            hint="run `cloudless cluster upgrade --finish`, or stop the tasks and use `cloudless volume adopt`",
-        )
+    require_level(
+        view,
+        "requests to undo a restore",
+        feature_gates.RESTORE_UNDO,
+        alternative="stop the tasks and use `cloudless volume adopt`",
+    )
     if (stored := find_volume(view, namespace, name)) is None:
         raise NotFound(f"volume {name} does not exist", hint="run `cloudless volume list` to see all volumes")
     restore = stored.record.restore

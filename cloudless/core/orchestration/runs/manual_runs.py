@@ -11,9 +11,8 @@ from cloudless.core.orchestration.runs.run_tasks import has_exclusive_data
 from cloudless.core.orchestration.runs.status import read_history
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.plan import Change
-from cloudless.core.state.cluster_view import View, Workload, feature_level_of
+from cloudless.core.state.cluster_view import View, Workload, require_level
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict, InvalidSpec, Problem
 
 ARGS_BYTES_MAX = 4_096
@@ -40,11 +39,7 @@ def plan_manual_run(view: View, workload: Workload, args: tuple[str, ...], now_m
 
 def _require_runnable(view: View, record: WorkloadRecord) -> None:
     name = qualified(record.namespace, record.name)
-    if not has_reached(feature_level_of(view), feature_gates.RUNS):
-        raise Conflict(
-            f"cannot run workload {name}, because runs require feature level {feature_gates.RUNS}",
-            hint="run `cloudless cluster upgrade --finish`",
-        )
+    require_level(view, "manual runs", feature_gates.RUNS)
     if record.deleted_at_ms:
         raise Conflict(f"cannot run workload {name}, because it is being deleted")
     if keys.runs(record.namespace, record.name) in view.quarantined:

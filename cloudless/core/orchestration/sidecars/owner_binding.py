@@ -20,6 +20,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
+from cloudless.core.identity.privileges import find_privileges
 from cloudless.core.model import NodeOperator, NodeTerm, SidecarOf, TaskState, WorkloadMode, WorkloadRecord
 from cloudless.core.model.node import NODE_LABEL
 from cloudless.core.orchestration.task_inventory import Occupant, tasks_of
@@ -110,8 +111,6 @@ def find_lost_owner(view: View, occupant: Occupant) -> str:
 
 
 def _has_privileges(task: Task) -> bool:
-    from cloudless.core.identity.privileges import find_privileges
-
     return bool(find_privileges(task.desired.spec))
 
 

@@ -25,11 +25,10 @@ from cloudless.core.orchestration.volumes.colocation import (
 )
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.scheduling import FreeCapacity, Unplaced, place_on
-from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.core.state.cluster_view import View, require_level
 from cloudless.core.tasks.node_features import FEATURE_DESCRIPTIONS, FIELDS_OF_0_4, PROTECT_VOLUMES
 from cloudless.core.tasks.task_template import build_task_spec
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.versions import has_reached
 from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.moves import abort_move, find_active_moves, find_move_error
 from cloudless.core.volumes.names import IMAGE_VOLUME, NODE_VOLUMES_MAX, parse_name
@@ -97,11 +96,7 @@ def plan_volume_move(
     `sizes` maps volume names to sizes in bytes. Raises NotFound if the volume or node does not exist, and Conflict if
     the node could not run the tasks that use the volumes.
     """
-    if not has_reached(feature_level_of(view), feature_gates.VOLUME_MOVES):
-        raise Conflict(
-            f"volumes cannot be moved until all coordinators run version {feature_gates.VOLUME_MOVES}",
-            hint="run `cloudless cluster upgrade --finish` to see what still needs to be upgraded",
-        )
+    require_level(view, "volume moves", feature_gates.VOLUME_MOVES)
     volumes = find_colocated_volumes(view, namespace, name)
     names = tuple(stored.record.name for stored in volumes)
     node = view.nodes.get(node_id)

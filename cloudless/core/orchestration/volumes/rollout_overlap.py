@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from cloudless.core import feature_gates
 from cloudless.core.model import TaskState
 from cloudless.core.orchestration.task_inventory import Occupant
 from cloudless.core.orchestration.volumes.image_volumes import has_database
@@ -19,7 +20,10 @@ from cloudless.core.tasks.node_features import field_feature_of
 def are_overlaps_guarded(view: View, occupants: Iterable[Occupant]) -> bool:
     """Return whether the agents of all given tasks are new enough to protect databases during an overlap."""
     nodes = (view.nodes.get(occupant.task.desired.node_id) for occupant in occupants)
-    return all(node and node.info and field_feature_of("0.7") in node.info.capabilities for node in nodes)
+    return all(
+        node and node.info and field_feature_of(feature_gates.VOLUME_OVERLAP) in node.info.capabilities
+        for node in nodes
+    )
 
 
 def must_release_database(view: View, occupants: Sequence[Occupant]) -> bool:
