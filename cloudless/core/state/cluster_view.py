@@ -313,7 +313,8 @@ def feature_level_of(view: View) -> str:
 def require_level(view: View, feature: str, level: str, *, alternative: str = "") -> None:
     """Raise Conflict if the cluster has not reached `level`.
 
-    `feature` is a plural noun, such as "volume moves". `alternative` is what the user can do instead of upgrading.
+    `feature` starts the message, and ends with a plural noun such as "volume moves". `alternative` is what the user
+    can do instead of upgrading.
     """
     if not has_reached(feature_level_of(view), level):
         hint = "run `cloudless cluster upgrade --finish` to complete the upgrade"

@@ -10,19 +10,20 @@ from cloudless.core.compose.convert.host_references import list_command_and_env_
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 from cloudless.core.compose.convert.network_names import UPGRADE_HINT, NameConverter, list_declared_names
-from cloudless.core.compose.convert.resolver import convert_resolver
 
 _TEMPLATE = re.compile(r"\{\{[^}]*\.(Service|Node|Task)\.")
 _TEMPLATES_UNSUPPORTED = (
     "Swarm templates are not expanded; use the environment variables CLOUDLESS_TASK_ID and CLOUDLESS_SLOT instead"
 )
+UPSTREAMS_MAX = 2
+"""Docker's resolver uses three DNS servers, and the node's name server is the first."""
 
 
 def convert_names(drafts: Mapping[str, ManifestDraft], facts: DeploymentFacts) -> None:
     """Set the names and DNS settings of all services. Call this after converting their other settings."""
     NameConverter(drafts, facts).convert()
     for draft in drafts.values():
-        convert_resolver(draft, facts)
+        _convert_resolver(draft, facts)
         if draft.spec.get("discoverPorts"):
             _set_self_hostname(draft, drafts)
             _report_default_names(draft, drafts, facts)
@@ -75,3 +76,31 @@ def _report_default_names(draft: ManifestDraft, drafts: Mapping[str, ManifestDra
     for setting in (setting for other in drafts.values() for setting in list_command_and_env_settings(other)):
         if match := pattern.search(setting.value):
             setting.mark_different(f"the container name {match[0]} {difference}")
+
+
+def _convert_resolver(draft: ManifestDraft, facts: DeploymentFacts) -> None:
+    """Give `dns`, `dns_search` and `domainname` the meaning that they have in Docker Compose."""
+    # The new fields would keep a task off the node of an older agent, even if the task's volume is on that node.
+    is_supported = facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES) and not facts.has_older_agents
+    if is_supported:
+        draft.copy("domainname", draft["domainname"])
+    else:
+        draft["domainname"].mark_different(f"this setting is not applied; to apply it, {UPGRADE_HINT}")
+    if draft["network_mode"]:
+        return  # Docker resolves no service names in any network mode
+    dns = draft.spec.get("dns", {})
+    if not is_supported:
+        _report_hidden_names(draft)
+    elif dns.get("servers") or dns.get("search"):
+        draft.put("dns.clusterFirst", True)
+        if unused := dns.get("servers", ())[UPSTREAMS_MAX : UPSTREAMS_MAX + 1]:
+            draft["dns"].mark_different(f"only the first two DNS servers are used, so {unused[0]} is never queried")
+
+
+def _report_hidden_names(draft: ManifestDraft) -> None:
+    if draft["dns"].value:
+        draft["dns"].mark_different(
+            f"the container uses only these DNS servers and cannot resolve service names; to fix this, {UPGRADE_HINT}"
+        )
+    for domain in draft["dns_search"]:
+        domain.mark_different(f"names in this domain take precedence over service names; to fix this, {UPGRADE_HINT}")

@@ -9,7 +9,6 @@ from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 from cloudless.core.compose.convert.network_features.facts import UPGRADE_HINT, to_network_name
-from cloudless.core.compose.convert.network_features.internal import is_isolated, isolate_service, report_internal
 from cloudless.core.compose.convert.network_features.sharing import plan_sharing, report_sharing
 from cloudless.core.compose.convert.network_features.static_addresses import convert_static_addresses
 from cloudless.core.compose.convert.ports import convert_ports
@@ -43,8 +42,8 @@ def convert_network(draft: ManifestDraft, facts: DeploymentFacts) -> None:
     else:
         mode.reject("this network mode is not supported; use `host`, `bridge`, `none` or `service:NAME`")
     draft.put("discoverPorts", True)
-    if is_isolated(draft):
-        isolate_service(draft)
+    if _is_isolated(draft):
+        _isolate_service(draft)
     else:
         convert_ports(draft, facts)
     for network in draft["networks"]:
@@ -67,7 +66,7 @@ def convert_networks(
     for network in networks:
         report_sharing(network, facts, has_routes=has_routes)
         network["driver"].allow("bridge", "overlay", "default", otherwise="must be bridge or overlay")
-        report_internal(network, drafts, facts)
+        _report_internal(network, drafts, facts)
         _convert_addresses(network)
         for key in ("labels", "attachable"):
             network[key].mark_no_effect("this setting only applies to Docker networks")
@@ -143,3 +142,36 @@ def _convert_addresses(network: ComposeSetting) -> None:
             )
         elif option.key == "com.docker.network.bridge.name":
             option.mark_different("this option is not used: the agent creates and configures the network bridges")
+
+
+def _is_isolated(draft: ManifestDraft) -> bool:
+    """As in Docker, `internal` networks isolate only a service that has no other network."""
+    declared = draft.service.report.root["networks"]
+    keys = [network.key for network in draft["networks"]]
+    return bool(keys) and all(declared[key]["internal"].value for key in keys)
+
+
+def _isolate_service(draft: ManifestDraft) -> None:
+    draft.put("internalOnly", True)
+    draft["ports"].mark_no_effect("as in Docker, no port is published because all networks of the service are internal")
+    draft["expose"].accept("other services can reach every port that the container listens on")
+
+
+def _report_internal(network: ComposeSetting, drafts: Mapping[str, ManifestDraft], facts: DeploymentFacts) -> None:
+    members = (draft for draft in drafts.values() if network.key in (draft["networks"].value or ()))
+    isolated = ", ".join(draft.service.key for draft in members if _is_isolated(draft))
+    setting = network["internal"]
+    if not isolated:
+        setting.accept("no service loses internet access, because every member also has a network that is not internal")
+    elif facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES) and facts.can_publish_ports:
+        setting.accept(f"these services have no internet access: {isolated}")
+    else:
+        cause = (
+            "no node manages firewall rules (as in a dev cluster)"
+            if facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES)
+            else UPGRADE_HINT
+        )
+        setting.reject(
+            f"cannot block the internet access of the services {isolated}: {cause}. To deploy them without isolation "
+            "and with their `ports` published, pass `--ignore internal`"
+        )

@@ -20,7 +20,7 @@ from cloudless.core.compose.resolve.defaults import add_defaults, drop_empty, ma
 from cloudless.core.compose.resolve.diagnostics import Diagnostics
 from cloudless.core.compose.resolve.document_assembly import Assembler
 from cloudless.core.compose.resolve.document_tree import NO_LOCATION, MergeMark, Node
-from cloudless.core.compose.resolve.env_files import read_service_files
+from cloudless.core.compose.resolve.dotenv import read_dotenv, read_raw
 from cloudless.core.compose.resolve.file_loader import FileLoader, LocalMachine
 from cloudless.core.compose.resolve.project_discovery import (
     NAME_VARIABLE,
@@ -30,6 +30,8 @@ from cloudless.core.compose.resolve.project_discovery import (
     split_list,
 )
 from cloudless.errors import NotFound
+
+_MISSING_ENV_FILE_HINT = "create the file, or make it optional with `{path: …, required: false}`"
 
 
 def resolve_project(request: ProjectOptions, machine: LocalMachine, findings: Diagnostics | None = None) -> Project:
@@ -56,7 +58,7 @@ def resolve_project(request: ProjectOptions, machine: LocalMachine, findings: Di
     document = drop_empty(document).put("name", name)
     disabled = _list_disabled(document["services"], request, variables)
     document = document.put("services", document["services"].without(*disabled))
-    document = map_services(document, lambda key, service: read_service_files(key, service, variables, sources))
+    document = map_services(document, lambda key, service: _read_service_files(key, service, variables, sources))
     document = add_defaults(document, name.value)
     check_consistency(document, disabled, findings)
     findings.raise_problems()
@@ -106,3 +108,38 @@ def _list_local_paths(document: Node) -> dict[str, str]:
         for path in (*(mount["source"] for mount in mounts), *devices)
         if path.relative
     }
+
+
+def _read_service_files(name: str, service: Node, variables: Mapping[str, str], sources: FileLoader) -> Node:
+    """Merge a service's `env_file` into its `environment`, and its `label_file` into its `labels`.
+
+    Values set directly on the service take precedence, and later files take precedence over earlier files.
+    """
+    inline = {
+        key: variable.value for key, variable in service["environment"].entries.items() if variable.value is not None
+    }
+    known_variables = {**inline, **variables}
+    environment: dict[str, Node] = {}
+    for index, entry in enumerate(service["env_file"].items):
+        file = entry["path"]
+        if entry["required"].value is False and not sources.machine.is_file(file.value):
+            continue
+        text = sources.read_text(file, ("services", name, "env_file", index), _MISSING_ENV_FILE_HINT) or ""
+        if entry["format"].value == "raw":
+            environment |= read_raw(text, sources.name(file.value), known_variables, sources.findings)
+        else:
+            environment = read_dotenv(text, sources.name(file.value), known_variables, sources.findings, environment)
+    labels: dict[str, Node] = {}
+    for index, file in enumerate(service["label_file"].items):
+        text = sources.read_text(file, ("services", name, "label_file", index)) or ""
+        labels = read_dotenv(text, sources.name(file.value), {}, sources.findings, labels)
+    return _merge_file_values(
+        _merge_file_values(service, "environment", "env_file", environment), "labels", "label_file", labels
+    )
+
+
+def _merge_file_values(service: Node, key: str, files_key: str, file_values: Mapping[str, Node]) -> Node:
+    inline = service[key] if key in service else service[files_key].with_value({})
+    return (service.put(key, inline.with_value({**file_values, **inline.entries})) if file_values else service).without(
+        files_key
+    )

@@ -39,7 +39,7 @@ def plan_manual_run(view: View, workload: Workload, args: tuple[str, ...], now_m
 
 def _require_runnable(view: View, record: WorkloadRecord) -> None:
     name = qualified(record.namespace, record.name)
-    require_level(view, "manual runs", feature_gates.RUNS)
+    require_level(view, f"cannot run workload {name}, because runs", feature_gates.RUNS)
     if record.deleted_at_ms:
         raise Conflict(f"cannot run workload {name}, because it is being deleted")
     if keys.runs(record.namespace, record.name) in view.quarantined:

@@ -20,7 +20,7 @@ def find_nodes(name, **setup):
 @pytest.mark.parametrize(
     ("setup", "reason"),
     [
-        ({"level": "0.3"}, "until the cluster is upgraded to feature level 0.4"),
+        ({"level": "0.3"}, "other than volume claims require feature level 0.4"),
         ({"is_upgraded": False}, "older than version 0.4"),
     ],
 )

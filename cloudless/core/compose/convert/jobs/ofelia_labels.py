@@ -16,10 +16,10 @@ from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.convert.jobs.hooks_and_schedules import UPGRADE_REQUIRED
-from cloudless.core.compose.convert.jobs.ofelia_schedules import convert_schedule
 from cloudless.core.compose.convert.traefik.labels import Options, is_true
 from cloudless.core.compose.convert.traefik.own_traefik import KEEP_KEY
 from cloudless.core.compose.names import to_object_name
+from cloudless.core.cron import FIELD_COUNT, parse_cron
 from cloudless.errors import UserError
 
 _IMAGE = re.compile(r"(.*/)?ofelia([:@].*)?")
@@ -31,6 +31,13 @@ _NOT_CONVERTED = (
     "and cannot find containers, networks or volumes by their Compose names"
 )
 _REPLACED = "cloudless runs the jobs in the project's ofelia labels, so the ofelia service is not started"
+_INTERVAL = re.compile(r"@every (?:([0-9]{1,6})h)?(?:([0-9]{1,6})m)?(?:([0-9]{1,6})s)?")
+_EXPRESSIONS_BY_INTERVAL_S = {
+    **{minutes * 60: f"*/{minutes} * * * *" for minutes in range(1, 60) if 60 % minutes == 0},
+    **{hours * 3600: f"0 */{hours} * * *" for hours in range(1, 24) if 24 % hours == 0},
+    86_400: "0 0 * * *",
+    7 * 86_400: "0 0 * * 0",
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -144,7 +151,7 @@ def _read_job(service: ComposeSetting, key: str, labels: Options, time_zone: str
         owner=service.key,
         image=values.get("image", ""),
         schedule={
-            "cron": convert_schedule(values["schedule"], time_zone),
+            "cron": _convert_schedule(values["schedule"], time_zone),
             "timeZone": time_zone,
             "overlap": "SKIP" if is_true(labels.get("no-overlap")) else "ALLOW",
             "timeout": 0,
@@ -183,3 +190,21 @@ def _require_unique_names(jobs: list[OfeliaJob], services: list[ComposeSetting])
         if job.name in names:
             raise UserError(f"another service or job also has the workload name {job.name}; rename the job")
         names.add(job.name)
+
+
+def _convert_schedule(schedule: str, time_zone: str) -> str:
+    """Return the equivalent cron expression, or raise UserError if there is none."""
+    fields = schedule.replace("?", "*").split()
+    if fields[:1] == ["@every"]:
+        fields = _convert_interval(" ".join(fields)).split()
+    elif len(fields) == FIELD_COUNT + 1 and not fields.pop(0).isdecimal():
+        raise UserError(f"the schedule {schedule!r} is due more than once per minute")
+    return parse_cron(" ".join(fields), time_zone).expression
+
+
+def _convert_interval(schedule: str) -> str:
+    if match := _INTERVAL.fullmatch(schedule):
+        hours, minutes, seconds = map(int, match.groups("0"))
+        if expression := _EXPRESSIONS_BY_INTERVAL_S.get(hours * 3600 + minutes * 60 + seconds):
+            return expression
+    raise UserError(f"no cron expression is equivalent to the schedule {schedule!r}")

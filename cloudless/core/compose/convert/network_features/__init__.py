@@ -1,1 +1,1 @@
-"""Convert the features of Compose networks that depend on the cluster: sharing, `internal` and static addresses."""
+"""Convert the features of Compose networks that depend on the cluster: sharing and static addresses."""
