@@ -50,7 +50,7 @@ SCHEDULE_BUGS = (
     _bug(
         "the history is written without a precondition",
         f"{_RUNS}.history:store_history",
-        "Precondition(keys.runs(*ref), existing.mod_revision if existing is not None else 0),",
+        "record_unchanged(view, keys.runs(*ref)),",
         "",
     ),
 )

@@ -6,7 +6,6 @@ from types import SimpleNamespace
 import pytest
 
 from cloudless.core.external_access.endpoint_reservations import guard_claims
-from cloudless.core.keys import Kind
 from cloudless.core.model import (
     NODE_LABEL,
     CoordinatorRecord,
@@ -36,8 +35,8 @@ class Cluster:
         self.workloads, self.aliased, self.identities, self.quarantined = {}, {}, {}, {}
         self.network = NetworkRecord()
 
-    def entries_of(self, kind):
-        return {(): SimpleNamespace(record=self.network)} if kind is Kind.NETWORK else {}
+    def entries_of(self, record_class):
+        return {(): SimpleNamespace(record=self.network)} if record_class is NetworkRecord else {}
 
     def store(self, record):
         self.workloads[record.namespace, record.name] = SimpleNamespace(record=record)

@@ -56,7 +56,7 @@ def test_outages_and_unrelated_problems_are_sent_without_further_delay(unexpecte
 @pytest.mark.parametrize(("host", "unsilenced"), [("h1", []), ("h2", []), ("h3", [LAG.id])])
 def test_only_the_replication_of_the_host_is_silenced(monkeypatch, host, unsilenced):
     status = SimpleNamespace(subject=LAG.subject, node_id="h2", group=SimpleNamespace(node_id="h1"))
-    monkeypatch.setattr("cloudless.core.standbys.standby_status.list_standby_statuses", lambda *_: [status])
+    monkeypatch.setattr("cloudless.core.problem_groups.maintenance.list_standby_statuses", lambda *_: [status])
     assert list_unsilenced(start_reboot(host), LAG) == unsilenced
 
 
