@@ -8,6 +8,7 @@ module on every start, so it imports everything else on first use.
 from __future__ import annotations
 
 import os
+import time
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
@@ -109,8 +110,14 @@ class ConnectionSettings:
         context = self.find_context()
         if context is None:
             return None
+        from cloudless.adapters.pki.identity_dir import IdentityDir
         from cloudless.client.identity.contexts import ContextFile
-        from cloudless.client.identity.login import find_credentials
+        from cloudless.core.identity.certificate_renewal import Freshness
+
+        stored = IdentityDir(ContextFile().identity_path(context.name)).load()
+        if stored is None or stored.freshness(int(time.time() * 1000)) is Freshness.FRESH:
+            return stored
+        from cloudless.client.identity.login import find_credentials  # Loading the renewal doubles the start-up time.
 
         return find_credentials(ContextFile(), context, find_known=self.addresses)
 
