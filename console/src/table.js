@@ -9,6 +9,7 @@
 import { fill, h, say } from "./dom.js";
 import { tone as toneOf } from "./format.js";
 import { keep } from "./router.js";
+import { button, tableBox, tableRow } from "./ui/components.js";
 
 const ROW_PX = 29;
 const SPARE = 8;
@@ -58,21 +59,19 @@ export class Table {
       autocomplete: "off", on: { input: search },
     });
     this._count = h("span", { class: "dim count" });
-    this._heads = new Map(this._columns.map((column) => [column.key, this._head(column)]));
-    this._body = h("tbody", { on: { keydown: (event) => this._key(event), focusin: (event) => this._focused(event) } });
-    this._table = h("table", { class: "list" },
-      h("caption", { class: "unseen" }, name), h("thead", {}, h("tr", {}, [...this._heads.values()])), this._body);
-    this._box = h("div", { class: "listbox", on: { scroll: () => this._draw() } }, this._table);
+    const heading = (column) => button(column.title, () => this._turn(column.key));
+    this._box = tableBox({ name, columns: this._columns, heading, layout: "list" });
+    this._box.classList.add("listbox");
+    this._box.addEventListener("scroll", () => this._draw());
+    this._table = this._box.firstChild;
+    this._body = this._table.tBodies[0];
+    this._body.addEventListener("keydown", (event) => this._key(event));
+    this._body.addEventListener("focusin", (event) => this._focused(event));
     this._none = h("p", { class: "none", hidden: true });
     this._above = this._spacer();
     this._below = this._spacer();
     this._bar = h("div", { class: "tablebar" }, this._filter, this._count);
     this.element = h("div", {}, this._bar, this._box, this._none);
-  }
-
-  _head(column) {
-    const button = h("button", { type: "button", on: { click: () => this._turn(column.key) } }, column.title);
-    return h("th", { scope: "col", class: column.kind ?? null }, button);
   }
 
   _spacer() {
@@ -103,10 +102,10 @@ export class Table {
     const found = fits ? all.filter(fits) : all;
     this._shown = sorted(found, this._columns, this._sort, this._idOf);
     say(this._count, found.length === all.length ? `${all.length}` : `${found.length} of ${all.length}`);
-    for (const column of this._columns) {
+    for (const [index, column] of this._columns.entries()) {
       const by = this._sort.replace(/^-/, "") === column.key;
       const order = this._sort.startsWith("-") ? "descending" : "ascending";
-      this._heads.get(column.key).setAttribute("aria-sort", by ? order : "none");
+      this._table.rows[0].cells[index].setAttribute("aria-sort", by ? order : "none");
     }
     this._bar.hidden = !all.length && !this._query && !this._always;
     this._none.hidden = found.length > 0;
@@ -142,10 +141,8 @@ export class Table {
   }
 
   _row(id) {
-    const cells = this._columns.map((column) => h(column.href ? "th" : "td", {
-      class: column.kind ?? null, scope: column.href ? "row" : null,
-    }));
-    return { id, element: h("tr", {}, cells), cells, texts: [], link: null };
+    const element = tableRow(this._columns);
+    return { id, element, cells: [...element.cells], texts: [], link: null };
   }
 
   _show(row, item, at) {
@@ -207,7 +204,7 @@ function place(parent, wanted) {
 
 // Return a row predicate for a filter query, or null if the query is empty. A row must contain every word.
 // `state:failed` searches a single column, and `-word` excludes rows that contain the word.
-export function matcher(query, columns) {
+function matcher(query, columns) {
   const words = query.toLowerCase().split(/\s+/).filter(Boolean);
   if (!words.length) return null;
   const tests = words.map((text) => {
