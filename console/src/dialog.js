@@ -40,55 +40,101 @@ export function openDialog({ title, wide = false, focus, onClose }, ...content) 
   return { isOpen, close: () => isOpen() && dialog.close() };
 }
 
-// Show a form and call `run(values)` when the user confirms. `text` contains paragraphs, and `content` any elements.
-// `fields` contains the arguments of `field()`. If a field has `match`, the user must type exactly that text.
-export function ask({ title, text = [], content, fields = [], verb, danger = false, wide, onClose, run }) {
-  const controls = fields.map(({ match, ...options }) => ({ match, ...field(options) }));
-  const problem = h("p", { class: "problem", role: "alert", hidden: true });
-  const confirm = submitButton(verb, danger);
-  const cancel = button("Cancel", () => handle.close());
-  const form = h("form", { method: "dialog", on: { submit, input: updateButton } },
-    [text].flat().map((line) => h("p", {}, line)), content, controls.map((control) => control.element), problem,
-    h("div", { class: "buttons" }, cancel, confirm));
-  let running = false;
-  let handle = openDialog({ title, wide, onClose, focus: controls[0]?.input ?? cancel }, form);
-  controls[0]?.input.select?.();
-  updateButton();
-
-  function updateButton() {
-    confirm.disabled = running || controls.some(({ match, read }) => match && read() !== match);
-    cancel.disabled = running; // Closing the dialog does not stop the action.
-    say(confirm, running ? `${verb} …` : verb);
+// The steps of one dialog. One action runs at a time, and a step keeps its input if its action fails.
+//
+// Set `review` for a dialog with a plan. Its focus never starts on a button, so that a second press of Enter cannot
+// confirm a plan that nobody has read. Its submit button also stays enabled during an action, to keep the focus.
+export class DialogFlow {
+  constructor({ review = false, ...options }) {
+    Object.assign(this, { _review: review, _options: options });
+    this._body = h("div", { class: review && "change-dialog" });
+    this._problem = h("div", { class: review && "stack" });
+    this._handle = openDialog(options, this._body);
   }
 
-  async function submit(event) {
-    event.preventDefault();
-    if (confirm.disabled) return;
-    running = true;
-    updateButton();
+  isOpen() { return this._handle.isOpen(); }
+
+  close() { this._handle.close(); }
+
+  // Replace the current step. `fields` contains the arguments of `field()`. If a field has `match`, the user must type
+  // exactly that text. If `verb` is set, the step has a submit button, which calls `onSubmit(values)`.
+  show({ step, content, fields = [], onBack, closeText = "Cancel", closeKind, verb, danger, onSubmit }) {
+    const controls = fields.map(({ match, ...options }) => ({ match, ...field(options) }));
+    const back = onBack && button("Back", () => this._isBusy || onBack());
+    const cancel = button(closeText, () => this.close(), { kind: closeKind });
+    const confirm = verb && submitButton(verb, danger);
+    const submit = (event) => {
+      event.preventDefault();
+      if (confirm && !confirm.disabled) onSubmit(readFields(controls));
+    };
+    const layout = this._review && { class: "stack", tabindex: "-1" };
+    const element = h(confirm || this._review ? "form" : "div",
+      { ...layout, "data-step": step, on: { submit, input: () => this._updateButtons() } },
+      content, controls.map((control) => control.element), fill(this._problem),
+      h("div", { class: "buttons" }, back, cancel, confirm));
+    this._step = { controls, cancel, confirm, verb };
+    fill(this._body, element);
+    this._updateButtons();
+    const input = this._review ? element.querySelector(".field :is(input, textarea)") : controls[0]?.input;
+    (input ?? (this._review ? element : cancel)).focus();
+    input?.select?.();
+    return this;
+  }
+
+  // Run an action unless another one is running. If it fails, show the element that `explain(error)` returns.
+  //
+  // Set `isChange` if the action sends a change, which cannot be canceled. If the user closes the dialog anyway and the
+  // change fails, the dialog opens again to show the error.
+  async run(action, explain, { isChange = false } = {}) {
+    if (this._isBusy) return;
+    this._setBusy(true, isChange);
     try {
-      await run(readFields(controls));
-      handle.close();
+      await action();
+      this._setBusy(false);
     } catch (error) {
-      problem.hidden = false;
-      say(problem, describe(error));
-      running = false;
-      updateButton();
-      // If the user closed the dialog before the response arrived, reopen the dialog to show the error.
-      if (!handle.isOpen()) handle = openDialog({ title, wide, focus: cancel }, form);
+      this._setBusy(false);
+      if (isChange && !this.isOpen()) {
+        this._handle = openDialog({ ...this._options, focus: this._review ? null : this._step.cancel }, this._body);
+      }
+      fill(this._problem, explain(error)).scrollIntoView({ block: "nearest" });
     }
+  }
+
+  _setBusy(isBusy, isChanging = false) {
+    Object.assign(this, { _isBusy: isBusy, _isChanging: isChanging });
+    this._updateButtons();
+  }
+
+  _updateButtons() {
+    const { controls, cancel, confirm, verb } = this._step;
+    cancel.disabled = Boolean(this._isChanging);
+    if (!confirm) return;
+    const isBlocked = this._isBusy && !this._review;
+    confirm.disabled = isBlocked || controls.some(({ match, read }) => match && read() !== match);
+    say(confirm, isBlocked ? `${verb} …` : verb);
+    if (this._review) confirm.setAttribute("aria-disabled", Boolean(this._isBusy));
   }
 }
 
-export function submitButton(text, danger = false) {
+// Show a form and call `run(values)` when the user confirms. `text` contains paragraphs, and `content` any elements.
+export function ask({ title, text = [], content, fields, verb, danger, wide, run }) {
+  const flow = new DialogFlow({ title, wide });
+  const explain = (error) => h("p", { class: "problem", role: "alert" }, describe(error));
+  const onSubmit = (values) => flow.run(async () => {
+    await run(values);
+    flow.close();
+  }, explain, { isChange: true });
+  flow.show({ content: [[text].flat().map((line) => h("p", {}, line)), content], fields, verb, danger, onSubmit });
+}
+
+function submitButton(text, danger = false) {
   // The second click of a double click could otherwise hit the button of the next step.
   const click = (event) => event.detail > 1 && event.preventDefault();
   return h("button", { type: "submit", class: danger ? "danger" : "primary", on: { click } }, text);
 }
 
 export function showInfo(title, ...content) {
-  const close = button("Close", () => dialog.close(), { kind: "primary" });
-  return openDialog({ title, focus: close }, ...content, h("div", { class: "buttons" }, close));
+  return new DialogFlow({ title }).show({ content, closeText: "Close", closeKind: "primary" });
 }
 
 export function describe(error) {

@@ -21,6 +21,12 @@ KEEP_ANNOUNCED = """() => {
   window.announced = [];
   new MutationObserver(() => announced.push(said.textContent)).observe(said, {childList: true});
 }"""
+OPEN_PLAN = """async () => {
+  const {openChangeDialog} = await import('/console/changes/change_dialog.js');
+  const request = {path: '/v1/change', body: {}, revision: 7};
+  const showResult = () => ({element: 'Done', end: () => { window.resultEnded = true; }});
+  await openChangeDialog({title: 'Test', loadPlan: () => ({request, verb: 'Delete', typedName: 'web', showResult})});
+}"""
 ELEMENTS_MAX = 5000
 WORK_MAX = 5.0
 """What keeping a view up to date for half a second may cost the page's thread, in multiples of `SORT_ALL`; both in
@@ -43,6 +49,13 @@ def browser() -> Iterator[Any]:
 def open_cordon(page: Any) -> None:
     page.locator("[data-action=cordon]").click()
     page.wait_for_selector("dialog[open] form")
+
+
+def wait_for_requests(page: Any, held: list[Any], count: int) -> None:
+    deadline = time.monotonic() + SHOWN_MS / 1000
+    while len(held) < count and time.monotonic() < deadline:
+        page.evaluate("new Promise(requestAnimationFrame)")
+    assert len(held) == count
 
 
 def test_a_dismissed_dialog_reports_its_failure_and_closes_no_other_dialog(browser: Any) -> None:
@@ -100,6 +113,36 @@ def test_a_request_that_fails_while_its_dialog_closes_shows_the_error(browser: A
             }"""
         )
         assert page.locator("dialog[open] .problem >> text=No coordinator responded").count() == 1
+        page.context.close()
+
+
+def test_a_dismissed_plan_reopens_after_a_failure_and_is_retried_with_the_same_key(browser: Any) -> None:
+    with crowd(tasks_count=FEW) as (_, address):
+        page = open_page(browser, address)
+        held: list[Any] = []
+        page.route("**/v1/change", held.append)
+        page.evaluate(OPEN_PLAN)
+        page.wait_for_selector("[data-step=plan] [type=submit]:disabled")
+        page.keyboard.type("web")
+        page.locator("dialog [type=submit]").press("Enter")
+        page.wait_for_selector("dialog [aria-disabled=true]:focus")
+        assert page.get_by_role("button", name="Cancel").is_disabled()
+        page.keyboard.press("Enter")
+        page.keyboard.press("Escape")
+        page.wait_for_selector("dialog[open]", state="detached")
+        wait_for_requests(page, held, 1)
+        held[0].abort()
+        page.wait_for_selector("dialog[open] [role=alert] >> text=No coordinator responded")
+        page.locator("dialog [type=submit]").press("Enter")
+        page.keyboard.press("Escape")
+        page.wait_for_selector("dialog[open]", state="detached")
+        wait_for_requests(page, held, 2)
+        held[1].fulfill(status=200, body="{}")
+        page.wait_for_function("() => window.resultEnded")
+        assert page.locator("dialog[open]").count() == 0
+        first, second = (route.request.headers for route in held)
+        assert first["idempotency-key"] == second["idempotency-key"]
+        assert first["if-match"] == second["if-match"] == '"7"'
         page.context.close()
 
 

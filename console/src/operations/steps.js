@@ -1,7 +1,7 @@
 // The dialogs before and after a confirmation: loading a plan, following the progress, and showing a new secret.
 
 import { ApiError } from "../api.js";
-import { describe, openDialog, showInfo } from "../dialog.js";
+import { describe, DialogFlow, showInfo } from "../dialog.js";
 import { h, say } from "../dom.js";
 import { button, buttonRow, errorState, notice } from "../ui/components.js";
 import { field } from "../ui/fields.js";
@@ -32,9 +32,8 @@ export function followProgress(title, check, ...notes) {
     if (done) progress.end();
     return [content, !done && h("p", { class: "dim" }, "The operation continues if you close this dialog.")];
   }, { everyMs: 700 });
-  const close = button("Close", () => dialog.close());
-  const dialog = openDialog({ title, focus: close, onClose: progress.end },
-    stack(h("div", { role: "status" }, progress.element), notes), h("div", { class: "buttons" }, close));
+  const status = stack(h("div", { role: "status" }, progress.element), notes);
+  new DialogFlow({ title, onClose: progress.end }).show({ content: status, closeText: "Close" });
 }
 
 // Return a read-only field with a button that copies its value.
