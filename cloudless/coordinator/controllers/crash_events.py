@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from cloudless.coordinator.controllers.event_messages import EventMessage
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import Instance, Severity, TaskObserved, TaskState
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state import Transition, View
@@ -124,8 +125,8 @@ class CrashEvents:
             self._due.append((KIND, subject, prefix + limit.pending, Severity.WARNING))
             limit.events, limit.unreported = limit.events + 1, 0
             if limit.events >= IMMEDIATE_EVENTS:
-                doublings = min(limit.events - IMMEDIATE_EVENTS, 32)
-                limit.allowed_s = now_s + min(INTERVAL_MAX_S, INTERVAL_FIRST_S * 2**doublings)
+                delays = limit.events - IMMEDIATE_EVENTS + 1
+                limit.allowed_s = now_s + compute_backoff(delays, INTERVAL_FIRST_S, INTERVAL_MAX_S)
         if now_s >= limit.crashed_s + QUIET_S:
             del self._limits[subject]
 

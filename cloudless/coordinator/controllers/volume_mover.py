@@ -17,7 +17,8 @@ from loguru import logger
 
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
-from cloudless.coordinator.state.job_runner import Job, JobRunner, compute_backoff_s, describe_failure
+from cloudless.coordinator.state.job_runner import Job, JobRunner, describe_failure
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.keys import Kind
 from cloudless.core.plan import Change
 from cloudless.core.state import Applied
@@ -107,7 +108,7 @@ class VolumeMover:
                 if not error.retryable or attempts >= ATTEMPTS_MAX:
                     raise
                 logger.warning("cannot copy volume {} to node {}: {}", transfer.name, transfer.move.node_id, error)
-            await self._clock.sleep(compute_backoff_s(attempts, RETRY_DELAY_S))
+            await self._clock.sleep(compute_backoff(attempts, RETRY_DELAY_S))
 
     def _build_status_changes(self) -> list[Change]:
         """Build the writes that record the progress or failure of each volume transfer."""

@@ -16,7 +16,8 @@ from loguru import logger
 
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
-from cloudless.coordinator.state.job_runner import Job, JobRunner, compute_backoff_s, describe_failure
+from cloudless.coordinator.state.job_runner import Job, JobRunner, describe_failure
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.keys import Kind
 from cloudless.core.model import VolumeRecord, VolumeRestore
 from cloudless.core.orchestration.restores import steps
@@ -101,7 +102,7 @@ class VolumeRestorer:
         restore, failure = steps.get_restore(volume), ""
         for attempt in range(ATTEMPTS_MAX):
             if attempt:
-                await self._clock.sleep(compute_backoff_s(attempt, RETRY_DELAY_S))
+                await self._clock.sleep(compute_backoff(attempt, RETRY_DELAY_S))
             try:
                 async with self._semaphore:
                     await self._downloader.download(volume.record, restore, download.update)

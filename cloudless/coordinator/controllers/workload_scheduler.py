@@ -33,6 +33,7 @@ from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.coordinator.workers.planner_thread import MakePlan, plan_inline
 from cloudless.core import keys
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.keys import Kind
 from cloudless.core.model import (
     NodeInfo,
@@ -149,7 +150,7 @@ class WorkloadScheduler:
         self._touched: set[str] = set()
         self._wake = asyncio.Event()
         self._round_s = 0.0
-        self._retry_delay_s = self._settings.retry_pause_s
+        self._failed_passes = 0
         self._wall_offset_ms = 0
         self.placed_total = 0
 
@@ -270,10 +271,11 @@ class WorkloadScheduler:
             scheduling.end(rejected)
         self._on_placed(self._clock.monotonic_s() - now_s)
         if rejected < len(changes) or unwritable:
-            self._retry_delay_s = self._settings.retry_pause_s
+            self._failed_passes = 0
         else:  # nothing could be written, for example because the store is full
-            await self._clock.sleep(self._retry_delay_s)
-            self._retry_delay_s = min(2 * self._retry_delay_s, self._settings.retry_pause_max_s)
+            self._failed_passes += 1
+            first_s, max_s = self._settings.retry_pause_s, self._settings.retry_pause_max_s
+            await self._clock.sleep(compute_backoff(self._failed_passes, first_s, max_s))
         return unwritable
 
     async def _rebalance(self, term: int, committer: Committer) -> bool:

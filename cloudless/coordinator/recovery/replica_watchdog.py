@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 
 from cloudless.coordinator.recovery.process_restart import RestartHistory, RestartRequired
 from cloudless.coordinator.state.cluster_state_replica import Replica
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.identity.etcd_restart_schedule import seconds_until_window
 from cloudless.errors import CloudlessError
 from cloudless.ports import Clock, Store
@@ -98,7 +99,7 @@ class ReplicaWatchdog:
 
     def _current_timeout_s(self) -> float:
         settings = self._settings
-        timeout_s = min(settings.timeout_s * 2**self.restarts.in_a_row, settings.timeout_max_s)
+        timeout_s = compute_backoff(self.restarts.in_a_row + 1, settings.timeout_s, settings.timeout_max_s)
         return timeout_s if self._replica.loaded.is_set() else settings.loading_factor * timeout_s
 
     async def _is_store_responsive(self) -> bool:

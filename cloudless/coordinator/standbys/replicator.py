@@ -16,7 +16,8 @@ from cloudless.coordinator.standbys.lag_tracker import LagTracker
 from cloudless.coordinator.standbys.retries import retry
 from cloudless.coordinator.standbys.storage_interface import Disk
 from cloudless.coordinator.standbys.unfinished_cycles import find_unfinished_cycle
-from cloudless.coordinator.state.job_runner import Job, compute_backoff_s, describe_failure
+from cloudless.coordinator.state.job_runner import Job, describe_failure
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import VolumeProtection, VolumeStandby
 from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby, is_moving, is_stopped_for_shutdown
 from cloudless.core.standbys.standby_choice import check_pool, check_workloads, choose_standby, is_disk_gone
@@ -112,7 +113,7 @@ class Replicator:
             self._replace_at_s = now_s + REPLACE_RETRY_S
         delay_max_s = min(FULL_COPY_DELAY_MAX_S, protection.interval_s if standby and standby.snapshot_id else math.inf)
         self._failures += 1
-        self._retry_at_s = now_s + compute_backoff_s(self._failures, RETRY_DELAY_S, delay_max_s)
+        self._retry_at_s = now_s + compute_backoff(self._failures, RETRY_DELAY_S, delay_max_s)
 
     def _select_target(self, group: VolumeGroup, now_s: float) -> Disk | None:
         view, self._target_problem = self._context.view, ""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from cloudless.coordinator.state.job_runner import compute_backoff_s
+from cloudless.core.backoff import compute_backoff
 from cloudless.errors import CloudlessError
 from cloudless.ports import Clock
 
@@ -19,4 +19,4 @@ async def retry(clock: Clock, call: Callable[[], Awaitable[None]], attempts_max:
         except CloudlessError as error:
             if not error.retryable or attempt == attempts_max:
                 raise
-        await clock.sleep(compute_backoff_s(attempt, RETRY_DELAY_S))
+        await clock.sleep(compute_backoff(attempt, RETRY_DELAY_S))

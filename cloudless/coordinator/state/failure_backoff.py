@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 from loguru import logger
 
+from cloudless.core.backoff import compute_backoff
 from cloudless.errors import CloudlessError, InvariantBroken, UserError
 from cloudless.ports import Clock
 
@@ -46,7 +47,7 @@ class FailureBackoff:
         """
         previous = self._find(subject)
         count = previous.count + 1 if previous else 1
-        delay_s = min(2 * previous.delay_s, DELAY_MAX_S) if previous else INITIAL_DELAY_S
+        delay_s = compute_backoff(count, INITIAL_DELAY_S, DELAY_MAX_S)
         message = f"{type(error).__name__}: {error}"
         self._failures[subject] = _Failure(message, count, delay_s, self._clock.monotonic_s() + delay_s, revision)
         logger.opt(exception=error).error(

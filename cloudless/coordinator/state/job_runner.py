@@ -7,7 +7,6 @@ that must continue after that runs as a detached operation (`adapters.grpc.opera
 from __future__ import annotations
 
 import asyncio
-import math
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from typing import Any
@@ -23,7 +22,6 @@ from cloudless.errors import CloudlessError, Fenced, LeaseLost
 from cloudless.ports import Clock
 
 POLL_INTERVAL_MIN_S = 0.1
-_DOUBLINGS_MAX = 64
 
 Job = asyncio.Task[None]
 
@@ -92,8 +90,3 @@ def describe_failure(job: Job) -> str:
     if not job.done() or (error := job.exception()) is None:
         return ""
     return str(error) if isinstance(error, CloudlessError) else f"internal error: {error!r}"
-
-
-def compute_backoff_s(failures: int, first_s: float, max_s: float = math.inf) -> float:
-    """Return the delay before a retry. It is `first_s` after the first failure, and doubles with each further one."""
-    return min(first_s * 2.0 ** min(max(0, failures - 1), _DOUBLINGS_MAX), max_s)

@@ -12,6 +12,7 @@ from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.coordinator.volume_backups.agent_calls import BackupAgents
 from cloudless.coordinator.volume_backups.coordinator_steps import CoordinatorSteps
 from cloudless.coordinator.volume_backups.repositories import Repositories
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import BackupAttempt, BackupRepository, VolumeProfile, VolumeRecord
 from cloudless.core.state import View
 from cloudless.core.volume_backups.catalog import find_repository, plan_repository_update
@@ -67,15 +68,15 @@ class JobContext:
         The write is repeated until the term ends. A job therefore never proceeds without its record, and a full etcd
         database does not cause repeated freezes. Raises NotFound if the record was removed.
         """
-        delay_s = WRITE_DELAY_MIN_S
+        failures = 0
         while (current := find_repository(self.view, record.namespace, record.id)) is not None:
             updated = transition(current, *args, **kwargs)
             reason = f"update the {self.job.operation.value} status of volume {record.volume}"
             change = replace(plan_repository_update(self.view, [updated], reason), routine=True)
             if updated == current or not await commit_changes(self.committer, self.dependencies.replica, [change]):
                 return updated
-            await self.dependencies.clock.sleep(delay_s)
-            delay_s = min(2 * delay_s, WRITE_DELAY_MAX_S)
+            failures += 1
+            await self.dependencies.clock.sleep(compute_backoff(failures, WRITE_DELAY_MIN_S, WRITE_DELAY_MAX_S))
         raise NotFound(f"repository {record.id} of volume {record.volume} was removed")
 
     def has_completed(self, step: str) -> bool:
