@@ -1,21 +1,19 @@
-"""Construct and run the components of a coordinator. The components start after the local etcd member has become a
-voter.
+"""Wire up the components of a coordinator. They start after the local etcd member has become a voter.
 
 `_list_tasks` lists the background tasks of every coordinator, and `_list_controllers` lists the controllers of the
 leader. A task or controller that fails is restarted after a delay, unless the error is an intentional shutdown. The
 failure of a task in `CRITICAL_TASKS` stops all tasks. A controller that loses the store or the term ends the term.
 
-`runtime` covers shutdown and everything that happens before the etcd member becomes a voter.
+`api.handler_table` lists the RPC handlers. `runtime` covers shutdown and everything that happens before
+the etcd member becomes a voter.
 """
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import os
 from collections.abc import Awaitable, Callable, Coroutine
-from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any
+from functools import partial
+from typing import Any
 
 from cloudless import __version__
 from cloudless.adapters.clock_and_ids import RandomIds, SystemClock
@@ -28,43 +26,19 @@ from cloudless.coordinator.agents.secrets import DecryptSecret
 from cloudless.coordinator.agents.sessions import Sessions, SessionSettings
 from cloudless.coordinator.agents.volume_purge_events import PurgeEvents
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
-from cloudless.coordinator.api.autopilot import AutopilotHandlers
-from cloudless.coordinator.api.backups import BackupHandlers
-from cloudless.coordinator.api.cluster import ClusterHandlers
-from cloudless.coordinator.api.cluster_key import ClusterKeyHandlers
-from cloudless.coordinator.api.endpoints import EndpointHandlers
-from cloudless.coordinator.api.enrollment import EnrollmentHandlers
-from cloudless.coordinator.api.events import EventHandlers
-from cloudless.coordinator.api.identity import IdentityAdmin
-from cloudless.coordinator.api.lazy_handlers import HandlerContext, LazyHandlers
-from cloudless.coordinator.api.logs.handlers import LogHandlers
+from cloudless.coordinator.api.handler_context import HandlerContext
+from cloudless.coordinator.api.handler_table import HandlerTable
 from cloudless.coordinator.api.logs.recent_output import read_recent_output
-from cloudless.coordinator.api.maintenance import MaintenanceHandlers
-from cloudless.coordinator.api.members import MemberHandlers
-from cloudless.coordinator.api.namespaces import NamespaceHandlers
-from cloudless.coordinator.api.network.ingress import IngressHandlers
-from cloudless.coordinator.api.network.port_probes import probe_port_via_agent
-from cloudless.coordinator.api.network.settings import NetworkSettingsHandlers
-from cloudless.coordinator.api.nodes import NodeHandlers
-from cloudless.coordinator.api.resource_usage import UsageHandlers
-from cloudless.coordinator.api.rollouts.handlers import RolloutHandlers
-from cloudless.coordinator.api.scheduler_settings import SchedulerHandlers
-from cloudless.coordinator.api.secrets.certificates import CertificateHandlers
-from cloudless.coordinator.api.secrets.configs import ConfigHandlers
-from cloudless.coordinator.api.secrets.registries import RegistryLoginHandlers
-from cloudless.coordinator.api.secrets.service import SecretHandlers
+from cloudless.coordinator.api.registry_images.adopter import DigestAdopter
+from cloudless.coordinator.api.registry_images.node_images import NodeImages
+from cloudless.coordinator.api.registry_images.resolver import ImageResolver
 from cloudless.coordinator.api.state_access import StateAccess
-from cloudless.coordinator.api.storage.artifact_pushes import ArtifactPushHandler
 from cloudless.coordinator.api.storage.artifact_transfers import ArtifactTransfers
-from cloudless.coordinator.api.storage.artifacts import ArtifactHandlers
-from cloudless.coordinator.api.storage.volume_import import VolumeImportHandler
+from cloudless.coordinator.api.storage.node_storage import NodeStorage
+from cloudless.coordinator.api.storage.standby_storage import AgentStandbyStorage
 from cloudless.coordinator.api.storage.volume_transfers import VolumeTransfers
-from cloudless.coordinator.api.storage.volume_undelete_handler import VolumeUndeleteHandler
-from cloudless.coordinator.api.storage.volumes import VolumeHandlers
-from cloudless.coordinator.api.task_streams.exec import ExecHandlers
-from cloudless.coordinator.api.tasks import TaskHandlers
-from cloudless.coordinator.api.upgrade import UpgradeHandlers
-from cloudless.coordinator.api.workloads import WorkloadHandlers
+from cloudless.coordinator.api.volume_backups.restore_downloads import RestoreDownloads
+from cloudless.coordinator.api.volume_backups.volume_profiles import fetch_profiles
 from cloudless.coordinator.bootstrap.startup_mode import Formation
 from cloudless.coordinator.controllers.artifact_replication import ArtifactKeeper
 from cloudless.coordinator.controllers.autopilot import Autopilot
@@ -76,10 +50,10 @@ from cloudless.coordinator.controllers.cluster_initializer import ClusterRecordC
 from cloudless.coordinator.controllers.compaction import MaintenanceController
 from cloudless.coordinator.controllers.compose_projects import ComposeProjectController
 from cloudless.coordinator.controllers.console_hosts import ConsoleHostController
-from cloudless.coordinator.controllers.controller import Controller, supervise_controller
+from cloudless.coordinator.controllers.controller import Controller, run_controllers
 from cloudless.coordinator.controllers.event_recorder import EventRecorder
 from cloudless.coordinator.controllers.garbage_collector import GarbageCollector
-from cloudless.coordinator.controllers.image_digests import Adopter, ImageDigestController
+from cloudless.coordinator.controllers.image_digests import ImageDigestController
 from cloudless.coordinator.controllers.node_liveness import LivenessController
 from cloudless.coordinator.controllers.node_reliability import ReliabilityController
 from cloudless.coordinator.controllers.run_schedules import RunScheduleController
@@ -88,9 +62,12 @@ from cloudless.coordinator.controllers.standbys import StandbyController
 from cloudless.coordinator.controllers.volume_backups import VolumeBackupController
 from cloudless.coordinator.controllers.volume_mover import VolumeMover
 from cloudless.coordinator.controllers.volume_protection import ProtectionController
+from cloudless.coordinator.controllers.volume_restorer import VolumeRestorer
 from cloudless.coordinator.controllers.workload_scheduler import WorkloadScheduler
+from cloudless.coordinator.disaster_recovery.state_backups import StateBackups
+from cloudless.coordinator.disaster_recovery.state_uploader import StateUploader
 from cloudless.coordinator.election.failover_trace import FailoverTrace
-from cloudless.coordinator.election.leadership import RESIGN_TIMEOUT_S, Leadership, LeadershipSettings
+from cloudless.coordinator.election.leadership import Leadership, LeadershipSettings
 from cloudless.coordinator.identity.audit import Auditor
 from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.coordinator.identity.cluster_keys import ClusterKeySync, fetch_over_grpc
@@ -107,7 +84,7 @@ from cloudless.coordinator.membership.local_member import keep_member_running, l
 from cloudless.coordinator.membership.member_restart import MemberRestarter
 from cloudless.coordinator.membership.members import Members
 from cloudless.coordinator.membership.raft_progress_log import ProgressRecorder
-from cloudless.coordinator.membership.registration import register
+from cloudless.coordinator.membership.registration import build_coordinator_record, register
 from cloudless.coordinator.membership.self_removal import Departure
 from cloudless.coordinator.notifications.dependencies import NotifierDependencies
 from cloudless.coordinator.notifications.notifier import run_notifier
@@ -124,37 +101,26 @@ from cloudless.coordinator.problems.route_dns_check import RouteDnsCheck
 from cloudless.coordinator.problems.self_check import SelfCheck
 from cloudless.coordinator.recovery.process_restart import SHUTDOWN_TIMEOUT_S, read_restarts, schedule_restart
 from cloudless.coordinator.recovery.replica_watchdog import ReplicaWatchdog
-from cloudless.coordinator.recovery.task_supervision import supervise_task
+from cloudless.coordinator.recovery.task_supervision import run_tasks
 from cloudless.coordinator.standbys.fence_updater import FenceUpdater
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.expiry_leases import RecordLeases
 from cloudless.coordinator.state.failure_backoff import FailureBackoff
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.idempotency_record_buffer import UnrecordedRequests
-from cloudless.coordinator.state.metric_counters import CommitCounters, TaskCounters
+from cloudless.coordinator.state.metric_counters import TaskCounters, build_commit_counters
+from cloudless.coordinator.volume_backups.agent_calls import BackupAgents
+from cloudless.coordinator.volume_backups.job_context import BackupDependencies
+from cloudless.coordinator.volume_backups.reconciler import VolumeBackupReconciler
+from cloudless.coordinator.volume_backups.repositories import Repositories
 from cloudless.coordinator.workers.manifest_cache import ReadManifests
 from cloudless.coordinator.workers.planner_thread import RequestPlanner, plan_in_background
-from cloudless.core.discovery.addresses import reachable_at
 from cloudless.core.discovery.common_ports import UNCOMMON_PEER_PORT, port_of
-from cloudless.core.model import CoordinatorRecord
 from cloudless.core.versions import level_of
-from cloudless.errors import CloudlessError
 from cloudless.etcd.timing_profiles import PROFILES
 from cloudless.observability.metrics_registry import ProcessMetrics
-from cloudless.observability.uncaught_errors import fail_on_unexpected_cancel
 from cloudless.rpc.v1 import maintenance_pb2 as pb
 from cloudless.settings import CoordinatorSettings
-
-if TYPE_CHECKING:
-    from cloudless.coordinator.api.registry_images.node_images import NodeImages
-    from cloudless.coordinator.api.registry_images.resolver import ImageResolver
-    from cloudless.coordinator.api.registry_images.tag_checker import TagChecker
-    from cloudless.coordinator.api.sign_in.browser import BrowserSignIn
-    from cloudless.coordinator.api.storage.node_storage import NodeStorage
-    from cloudless.coordinator.disaster_recovery.state_backups import StateBackups
-    from cloudless.coordinator.standbys.storage_interface import StandbyStorage
-    from cloudless.coordinator.volume_backups.coordinator_steps import CoordinatorSteps
-    from cloudless.coordinator.volume_backups.repositories import Repositories
 
 CRITICAL_TASKS = frozenset({"replica", "committer", "leadership", "member-supervision"})
 """Background tasks that cannot be restarted while the coordinator is running."""
@@ -177,15 +143,15 @@ class Components:
         read_manifests: ReadManifests,
     ) -> None:
         assert formation.supervisor is not None
-        self._read_manifests = read_manifests
         self.settings = settings
         self.credentials = own
         self.admin = formation.admin
         self.supervisor = formation.supervisor
         self.clock = SystemClock()
         self.ids = RandomIds()
-        self._started_ms = self.clock.wall_ms()
-        self._etcd_version = str(formation.binary.version)
+        self._describe = partial(
+            build_coordinator_record, settings, self.admin, str(formation.binary.version), self.clock.wall_ms()
+        )
         self._build_state(metrics)
         self._build_sessions()
         self._build_election_and_links(formation, metrics)
@@ -214,66 +180,19 @@ class Components:
         )
         self.transfers = VolumeTransfers(self.replica.machine, own.dialler)
         self.artifact_transfers = ArtifactTransfers(self.replica.machine, own.dialler, self._fetch_etcd_cluster_id)
-        self.services = self._build_services()
-
-    @property
-    def node_storage(self) -> NodeStorage:
-        return self._lazy_handlers.load("storage.node_storage.NodeStorage")
-
-    @property
-    def _backup_steps(self) -> CoordinatorSteps:
-        return self._lazy_handlers.load("volume_backups.repository_steps.RepositoryStepHandlers").steps
-
-    @property
-    def _tag_checker(self) -> TagChecker:
-        return self._lazy_handlers.load("registry_images.handlers.ImageUpdateHandlers").checker
-
-    @property
-    def browser_sign_in(self) -> BrowserSignIn:
-        return self._lazy_handlers.load("sign_in.browser.BrowserSignIn")
-
-    def get_handler(self, service: str, method: str) -> Callable[..., Any]:
-        """Return the handler of an RPC. `service` is the `component` option of the RPC's service."""
-        if handler := self._lazy_handlers.find(service, method):
-            return handler
-        return next(getattr(handlers, method) for handlers in self.services[service] if hasattr(handlers, method))
-
-    @cached_property
-    def backup_repositories(self) -> Repositories:
-        """The repositories in the backup targets. The code is imported on first use."""
-        from cloudless.coordinator.volume_backups.repositories import Repositories
-
-        return Repositories(self.replica.machine, self.issuer, self.node_storage)
-
-    @cached_property
-    def state_backups(self) -> StateBackups:
-        """The backups of the cluster state in the backup targets. The code is imported on first use."""
-        from cloudless.coordinator.disaster_recovery.state_backups import StateBackups
-        from cloudless.coordinator.disaster_recovery.state_uploader import StateUploader
-
-        view, read_artifact = self.replica.machine, self.artifact_transfers.read
-        uploader = StateUploader(view, self.backups, self.backup_repositories, read_artifact)
-        return StateBackups(self.replica, self.committer, uploader, self.clock, self.settings.data_dir)
+        self._build_volume_backups()
+        self._node_images = NodeImages(own.dialler, partial(decrypt_value, self.issuer))
+        self.handlers = self._build_handlers(read_manifests)
 
     # --- background tasks and controllers ---
 
     async def run(self) -> None:
         """Run the coordinator's background tasks until a critical task fails or this coroutine is canceled."""
         try:
-            await self._run_tasks()
-        finally:
-            if "state_backups" in vars(self):  # These operations outlive the leader's term.
-                await self._backup_steps.close()
-                await self.state_backups.close()
-
-    async def _run_tasks(self) -> None:
-        async with asyncio.TaskGroup() as group:
-            for name, run in self._list_tasks().items():
-                if name in CRITICAL_TASKS:
-                    running = fail_on_unexpected_cancel(run(), name)
-                else:
-                    running = supervise_task(run, name, self.backoff.add, self.clock)
-                group.create_task(running, name=name)
+            await run_tasks(self._list_tasks(), CRITICAL_TASKS, self.backoff.add, self.clock)
+        finally:  # These operations outlive the leader's term.
+            await self.handlers.backup_steps.close()
+            await self.state_backups.close()
 
     def _list_tasks(self) -> dict[str, Callable[[], Coroutine[Any, Any, None]]]:
         """Return the background tasks that run for the lifetime of this coordinator, keyed by name."""
@@ -335,16 +254,12 @@ class Components:
 
     async def _run_controllers(self, term: int, committer: Committer) -> None:
         """Run all controllers for the duration of one leadership term."""
-        self.backoff.clear_all()
-        async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as group:
-            stack.callback(self.backoff.clear_all)
-            for controller in self._list_controllers():
-                running = supervise_controller(controller, term, committer, self.backoff, self.clock)
-                name = type(controller).__name__.lower()
-                group.create_task(fail_on_unexpected_cancel(running, name), name=name)
-            await asyncio.sleep(0)  # yield once so that every controller has started
+
+        def on_started() -> None:
             self._failover.record_phase("running")
             self._failover.emit(term, self.settings.node_id)
+
+        await run_controllers(self._list_controllers(), term, committer, self.backoff, self.clock, on_started)
 
     def _list_controllers(self) -> tuple[Controller, ...]:
         """Return the controllers that only the leader runs.
@@ -403,50 +318,23 @@ class Components:
             self.standbys,
             FenceUpdater(replica, clock),
             ComposeProjectController(replica, clock, ids),
-            ImageDigestController(replica, clock, self._build_digest_adopter),
+            ImageDigestController(
+                replica, clock, lambda committer: DigestAdopter(replica, committer, self._node_images, clock)
+            ),
             ProtectionController(replica, clock, recorder.record),
             VolumeMover(replica, self.transfers, clock),
             ArtifactKeeper(replica, self.artifact_transfers, clock),
         )
 
-    def _build_node_images(self) -> NodeImages:
-        from cloudless.coordinator.api.registry_images.node_images import NodeImages
-
-        return NodeImages(self.credentials.dialler, partial(decrypt_value, self.issuer))
-
-    def _build_digest_adopter(self, committer: Committer) -> Adopter:
-        from cloudless.coordinator.api.registry_images.adopter import DigestAdopter
-
-        return DigestAdopter(self.replica, committer, self._build_node_images(), self.clock)
-
-    def _build_image_resolver(self, access: StateAccess) -> ImageResolver:
-        from cloudless.coordinator.api.registry_images.resolver import ImageResolver
-
-        return ImageResolver(access, self._build_node_images())
-
-    @cached_property
-    def standby_storage(self) -> StandbyStorage:
-        from cloudless.coordinator.api.storage.standby_storage import AgentStandbyStorage
-
-        return AgentStandbyStorage(self.replica.machine, self.credentials.dialler)
-
     def _build_volume_restorer(self) -> Controller:
-        from cloudless.coordinator.api.volume_backups.restore_downloads import RestoreDownloads
-        from cloudless.coordinator.controllers.volume_restorer import VolumeRestorer
-
         downloads = RestoreDownloads(self.replica.machine, self.backup_repositories, self.credentials.dialler)
         return VolumeRestorer(self.replica, downloads, self.clock)
 
     def _build_backup_reconciler(self) -> Controller:
-        from cloudless.coordinator.api.volume_backups.volume_profiles import fetch_profiles
-        from cloudless.coordinator.volume_backups.agent_calls import BackupAgents
-        from cloudless.coordinator.volume_backups.job_context import BackupDependencies
-        from cloudless.coordinator.volume_backups.reconciler import VolumeBackupReconciler
-
         dependencies = BackupDependencies(
             replica=self.replica,
             repositories=self.backup_repositories,
-            coordinator_steps=self._backup_steps,
+            coordinator_steps=self.handlers.backup_steps,
             agents=BackupAgents(partial(connect_to_node_agent, self.replica.machine, dialler=self.credentials.dialler)),
             clock=self.clock,
             ids=self.ids,
@@ -455,22 +343,12 @@ class Components:
         )
         return VolumeBackupReconciler(dependencies)
 
-    async def leave(self) -> None:
-        """Prepare this coordinator for a graceful shutdown. Agent sessions, the coordinator leadership and the etcd
-        leadership are handed over to other coordinators.
-        """
-        self.sessions.shed_all("this coordinator is stopping")
-        await self.leadership.step_down()
-        with contextlib.suppress(CloudlessError, TimeoutError):
-            async with asyncio.timeout(RESIGN_TIMEOUT_S):
-                await self.members.transfer_raft_leadership()
-
     # --- construction ---
 
     def _build_state(self, metrics: ProcessMetrics) -> None:
         self.store = EtcdStore(self.settings.etcd_client_address, self.credentials.etcd_client)
         self.replica = Replica(self.store, self.clock, on_catch_up=metrics.observer("state_catch_up_seconds"))
-        self.committer = Committer(self.store, self.clock, counters=_build_commit_counters(metrics, "users"))
+        self.committer = Committer(self.store, self.clock, counters=build_commit_counters(metrics, "users"))
         self.leases = RecordLeases.of(self.store, self.clock)
         self.unrecorded = UnrecordedRequests(self.committer, self.leases, self.clock)
         self.task_counters = TaskCounters()
@@ -486,7 +364,7 @@ class Components:
             self._run_controllers,
             on_lease=self._register,
             settings=LeadershipSettings(lease_ttl_s=max(4, 2 * PROFILES[self.settings.profile].lease_ttl_min_s)),
-            counters=_build_commit_counters(metrics, "leader"),
+            counters=build_commit_counters(metrics, "leader"),
             failover=self._failover,
         )
         self.peers = Peers(
@@ -595,7 +473,7 @@ class Components:
             self.problems,
             observe,
             self.clock,
-            check_images=lambda: self._tag_checker.check(),
+            check_images=lambda: self.handlers.tag_checker.check(),
         )
 
     def _build_self_check(self) -> SelfCheck:
@@ -613,7 +491,8 @@ class Components:
 
     def _build_sessions(self) -> None:
         self.heartbeats = HeartbeatTable(self.clock)
-        self.standbys = StandbyController(self.replica, self.heartbeats, lambda: self.standby_storage, self.clock)
+        storage = AgentStandbyStorage(self.replica.machine, self.credentials.dialler)
+        self.standbys = StandbyController(self.replica, self.heartbeats, storage, self.clock)
         self.sessions = Sessions(
             self.replica,
             self.committer,
@@ -651,11 +530,16 @@ class Components:
         for part in (self.issuer, self.key_keeper, self.credentials):
             self.replica.listen(part.on_applied)
 
-    def _build_services(self) -> dict[str, tuple[object, ...]]:
-        """Return the handler objects of each gRPC service, keyed by the service's `component` option."""
-        own_id, dialler = self.settings.node_id, self.credentials.dialler
+    def _build_volume_backups(self) -> None:
+        view = self.replica.machine
+        self._node_storage = NodeStorage(view, self.credentials.dialler, self.settings.advertise_address)
+        self.backup_repositories = Repositories(view, self.issuer, self._node_storage)
+        uploader = StateUploader(view, self.backups, self.backup_repositories, self.artifact_transfers.read)
+        self.state_backups = StateBackups(self.replica, self.committer, uploader, self.clock, self.settings.data_dir)
+
+    def _build_handlers(self, read_manifests: ReadManifests) -> HandlerTable:
         access = StateAccess(
-            own_id,
+            self.settings.node_id,
             self.replica,
             self.committer,
             self.leases,
@@ -664,125 +548,45 @@ class Components:
             self.quota.require_free_space,
             self.unrecorded,
         )
-        members = MemberHandlers(access, self.members, self.departure)
-        cluster = ClusterHandlers(
-            access,
-            self.leadership,
-            self.members,
-            self.peers,
-            self.clock,
-            version=__version__,
-            quota=self.quota,
+        context = HandlerContext(
+            access=access,
             problems=self.problems,
+            settings=self.settings,
+            dialer=self.credentials.dialler,
+            issuer=self.issuer,
+            members=self.members,
+            read_manifests=read_manifests,
+            planner=RequestPlanner(),
+            artifact_transfers=self.artifact_transfers,
+            backup_repositories=self.backup_repositories,
+            image_resolver=ImageResolver(access, self._node_images),
         )
-        planner = RequestPlanner()
-        make_plan = planner.make
-        get_resolver = partial(self._build_image_resolver, access)
-        self._lazy_handlers = LazyHandlers(
-            HandlerContext(
-                access=access,
-                problems=self.problems,
-                settings=self.settings,
-                dialer=dialler,
-                issuer=self.issuer,
-                members=self.members,
-                read_manifests=self._read_manifests,
-                planner=planner,
-                artifact_transfers=self.artifact_transfers,
-                get_backup_repositories=lambda: self.backup_repositories,
-                get_image_resolver=get_resolver,
-                get_handler=self.get_handler,
-            )
+        return HandlerTable(
+            context,
+            admin=self.admin,
+            auditor=self.auditor,
+            backups=self.backups,
+            decrypt_secret=self._decrypt_secret,
+            departure=self.departure,
+            directory=self.directory,
+            heartbeats=self.heartbeats,
+            leadership=self.leadership,
+            maintenance=self.maintenance,
+            node_storage=self._node_storage,
+            peers=self.peers,
+            quota=self.quota,
+            sessions=self.sessions,
+            transfers=self.transfers,
+            usage=self._usage,
         )
-        return {
-            "cluster": (
-                cluster,
-                members,
-                AutopilotHandlers(access, self.members, members),
-                SchedulerHandlers(access),
-                NamespaceHandlers(access),
-                UpgradeHandlers(access, self.members),
-            ),
-            "names": (EndpointHandlers(access),),
-            "network": (
-                NetworkSettingsHandlers(access),
-                IngressHandlers(access, partial(probe_port_via_agent, dialler), self._decrypt_secret),
-            ),
-            "nodes": (NodeHandlers(access, self.heartbeats.find_heartbeat_age_s, self.problems),),
-            "workloads": (
-                WorkloadHandlers(
-                    access, self._read_manifests, make_plan, self.settings.dns_domain, self.problems, get_resolver
-                ),
-                RolloutHandlers(access, make_plan, get_resolver),
-                LogHandlers(access, dialler),
-            ),
-            "tasks": (TaskHandlers(access), ExecHandlers(access, dialler)),
-            "secrets": (SecretHandlers(access, self.issuer),),
-            "configs": (ConfigHandlers(access),),
-            "registries": (RegistryLoginHandlers(access, self.issuer),),
-            "certificates": (CertificateHandlers(access, self.issuer),),
-            "usage": (UsageHandlers(access, self._usage),),
-            "volumes": (
-                VolumeHandlers(access, self.transfers),
-                VolumeImportHandler(access, self.transfers),
-                VolumeUndeleteHandler(access, self.transfers),
-            ),
-            "artifacts": (
-                ArtifactHandlers(access, self.artifact_transfers),
-                ArtifactPushHandler(access, self.artifact_transfers),
-            ),
-            "events": (EventHandlers(access),),
-            "sessions": (self.sessions,),
-            "peers": (self.peers,),
-            "maintenance": (MaintenanceHandlers(access, self.maintenance, self.admin, self.quota, dialler),),
-            "backups": (BackupHandlers(access, self.backups),),
-            "identity": (
-                EnrollmentHandlers(access, self.issuer, self.auditor, self.directory.addresses),
-                IdentityAdmin(access, self.issuer),
-                ClusterKeyHandlers(access, self.issuer, self.members),
-            ),
-        }
 
     async def _register(self, lease_id: int) -> None:
         """Register this coordinator's addresses in etcd. The record is deleted when the coordinator's lease expires.
         Raises LeaseLost.
         """
         await register(
-            self.store,
-            self.clock,
-            self._build_coordinator_record,
-            lease_id,
-            is_held=lambda: self.leadership.lease_id == lease_id,
+            self.store, self.clock, self._describe, lease_id, is_held=lambda: self.leadership.lease_id == lease_id
         )
 
     async def _fetch_etcd_cluster_id(self) -> str:
         return f"{(await self.admin.status()).cluster_id:x}"
-
-    async def _build_coordinator_record(self) -> CoordinatorRecord:
-        status = await self.admin.status()
-        advertised = self.settings.advertise_address
-        return CoordinatorRecord(
-            id=self.settings.node_id,
-            api_address=advertised,
-            http_address=reachable_at(self.settings.http_address, advertised),
-            metrics_address=reachable_at(self.settings.metrics_address, advertised),
-            raft_address=self.settings.raft_address,
-            member_id=status.member_id,
-            version=__version__,
-            etcd_version=self._etcd_version,
-            pid=os.getpid(),
-            started_at_ms=self._started_ms,
-        )
-
-
-def _build_commit_counters(metrics: ProcessMetrics, writer: str) -> CommitCounters:
-    """Build the metrics counters for etcd transactions. The size and duration of each transaction are also recorded in
-    histograms.
-    """
-    size, duration = metrics.observer("commit_batch_changes", writer), metrics.observer("commit_seconds", writer)
-
-    def observe(changes: int, took_s: float) -> None:
-        size(changes)
-        duration(took_s)
-
-    return CommitCounters(on_transaction=observe)

@@ -29,6 +29,8 @@ from cloudless.core.network.certificates.status import CertificateState, list_ce
 from cloudless.core.orchestration.status_summary import find_phase
 from cloudless.core.orchestration.task_statistics import RESTARTS_MIN
 from cloudless.core.orchestration.unhealthy_replicas import count_unhealthy_replicas
+from cloudless.core.standbys.groups import list_volume_records
+from cloudless.core.standbys.standby_status import StandbyState, list_standby_statuses
 from cloudless.core.state import View
 from cloudless.core.volumes.volume_lookup import uses_standbys
 from cloudless.observability import tracing
@@ -100,10 +102,7 @@ def collect_standby_metrics(view: View, now_ms: int) -> dict[str, Value]:
     ready: dict[tuple[str, ...], float] = {}
     lags_s: dict[tuple[str, ...], float] = {}
     failovers = 0.0
-    if uses_standbys(view):  # other clusters do not load the standby code
-        from cloudless.core.standbys.groups import list_volume_records
-        from cloudless.core.standbys.standby_status import StandbyState, list_standby_statuses
-
+    if uses_standbys(view):
         failovers += sum(len(record.failovers) for record in list_volume_records(view))
         for status in sorted(list_standby_statuses(view, now_ms), key=lambda s: s.state is StandbyState.READY):
             for name in status.group.names[: STANDBY_SERIES_MAX - len(ready)]:

@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from loguru import logger
 
@@ -26,9 +26,11 @@ from cloudless.adapters.etcd_process.wal_recovery import find_log_end
 from cloudless.adapters.grpc.server import GrpcServer
 from cloudless.adapters.http.server import HttpServer
 from cloudless.coordinator.api.grpc_services import SERVICES
+from cloudless.coordinator.api.sign_in.browser import BrowserSignIn
 from cloudless.coordinator.bootstrap.startup_mode import Formation
 from cloudless.coordinator.components import Components
 from cloudless.coordinator.diagnostic_report import Inspector
+from cloudless.coordinator.election.leadership import RESIGN_TIMEOUT_S
 from cloudless.coordinator.httpapi.api_builder import build_api
 from cloudless.coordinator.httpapi.health import build_pages
 from cloudless.coordinator.identity.authorizer import Authorizer
@@ -50,9 +52,6 @@ from cloudless.observability.metrics_registry import ProcessMetrics
 from cloudless.observability.request_metrics import RequestMetrics
 from cloudless.rpc.v1 import cluster_pb2, maintenance_pb2
 from cloudless.settings import CoordinatorSettings
-
-if TYPE_CHECKING:
-    from cloudless.coordinator.api.sign_in.browser import BrowserSignIn
 
 STOP_GRACE_S = 0.3
 MEMBER_STOP_GRACE_S = 3.0
@@ -251,7 +250,7 @@ class Coordinator:
     def _get_sign_in(self) -> BrowserSignIn:
         if self._components is None or self._find_view() is None:
             raise Unavailable("this coordinator has not loaded the cluster state yet", hint="try again shortly")
-        return self._components.browser_sign_in
+        return self._components.handlers.browser_sign_in
 
     def _find_view(self) -> View | None:
         components = self._components
@@ -273,7 +272,7 @@ class Coordinator:
                     hint="use another coordinator, or check the logs; this coordinator may be starting, "
                     "waiting for its peers, or running as a standby learner",
                 )
-            return self._components.get_handler(service, method)
+            return self._components.handlers.get(service, method)
 
         return resolve
 
@@ -317,7 +316,7 @@ class Coordinator:
             await self._server.set_serving(False)
             if not running.done():
                 logger.info("{} is stopping", self._settings.node_id)
-                await components.leave()
+                await _hand_over(components)
         finally:
             await self._server.stop(STOP_GRACE_S)
             running.cancel()
@@ -333,6 +332,15 @@ class Coordinator:
         if supervisor is not None and not self._leave_etcd_running and supervisor.state.phase is not Phase.REMOVED:
             with contextlib.suppress(StoreTimeout):
                 await supervisor.stop(MEMBER_STOP_GRACE_S)
+
+
+async def _hand_over(components: Components) -> None:
+    """Hand over the agent sessions, the coordinator leadership and the etcd leadership before a graceful shutdown."""
+    components.sessions.shed_all("this coordinator is stopping")
+    await components.leadership.step_down()
+    with contextlib.suppress(CloudlessError, TimeoutError):
+        async with asyncio.timeout(RESIGN_TIMEOUT_S):
+            await components.members.transfer_raft_leadership()
 
 
 async def _run_until_stopped(stop: asyncio.Event, work: Any) -> bool:

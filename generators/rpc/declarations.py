@@ -28,7 +28,6 @@ class Declaration:
     http: Iterable[Option] = ()
     conditional: bool = False
     retry: Option | None = None
-    handler: str = ""
 
     @property
     def name(self) -> str:

@@ -91,14 +91,12 @@ def _render_route(rpc: Declaration, http: Option) -> Iterator[str]:
 
 def _render_services(rpcs: Sequence[Declaration]) -> Iterator[str]:
     services = {rpc.service: rpc for rpc in rpcs if rpc.component}
-    yield _HEADER.format(summary="The gRPC services of a coordinator by component, and the handlers that load lazily.")
+    yield _HEADER.format(summary="The gRPC services of a coordinator by component.")
     yield "from google.protobuf.descriptor import ServiceDescriptor\n"
     yield from sorted({f"from {PACKAGE} import {rpc.proto_file}_pb2" for rpc in services.values()})
     yield "\nSERVICES: dict[str, ServiceDescriptor] = {"
     for name, rpc in services.items():
         yield f'    "{rpc.component}": {rpc.proto_file}_pb2.DESCRIPTOR.services_by_name["{name}"],'
-    yield "}\n\nLAZY_HANDLERS: dict[tuple[str, str], str] = {"
-    yield from (f'    ("{rpc.component}", "{rpc.method.name}"): "{rpc.handler}",' for rpc in rpcs if rpc.handler)
     yield "}"
 
 

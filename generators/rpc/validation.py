@@ -36,12 +36,10 @@ def _validate_rpc(rpc: Declaration) -> Iterator[str]:
         yield "option (retry) with the field `idempotent` is required, because users may call the RPC"
     if not rpc.is_for_users and rpc.retry is not None:
         yield "option (retry) has no effect, because users may not call the RPC"
-    if not rpc.component and (rpc.is_for_users or rpc.http or rpc.handler):
+    if not rpc.component and (rpc.is_for_users or rpc.http):
         yield "the service needs option (component), because coordinators serve the RPC"
     if rpc.conditional and not _has_field(rpc.method.input_type, "options.if_revision"):
         yield "option (conditional) requires the request field `WriteOptions options`"
-    if rpc.handler and not re.fullmatch(r"(\w+\.)+[A-Z]\w*", rpc.handler):
-        yield 'option (handler) must have the form "MODULE.CLASS"'
     for http in rpc.http:
         yield from _validate_route(http, rpc.method)
 

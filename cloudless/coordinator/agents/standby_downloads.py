@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from cloudless.coordinator.agents.agent_session import AgentSession
 from cloudless.core.keys import Kind
 from cloudless.core.model import VolumeStandby
+from cloudless.core.standbys.downloads import list_standby_downloads, map_takeovers
 from cloudless.core.state import Applied, View
 
 
@@ -15,8 +16,6 @@ def mark_downloads_due(view: View, applied: Applied, sessions: Iterable[AgentSes
     affects_standbys = view.entries_of(VolumeStandby) and applied.kinds & {Kind.WORKLOAD, Kind.VOLUME}
     if not affects_standbys and Kind.VOLUME_STANDBY not in applied.kinds:
         return
-    from cloudless.core.standbys.downloads import map_takeovers
-
     takeovers = map_takeovers(view)
     for session in sessions:
         if session.downloads or session.node_id in takeovers:
@@ -29,9 +28,8 @@ def refresh_downloads(view: View, session: AgentSession) -> None:
     if not (session.primary and session.downloads_due):
         return
     session.downloads_due = False
-    if session.downloads or view.entries_of(VolumeStandby):
-        from cloudless.core.standbys.downloads import list_standby_downloads
-
-        if (downloads := list_standby_downloads(view, session.node_id)) != session.downloads:
-            session.downloads = downloads
-            session.logins_due = session.volumes_due = True
+    if not (session.downloads or view.entries_of(VolumeStandby)):
+        return
+    if (downloads := list_standby_downloads(view, session.node_id)) != session.downloads:
+        session.downloads = downloads
+        session.logins_due = session.volumes_due = True

@@ -4,5 +4,5 @@ Each module implements one service or a part of one. A handler validates the req
 responds.
 
 This package may import all lower layers, but never `bootstrap` or `controllers`. Start reading at `state_access`, which
-handles all reads and writes. `workloads` is a typical service, and `grpc_services` lists all services.
+handles all reads and writes. `workloads` is a typical service, and `handler_table` registers all handlers.
 """

@@ -11,7 +11,7 @@ from typing import Any
 from cloudless.adapters.pki.certificate import hash_key
 from cloudless.adapters.pki.csr import read_csr
 from cloudless.coordinator.api.enrollment import parse_role
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_level
 from cloudless.coordinator.api.state_access import WriteDecision, with_puts
 from cloudless.coordinator.identity.caller import current_actor

@@ -29,6 +29,7 @@ from cloudless.core.identity.credential_lifecycle import (
 )
 from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.core.identity.join_tokens import ID_BYTES, SECRET_BYTES, TTL_DEFAULT_S, Token, token_id_from
+from cloudless.core.identity.session_revocation import guard_token_creation
 from cloudless.core.model import AuthorityPurpose, TokenRecord
 from cloudless.core.plan import Change, merge_changes
 from cloudless.core.state import Token as HeldToken
@@ -192,8 +193,6 @@ def _plan_token(view: View, record: TokenRecord) -> Change:
     creator = find_current_caller()
     if creator is None or not creator.session_id:
         return plan_token(view, record)
-    from cloudless.core.identity.session_revocation import guard_token_creation
-
     guard = guard_token_creation(view, record, creator.session_token)
     return merge_changes(plan_token(view, replace(record, session_id=creator.session_id)), guard)
 

@@ -33,9 +33,11 @@ from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.scheduling import describe_taint
 from cloudless.core.scheduling.node_equivalence import NUMERIC_LABELS, millionths
+from cloudless.core.standbys.drain_moves import can_drain
 from cloudless.core.state import Node, View
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.versions import has_reached
+from cloudless.core.volume_backups.catalog import find_storage_node, list_repositories, list_restorable
 from cloudless.core.volumes.image_volumes import IMAGE_MOUNT
 from cloudless.core.volumes.names import build_volume_name
 from cloudless.core.volumes.volume_lookup import find_volume
@@ -204,8 +206,6 @@ def _moves_with_drain(view: View, namespace: str, name: str) -> bool:
     stored = find_volume(view, namespace, name)
     if stored is None or stored.record.protection is None:
         return False
-    from cloudless.core.standbys.drain_moves import can_drain
-
     return can_drain(view, stored.record)
 
 
@@ -304,8 +304,6 @@ def _revision(node: Node) -> int:
 
 def _describe_stored_backups(view: View, node_id: str) -> str:
     """Describe the volume backups that leave the cluster with a node, or return "" if there are none."""
-    from cloudless.core.volume_backups.catalog import find_storage_node, list_repositories, list_restorable
-
     count = sum(
         len(list_restorable(view, repository))
         for repository in list_repositories(view)

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from cloudless.coordinator.api.storage.data_loss_warnings import find_spec_warnings
 from cloudless.coordinator.identity.caller import may_see
+from cloudless.core.compose.console_edits import find_overwritten_edits
 from cloudless.core.compose_labels import EDITS_ANNOTATION, PROJECT_LABEL
 from cloudless.core.external_access.change_warnings import diff_defaults, list_interruption_warnings
 from cloudless.core.manifest import WorkloadManifest, diff_fields, diff_values
@@ -80,8 +81,6 @@ def list_overwritten_edits(
 ) -> list[pb.ConsoleEdit]:
     if before is None or after is None or EDITS_ANNOTATION not in before.annotations:
         return []
-    from cloudless.core.compose.console_edits import find_overwritten_edits
-
     edits = find_overwritten_edits(view, before, after)
     return [pb.ConsoleEdit(field=field, edited_by=user) for field, user in edits.items()]
 

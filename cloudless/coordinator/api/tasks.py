@@ -12,8 +12,8 @@ from cloudless.coordinator.api.state_access import (
     serialize_request,
     with_puts,
 )
-from cloudless.coordinator.identity.caller import is_viewer, may_see, require_allowed
-from cloudless.core.identity.privileges import authorize_workload_change
+from cloudless.coordinator.api.workload_admission import authorize_change
+from cloudless.coordinator.identity.caller import is_viewer, may_see
 from cloudless.core.manifest import redact_record
 from cloudless.core.orchestration import task_display_state, task_restart_and_stop
 from cloudless.core.reason_codes import ReasonCode, to_stored_code
@@ -90,8 +90,7 @@ def _get_modifiable_task(view: View, task_id: str) -> Task:
     task = find_task(view, task_id)
     workload = view.workloads.get((task.desired.namespace, task.desired.workload))
     if workload is not None:
-        record = workload.record
-        require_allowed(lambda caller: authorize_workload_change(view, caller, record, record))
+        authorize_change(view, workload.record, workload.record)
     return task
 
 

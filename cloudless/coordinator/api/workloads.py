@@ -14,7 +14,9 @@ from cloudless.adapters.yaml_documents import dump_yaml
 from cloudless.coordinator.api.network.reservation_lock import ExposureLock
 from cloudless.coordinator.api.network.workload_addresses import ExposureBuilder
 from cloudless.coordinator.api.plan_preview import ManifestChange, list_overwritten_edits, plan_manifests, to_diagnoses
-from cloudless.coordinator.api.registry_images.requests import GetResolver, resolve_for_apply
+from cloudless.coordinator.api.registry_images.requests import resolve_for_apply
+from cloudless.coordinator.api.registry_images.resolver import ImageResolver
+from cloudless.coordinator.api.releases.deployments import add_adoption, add_releases, add_startup
 from cloudless.coordinator.api.state_access import (
     StateAccess,
     WriteDecision,
@@ -26,7 +28,7 @@ from cloudless.coordinator.api.state_access import (
     with_puts,
 )
 from cloudless.coordinator.api.storage.data_loss_warnings import find_scale_warnings, find_spec_warnings
-from cloudless.coordinator.api.workload_admission import authorize_updates
+from cloudless.coordinator.api.workload_admission import authorize_updates, build_lifecycle_write, build_write
 from cloudless.coordinator.api.workload_cache import WorkloadMessageCache, to_workload
 from cloudless.coordinator.identity.caller import current_actor, is_viewer, may_see
 from cloudless.coordinator.problems.messages import to_messages
@@ -35,6 +37,7 @@ from cloudless.coordinator.workers.manifest_cache import Manifests, ReadManifest
 from cloudless.coordinator.workers.planner_thread import MakePlan, check_task_limit, plan_inline
 from cloudless.core import keys
 from cloudless.core.artifacts.replica_placement import describe_unavailable_artifacts
+from cloudless.core.compose.console_edits import record_edits
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION, PROJECT_LABEL
 from cloudless.core.external_access.change_warnings import diff_defaults, list_interruption_warnings
 from cloudless.core.external_access.endpoint_reservations import guard_claims
@@ -55,11 +58,12 @@ from cloudless.core.orchestration import SpecChange, change_spec, count_planned,
 from cloudless.core.orchestration.etcd_nospace_cleanup import force_delete_workload
 from cloudless.core.orchestration.start_order.conditions import describe_missing_dependencies
 from cloudless.core.orchestration.start_order.cycles import guard_against_cycles
-from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.plan import Change, PutRecord
 from cloudless.core.problems.problem_list import select_for_workload
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.registry_images.selection import ApplyOrigin
 from cloudless.core.secrets import describe_outdated
+from cloudless.core.standbys.declared_protection import require_declared_pools
 from cloudless.core.state import View, Workload
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.state.releases import is_compose_service, stores_releases
@@ -67,7 +71,7 @@ from cloudless.core.validation_errors import ValidationErrors
 from cloudless.core.volumes.claims import belongs_to_workload, list_stored_volumes
 from cloudless.core.volumes.multi_writer_warnings import find_writer_warnings
 from cloudless.core.volumes.protection_declarations import declares_protection
-from cloudless.core.workload_transactions import build_transaction, pair_records
+from cloudless.core.workload_transactions import pair_records
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
 from cloudless.rpc.preserialized_response import PackedResponse
 from cloudless.rpc.v1 import workload_pb2 as pb
@@ -99,9 +103,9 @@ class WorkloadHandlers:
         make_plan: MakePlan = plan_inline,
         domain: str = "cloudless",
         problems: ProblemMonitor | None = None,
-        get_resolver: GetResolver | None = None,
+        resolver: ImageResolver | None = None,
     ) -> None:
-        self._get_resolver = get_resolver
+        self._resolver = resolver
         self._problems = problems or ProblemMonitor(access.replica, access.clock)
         self._access = access
         self._read_manifests = read_manifests
@@ -200,7 +204,7 @@ class WorkloadHandlers:
             )
 
         manifests, image_warnings = await resolve_for_apply(
-            self._get_resolver, self._access.view, manifests, request, context
+            self._resolver, self._access.view, manifests, request, context
         )
         changes: _Changes = {}
 
@@ -268,21 +272,15 @@ class WorkloadHandlers:
         results = [item.result for item in validated]
         updates = [item.change for item in validated if item.change is not None]
         if is_up:
-            from cloudless.coordinator.api.releases.deployments import add_startup
-
             updates = add_startup(view, manifests, updates, request.compose, self._access.clock.wall_ms())
             authorize_updates(view, updates)
         if request.record_edits:
-            from cloudless.core.compose.console_edits import record_edits
-
             updates = record_edits(view, updates, current_actor())
         pairs = pair_records(view, updates)
         events = [self._build_applied_event(before, after) for before, after in pairs]
-        change, release = build_transaction(view, updates, guard, events, "apply"), dict[str, Any]()
+        change, release = build_write(view, updates, events, "apply", guard), dict[str, Any]()
         projects = sorted({manifest.namespace for manifest in manifests if PROJECT_LABEL in manifest.labels})
         if projects and stores_releases(view) and not request.dry_run:
-            from cloudless.coordinator.api.releases.deployments import add_releases
-
             applied = {manifest.name for manifest in manifests}
             change, release = add_releases(
                 self._access,
@@ -456,17 +454,10 @@ class WorkloadHandlers:
             if record is None:
                 return WriteDecision(None, {})
             record = replace(record, updated_at_ms=self._access.clock.wall_ms())
-            key = keys.workload(record.namespace, record.name)
             subject = f"workload/{record.namespace}/{record.name}"
-            change = Change(
-                puts=(PutRecord(key, record),),
-                preconditions=(Precondition(key, existing.mod_revision),),
-                reason=message,
-            )
+            change = build_lifecycle_write(existing, record, message)
             deletes_only = force_delete_workload(view, existing) if record.deleted_at_ms else None
             if record.deleted_at_ms and is_compose_service(record) and stores_releases(view):
-                from cloudless.coordinator.api.releases.deployments import add_adoption
-
                 change = add_adoption(self._access, view, change, record.namespace)
             return WriteDecision(with_puts(change, self._access.event(event_kind, subject, message)), {}, deletes_only)
 
@@ -546,7 +537,5 @@ def _quarantined_error(view: View, namespace: str, name: str) -> NotFound | None
 
 
 def _require_pools(view: View, record: WorkloadRecord) -> None:
-    if declares_protection(record.spec):  # other clusters do not load the standby code
-        from cloudless.core.standbys.declared_protection import require_declared_pools
-
+    if declares_protection(record.spec):
         require_declared_pools(view, record.namespace, record.name, record.spec)

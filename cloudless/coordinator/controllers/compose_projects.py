@@ -1,7 +1,4 @@
-"""Start the pending services of Compose projects, store the status of their releases, and roll back failed releases.
-
-The planners in `core.compose.releases` are imported only when there is work.
-"""
+"""Start the pending services of Compose projects, store the status of their releases, and roll back failed releases."""
 
 from __future__ import annotations
 
@@ -10,7 +7,11 @@ import asyncio
 from cloudless.coordinator.controllers.controller import wait_for_event
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
+from cloudless.coordinator.state.release_transactions import build_rollback, merge
 from cloudless.coordinator.state.transaction_commit import commit_changes
+from cloudless.core.compose.releases.auto_rollback.planner import enter_state, plan_auto_rollback
+from cloudless.core.compose.releases.startup import plan_pending_start
+from cloudless.core.compose.releases.status import evaluate_release, plan_status_update
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
 from cloudless.core.keys import Kind
 from cloudless.core.model import AutoRollbackState, ComposeProjectRecord, Record, ReleaseStatus, WorkloadRecord
@@ -73,18 +74,12 @@ class ComposeProjectController:
     def _plan(self, pending: list[Workload], projects: list[ComposeProjectRecord]) -> list[Change]:
         if not pending and not projects:
             return []
-        from cloudless.core.compose.releases.startup import plan_pending_start
-
         view, now_ms = self._replica.machine, self._clock.wall_ms()
         starts = (plan_pending_start(view, workload, now_ms) for workload in pending)
         statuses = (self._plan_release(project, now_ms) for project in projects)
         return [change for change in (*starts, *statuses) if change is not None]
 
     def _plan_release(self, project: ComposeProjectRecord, now_ms: int) -> Change | None:
-        from cloudless.coordinator.state.release_transactions import build_rollback, merge
-        from cloudless.core.compose.releases.auto_rollback.planner import enter_state, plan_auto_rollback
-        from cloudless.core.compose.releases.status import evaluate_release, plan_status_update
-
         view, namespace, newest = self._replica.machine, project.namespace, project.releases[-1]
         if not newest.is_monitored:
             return plan_status_update(view, project, evaluate_release(view, namespace, newest, now_ms))

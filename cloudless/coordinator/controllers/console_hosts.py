@@ -12,6 +12,7 @@ from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core.identity.identity_uri import IdentityKind, server_name
 from cloudless.core.keys import Kind
+from cloudless.core.network.console.coordinator_hosts import list_unverified, plan_hosts
 from cloudless.core.network.console.publication import find_published_console
 
 POLL_INTERVAL_S = 3.0
@@ -38,8 +39,6 @@ class ConsoleHostController:
             stop_listening()
 
     async def _reconcile(self, committer: Committer) -> None:
-        from cloudless.core.network.console.coordinator_hosts import list_unverified, plan_hosts
-
         candidates = list_unverified(self._replica.machine)
         results = await asyncio.gather(*(self._is_agent_at(node.id, address) for node, address in candidates))
         verified = [candidate.node for candidate, is_there in zip(candidates, results, strict=True) if is_there]

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Callable, Iterable
 from typing import Protocol
 
 from cloudless.coordinator.state.failure_backoff import FailureBackoff, is_unexpected_error
 from cloudless.coordinator.state.group_commit import Committer
+from cloudless.observability.uncaught_errors import fail_on_unexpected_cancel
 from cloudless.ports import Clock
 
 
@@ -26,6 +28,28 @@ class Controller(Protocol):
     """A reconciliation loop that the leader runs for the duration of its term."""
 
     async def run(self, term: int, committer: Committer) -> None: ...
+
+
+async def run_controllers(
+    controllers: Iterable[Controller],
+    term: int,
+    committer: Committer,
+    backoff: FailureBackoff,
+    clock: Clock,
+    on_started: Callable[[], None],
+) -> None:
+    """Run and supervise the controllers for one leadership term. Recorded failures do not outlast the term."""
+    backoff.clear_all()
+    try:
+        async with asyncio.TaskGroup() as group:
+            for controller in controllers:
+                running = supervise_controller(controller, term, committer, backoff, clock)
+                name = type(controller).__name__.lower()
+                group.create_task(fail_on_unexpected_cancel(running, name), name=name)
+            await asyncio.sleep(0)  # yield once so that every controller has started
+            on_started()
+    finally:
+        backoff.clear_all()
 
 
 async def supervise_controller(

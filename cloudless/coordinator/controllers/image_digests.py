@@ -1,7 +1,4 @@
-"""Adopt the running digests of workloads whose registry tags are not pinned, for example after an upgrade.
-
-The adopter is imported only when there is such a workload.
-"""
+"""Adopt the running digests of workloads whose registry tags are not pinned, for example after an upgrade."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
 """Request the runs of scheduled workloads when they are due. The workload scheduler then starts the runs.
 
-Unlike the workload scheduler, this controller follows corrections of the wall clock. Its planner is imported only when
-a workload has a schedule.
+Unlike the workload scheduler, this controller follows corrections of the wall clock.
 """
 
 from __future__ import annotations
@@ -14,6 +13,7 @@ from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core.keys import Kind
 from cloudless.core.model import WorkloadRecord
+from cloudless.core.orchestration.runs.due_times import plan_due_runs
 from cloudless.core.orchestration.runs.status import read_history, uses_runs
 from cloudless.core.state import Applied, Workload
 from cloudless.ports import Clock
@@ -49,8 +49,6 @@ class RunScheduleController:
 
     async def _advance(self, workloads: list[Workload], committer: Committer) -> float:
         """Handle the due times that have passed, and return the seconds until the next check."""
-        from cloudless.core.orchestration.runs.due_times import plan_due_runs
-
         view, now_ms = self._replica.machine, self._clock.wall_ms()
         changes = [change for workload in workloads if (change := plan_due_runs(view, workload, now_ms))]
         if await commit_changes(committer, self._replica, changes):

@@ -1,14 +1,15 @@
-"""Load the controller for protected volumes once the cluster has one, so that other clusters need no memory for it."""
+"""Start the reconciler of protected volumes once the cluster has such a volume or its snapshots."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from cloudless.coordinator.agents.heartbeats import HeartbeatTable
+from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.lag_tracker import LagTracker
 from cloudless.coordinator.standbys.outage_timer import OutageTimer
+from cloudless.coordinator.standbys.reconciler import StandbyReconciler
+from cloudless.coordinator.standbys.storage_interface import StandbyStorage
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.core.keys import Kind
@@ -16,28 +17,20 @@ from cloudless.core.model import VolumeRecord, VolumeStandby
 from cloudless.core.state import Applied
 from cloudless.ports import Clock
 
-if TYPE_CHECKING:
-    from cloudless.coordinator.standbys.storage_interface import StandbyStorage
-
 
 class StandbyController:
     """Construct this controller once per process, because it measures lags and outages on followers too."""
 
-    def __init__(
-        self, replica: Replica, heartbeats: HeartbeatTable, get_storage: Callable[[], StandbyStorage], clock: Clock
-    ) -> None:
+    def __init__(self, replica: Replica, heartbeats: HeartbeatTable, storage: StandbyStorage, clock: Clock) -> None:
         self._replica = replica
-        self._get_storage = get_storage
+        self._storage = storage
         self._clock = clock
         self.lags = LagTracker(replica, heartbeats, clock)
         self._outages = OutageTimer(replica, heartbeats, clock)
 
     async def run(self, term: int, committer: Committer) -> None:
         await self._wait_until_used()
-        from cloudless.coordinator.standbys.context import StandbyContext
-        from cloudless.coordinator.standbys.reconciler import StandbyReconciler
-
-        context = StandbyContext(self._replica, committer, self._get_storage(), self._clock, term)
+        context = StandbyContext(self._replica, committer, self._storage, self._clock, term)
         await StandbyReconciler(context, self.lags, self._outages).run()
 
     async def _wait_until_used(self) -> None:
@@ -59,5 +52,5 @@ class StandbyController:
             stop_listening()
 
     def _has_volumes(self) -> bool:
-        records = (entry.record for entry in self._replica.machine.entries_of(VolumeRecord).values())
-        return any(isinstance(record, VolumeRecord) and (record.protection or record.switch) for record in records)
+        entries = self._replica.machine.entries_of(VolumeRecord).values()
+        return any(entry.record.protection or entry.record.switch for entry in entries)

@@ -1,4 +1,4 @@
-"""Load the controller for volume backups once the cluster uses them, so that other clusters need no memory for it."""
+"""Start a controller for volume backups once the cluster has a recovery key, which every backup requires."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""Apply the protection that manifests and projects declare, and record an event whenever a standby changes its state.
-
-The standby code is imported only once the cluster uses protected volumes.
-"""
+"""Apply the protection that manifests and projects declare, and record an event when a standby changes its state."""
 
 from __future__ import annotations
 
@@ -9,10 +6,13 @@ import asyncio
 from collections.abc import Callable
 
 from cloudless.coordinator.controllers.event_messages import EventMessage
+from cloudless.coordinator.controllers.standby_events import StandbyEvents
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core.model import NamespaceRecord, VolumeRecord, WorkloadRecord
+from cloudless.core.project_protection.inheritance import plan_late_protections
+from cloudless.core.standbys.declared_protection import plan_declared_protections
 from cloudless.core.state import Applied
 from cloudless.core.volumes.inherited_protection import map_protected_namespaces
 from cloudless.core.volumes.protection_declarations import declares_protection
@@ -44,10 +44,6 @@ class ProtectionController:
             stop_listening()
 
     async def _run_while_in_use(self, committer: Committer) -> None:
-        from cloudless.coordinator.controllers.standby_events import StandbyEvents
-        from cloudless.core.project_protection.inheritance import plan_late_protections
-        from cloudless.core.standbys.declared_protection import plan_declared_protections
-
         events = StandbyEvents(self._replica.machine, self._clock.wall_ms())
         while self._is_in_use():
             view = self._replica.machine

@@ -14,7 +14,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import unquote
 
 from google.protobuf.message import Message
@@ -34,8 +34,10 @@ from cloudless.adapters.http.messages import (
     is_websocket_handshake,
 )
 from cloudless.coordinator.httpapi.allowed_origins import CLIENT_HEADER, OriginPolicy
+from cloudless.coordinator.httpapi.exec_socket import ExecCall, ExecSocket
 from cloudless.coordinator.httpapi.openapi import build_role_document
 from cloudless.coordinator.httpapi.problem_details import describe_error, to_problem
+from cloudless.coordinator.httpapi.public_gateway import PublicGateway
 from cloudless.coordinator.httpapi.request_decoding import build_request, read_timeout
 from cloudless.coordinator.httpapi.routes import Route, Router
 from cloudless.coordinator.httpapi.server_sent_events import EVENT_STREAM, ServerSentEvents
@@ -57,9 +59,6 @@ from cloudless.observability.log_fields import bind
 from cloudless.rpc import codec
 from cloudless.rpc.json_response import serialize_response
 from cloudless.rpc.preserialized_response import PackedResponse
-
-if TYPE_CHECKING:
-    from cloudless.coordinator.httpapi.public_gateway import PublicGateway
 
 CALLS_MAX = 64
 ANONYMOUS_CALLS_MAX = 16
@@ -296,8 +295,6 @@ class HttpApi:
     # --- streams ---
 
     def _accept_exec_socket(self, http_request: HttpRequest) -> WebSocketResponse:
-        from cloudless.coordinator.httpapi.exec_socket import ExecCall, ExecSocket
-
         bind(method=EXEC_METHOD, request_id=None)
         quota_key, context = http_request.caller.quota_key, CallContext(http_request.caller, None)
         self._authorizer.enter(EXEC_METHOD, context)

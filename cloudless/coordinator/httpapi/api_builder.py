@@ -5,23 +5,19 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING
 
 from google.protobuf.descriptor import ServiceDescriptor
 
 from cloudless.adapters.grpc.server import Observe, RpcAuthorizer
+from cloudless.coordinator.api.sign_in.browser import BrowserSignIn
 from cloudless.coordinator.httpapi.allowed_origins import OriginPolicy, host_of
 from cloudless.coordinator.httpapi.api import HttpApi, Resolve
 from cloudless.coordinator.httpapi.health import PAGES
 from cloudless.coordinator.httpapi.openapi import build_document
+from cloudless.coordinator.httpapi.public_gateway import PublicGateway
 from cloudless.coordinator.httpapi.routes import Router, build_routes
 from cloudless.core.discovery.addresses import split_address
 from cloudless.settings import CoordinatorSettings
-
-if TYPE_CHECKING:
-    from cloudless.adapters.http.console_assets import Assets
-    from cloudless.coordinator.api.sign_in.browser import BrowserSignIn
-    from cloudless.coordinator.httpapi.public_gateway import PublicGateway
 
 
 def build_api(
@@ -51,11 +47,5 @@ def build_api(
         origins=OriginPolicy(settings.http_cors_origins, own_hosts),
         pages=PAGES,
         find_revision=find_revision,
-        build_gateway=partial(_build_gateway, get_sign_in) if get_sign_in else None,
+        build_gateway=partial(PublicGateway, get_sign_in) if get_sign_in else None,
     )
-
-
-def _build_gateway(get_sign_in: Callable[[], BrowserSignIn], assets: Assets) -> PublicGateway:
-    from cloudless.coordinator.httpapi.public_gateway import PublicGateway
-
-    return PublicGateway(get_sign_in, assets)

@@ -35,6 +35,7 @@ from cloudless.core.identity.authorization import (
     needs_facts,
 )
 from cloudless.core.identity.identity_uri import Identity, IdentityKind
+from cloudless.core.identity.sessions import authenticate_session, parse_session_id
 from cloudless.core.model import IdentityRecord, Role
 from cloudless.core.state import View
 from cloudless.errors import BadCredentials, Denied, Unauthenticated, Unavailable
@@ -162,8 +163,6 @@ class Authorizer:
             raise self._deny(Forbidden(error.message, known=False), method, "", context) from error
 
     def _authenticate_session(self, token: str) -> AuthenticatedCaller:
-        from cloudless.core.identity.sessions import authenticate_session, parse_session_id
-
         view = self._find_view()
         if view is None:
             raise Unavailable("this coordinator has not loaded the cluster state yet", hint="try again shortly")

@@ -34,6 +34,7 @@ from cloudless.adapters.backup.identity_files import collect_parts
 from cloudless.adapters.backup.storage_targets import BackupTarget, StoredBackup, open_target, read_back
 from cloudless.adapters.etcd.store import EtcdStore
 from cloudless.adapters.grpc.channel import INSECURE, Dialer
+from cloudless.coordinator.maintenance.backup_copies import distribute_backup, download_backup
 from cloudless.coordinator.membership.members import Members
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.core import feature_gates
@@ -159,8 +160,6 @@ class BackupCreator:
 
     async def store_copy(self, request: CopyBackupRequest) -> None:
         """Download another coordinator's backup to the data directory, and prune the old backups there."""
-        from cloudless.coordinator.maintenance.backup_copies import download_backup
-
         view, target = self._replica.machine, open_target("", self._settings.data_dir)
         try:
             async with self._open_spool() as spool_dir:
@@ -171,8 +170,6 @@ class BackupCreator:
         await self._prune_after(request.name, settings_of(view), target)
 
     async def _distribute(self, target: BackupTarget, name: str) -> tuple[tuple[str, ...], str]:
-        from cloudless.coordinator.maintenance.backup_copies import distribute_backup
-
         view = self._replica.machine
         if target.shared or not has_reached(feature_level_of(view), feature_gates.STATE_BACKUP_COPIES):
             return (), ""

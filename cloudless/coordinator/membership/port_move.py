@@ -13,26 +13,24 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from loguru import logger
 
 from cloudless.adapters.discovery.port_trial import PROBE_TIMEOUT_S, TrialListeners, probe_trial_listeners
+from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.host.durable_files import write_durably
+from cloudless.coordinator.membership.members import Members
 from cloudless.coordinator.peers.one_shot_rpc import call_once
+from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.core.discovery.addresses import is_ip, join_address, split_address
 from cloudless.core.discovery.common_ports import ADDRESS_GROUPS, has_common_port, is_moved_address
 from cloudless.core.membership.port_move import find_wait_reason
 from cloudless.errors import CloudlessError, Conflict, HostNotReady, Unavailable
+from cloudless.ports import Clock
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from cloudless.rpc.v1 import common_pb2
 from cloudless.settings import PORT_MARKER, CoordinatorSettings, find_port_changes
-
-if TYPE_CHECKING:
-    from cloudless.adapters.grpc.channel import Dialer
-    from cloudless.coordinator.membership.members import Members
-    from cloudless.coordinator.state.cluster_state_replica import Replica
-    from cloudless.ports import Clock
 
 POLL_PERIOD_S = 1.0
 TEST_TIMEOUT_S = PROBE_TIMEOUT_S + 3.0

@@ -4,15 +4,20 @@ coordinator fails.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Awaitable, Callable
 
 from loguru import logger
 
+from cloudless import __version__
+from cloudless.adapters.etcd.admin_client import EtcdAdmin
 from cloudless.core import keys
+from cloudless.core.discovery.addresses import reachable_at
 from cloudless.core.model import CoordinatorRecord
 from cloudless.errors import CloudlessError, LeaseLost
 from cloudless.ports import Clock, Put, Store, Txn
 from cloudless.rpc.codec import encode_record
+from cloudless.settings import CoordinatorSettings
 
 WRITE_TIMEOUT_S = 2.0
 RETRY_PAUSE_S = 0.1
@@ -42,3 +47,22 @@ async def register(
         except CloudlessError as error:
             logger.debug("cannot register this coordinator yet: {}", error)
             await clock.sleep(RETRY_PAUSE_S)
+
+
+async def build_coordinator_record(
+    settings: CoordinatorSettings, admin: EtcdAdmin, etcd_version: str, started_ms: int
+) -> CoordinatorRecord:
+    status = await admin.status()
+    advertised = settings.advertise_address
+    return CoordinatorRecord(
+        id=settings.node_id,
+        api_address=advertised,
+        http_address=reachable_at(settings.http_address, advertised),
+        metrics_address=reachable_at(settings.metrics_address, advertised),
+        raft_address=settings.raft_address,
+        member_id=status.member_id,
+        version=__version__,
+        etcd_version=etcd_version,
+        pid=os.getpid(),
+        started_at_ms=started_ms,
+    )

@@ -3,24 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
+from cloudless.adapters.notifications import process
 from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.coordinator.problems.monitor import ProblemMonitor
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
+from cloudless.core.notifications.messages import Message
 from cloudless.core.problems.coordinator_problems import Observations
+from cloudless.core.registry_images.deployed_images import DeployedImage
 from cloudless.ports import Clock
-
-if TYPE_CHECKING:
-    from cloudless.core.notifications.messages import Message
-    from cloudless.core.registry_images.deployed_images import DeployedImage
-
-
-async def _deliver(url: str, message: Message | None) -> None:
-    from cloudless.adapters.notifications.process import deliver
-
-    await deliver(url, message)
 
 
 class NotifierDependencies(NamedTuple):
@@ -31,5 +24,5 @@ class NotifierDependencies(NamedTuple):
     problems: ProblemMonitor
     observe: Callable[[], Observations]
     clock: Clock
-    deliver: Callable[[str, Message | None], Awaitable[None]] = _deliver
+    deliver: Callable[[str, Message | None], Awaitable[None]] = process.deliver
     check_images: Callable[[], Awaitable[list[DeployedImage]]] | None = None

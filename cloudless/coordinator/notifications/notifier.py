@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 
+from cloudless.coordinator.notifications.delivery_loop import DeliveryLoop
 from cloudless.coordinator.notifications.dependencies import NotifierDependencies
 from cloudless.core.model import NotificationDestination
 
@@ -20,7 +21,5 @@ async def run_notifier(dependencies: NotifierDependencies) -> None:
             loops = {name: task for name, task in loops.items() if not task.done()}
             for (name,) in dependencies.replica.machine.entries_of(NotificationDestination):
                 if name not in loops:
-                    from cloudless.coordinator.notifications.delivery_loop import DeliveryLoop
-
                     loops[name] = group.create_task(DeliveryLoop(dependencies, name).run(), name=f"notify-{name}")
             await dependencies.clock.sleep(PERIOD_S)

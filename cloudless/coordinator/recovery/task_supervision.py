@@ -8,11 +8,28 @@ is corrupt or the version is incompatible.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Mapping
 
 from cloudless.errors import CloudlessError, InvariantBroken, UserError
 from cloudless.observability.uncaught_errors import fail_on_unexpected_cancel
 from cloudless.ports import Clock
+
+
+async def run_tasks(
+    tasks: Mapping[str, Callable[[], Awaitable[None]]],
+    critical: Collection[str],
+    record_failure: Callable[[str, Exception], float],
+    clock: Clock,
+) -> None:
+    """Run and supervise the named background tasks. The failure of a task in `critical` stops all tasks."""
+    async with asyncio.TaskGroup() as group:
+        for name, run in tasks.items():
+            if name in critical:
+                running = fail_on_unexpected_cancel(run(), name)
+            else:
+                running = supervise_task(run, name, record_failure, clock)
+            group.create_task(running, name=name)
 
 
 async def supervise_task(

@@ -6,6 +6,8 @@ from collections.abc import Sequence
 
 from cloudless.core.model import VolumeRecord
 from cloudless.core.orchestration import WorkloadPlan
+from cloudless.core.orchestration.start_order.conditions import needs_snapshot
+from cloudless.core.standbys.pending_releases import is_rollout_pending, list_waiting_releases
 from cloudless.core.state import View
 
 POLL_PERIOD_S = 0.1
@@ -24,13 +26,10 @@ class ReleaseGate:
     def plan_delays(self, view: View, refs: Sequence[Ref], now_s: float) -> dict[Ref, WorkloadPlan]:
         """Return an empty plan for each workload that must wait, including jobs that a release only restarts."""
         records = (entry.record for entry in view.entries_of(VolumeRecord).values())
-        namespaces = {record.namespace for record in records if isinstance(record, VolumeRecord) and record.protection}
+        namespaces = {record.namespace for record in records if record.protection}
         self._waits = {namespace: wait for namespace, wait in self._waits.items() if namespace in namespaces}
         if not namespaces:
             return {}
-        from cloudless.core.orchestration.start_order.conditions import needs_snapshot
-        from cloudless.core.standbys.pending_releases import is_rollout_pending, list_waiting_releases
-
         candidates = (ref for ref in refs if ref[0] in namespaces and ref in view.workloads)
         pending = [ref for ref in candidates if is_rollout_pending(view, view.workloads[ref].record)]
         closed = {namespace for namespace in {ref[0] for ref in pending} if self._is_closed(view, namespace, now_s)}
@@ -42,8 +41,6 @@ class ReleaseGate:
         }
 
     def _is_closed(self, view: View, namespace: str, now_s: float) -> bool:
-        from cloudless.core.standbys.pending_releases import list_waiting_releases
-
         release_ids = list_waiting_releases(view, namespace)
         if namespace not in self._waits or not release_ids <= self._waits[namespace][0]:
             self._waits[namespace] = (release_ids, now_s)

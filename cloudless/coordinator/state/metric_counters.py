@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from cloudless.core.keys import Kind
 from cloudless.core.model import TaskObserved, TaskState
 from cloudless.core.state import Applied
+from cloudless.observability.metrics_registry import ProcessMetrics
 
 
 def ignore_transaction(changes: int, took_s: float) -> None:
@@ -63,3 +64,16 @@ class TaskCounters:
         self.restarts_total += max(0, after.restarts - before.restarts)
         self.probe_failures_total += max(0, after.probe_failures - before.probe_failures)
         self.failures_total += after.state is TaskState.FAILED and before.state is not TaskState.FAILED
+
+
+def build_commit_counters(metrics: ProcessMetrics, writer: str) -> CommitCounters:
+    """Build the metrics counters for etcd transactions. The size and duration of each transaction are also recorded in
+    histograms.
+    """
+    size, duration = metrics.observer("commit_batch_changes", writer), metrics.observer("commit_seconds", writer)
+
+    def observe(changes: int, took_s: float) -> None:
+        size(changes)
+        duration(took_s)
+
+    return CommitCounters(on_transaction=observe)

@@ -46,7 +46,7 @@ class Backup:
         stage.set_backups(snapshot(self.id, **fields))
         repositories = SimpleNamespace(open=lambda _: nullcontext(self.repository))
         state = SimpleNamespace(read_view=AsyncMock(return_value=stage.view))
-        self.handlers = BackupFileHandlers(SimpleNamespace(access=state, get_backup_repositories=lambda: repositories))
+        self.handlers = BackupFileHandlers(SimpleNamespace(access=state, backup_repositories=repositories))
         return self
 
     async def list(self, path=""):

@@ -55,10 +55,8 @@ async def rig(tmp_path, monkeypatch):
     service = node_storage.AgentStorage("store", tmp_path, 100, lambda: "disk")
     rig.agent.add(node_storage.SERVICE, partial(getattr, service))
     rig.cluster.add_node("store", agent_id="disk", address=f"127.0.0.1:{await rig.agent.start()}")
-    context = SimpleNamespace(access=SimpleNamespace(view=rig.cluster.machine), dialer=INSECURE)
-    rig.storage = NodeStorage(context)
-    coordinator.add(SERVICES["node_storage"], partial(getattr, rig.storage))
-    context.settings = SimpleNamespace(advertise_address=f"127.0.0.1:{await coordinator.start()}")
+    coordinator.add(SERVICES["node_storage"], lambda method: getattr(rig.storage, method))
+    rig.storage = NodeStorage(rig.cluster.machine, INSECURE, f"127.0.0.1:{await coordinator.start()}")
     await send_once(rig.storage.open(ACCESS), "POST", "/?create=true")
     yield rig
     await coordinator.stop(0)
@@ -181,10 +179,9 @@ async def test_requests_are_resumed_with_the_grant_of_the_next_leader(rig, forme
             await asyncio.Event().wait()
 
     async def elect(stack):
-        context = SimpleNamespace(access=SimpleNamespace(view=rig.cluster.machine), dialer=INSECURE)
-        server, storage = GrpcServer("127.0.0.1:0", "leader"), NodeStorage(context)
+        server = GrpcServer("127.0.0.1:0", "leader")
         server.add(SERVICES["node_storage"], lambda _: partial(relay, storage))
-        context.settings = SimpleNamespace(advertise_address=f"127.0.0.1:{await server.start()}")
+        storage = NodeStorage(rig.cluster.machine, INSECURE, f"127.0.0.1:{await server.start()}")
         stack.push_async_callback(server.stop, 0)
         term = await stack.enter_async_context(AsyncExitStack())
         granted = await term.enter_async_context(storage.grant(ACCESS, "n1", writable=True, session_id="job"))

@@ -62,7 +62,6 @@ def generate(tmp_path):
         (ACCESS + RETRY + 'option (http) = {get: "shelves"};', "starts with a slash"),
         (ACCESS + RETRY + 2 * 'option (http) = {get: "/shelves"};', "GET /shelves is declared more than once"),
         (ACCESS + RETRY + "option (conditional) = true;", "`WriteOptions options`"),
-        (ACCESS + RETRY + 'option (handler) = "shelves";', "MODULE.CLASS"),
     ],
 )
 def test_an_invalid_declaration_fails_generation(generate, tmp_path, capsys, options, problem):
@@ -72,7 +71,7 @@ def test_an_invalid_declaration_fails_generation(generate, tmp_path, capsys, opt
 
 
 def test_a_declaration_becomes_table_entries(generate, tmp_path):
-    route = 'option (http) = {get: "/shelves/top", fixed: ["name=top"]}; option (handler) = "shelves.ShelfHandler";'
+    route = 'option (http) = {get: "/shelves/top", fixed: ["name=top"]};'
     assert generate(ACCESS + route + "option (retry) = {idempotent: false, attempt_s: 5};") == 0
     package = tmp_path / "out/cloudless"
     method = runpy.run_path(package / "client/transport/rpc_catalog.py")["GET_SHELF"]
@@ -81,9 +80,7 @@ def test_a_declaration_becomes_table_entries(generate, tmp_path):
     )  # fmt: skip
     (entry,) = runpy.run_path(package / "coordinator/httpapi/route_table.py")["TABLE"]
     assert (entry.verb, entry.path, entry.fixed) == ("GET", "/shelves/top", {"name": "top"})
-    assert (
-        '("shelves", "GetShelf"): "shelves.ShelfHandler"' in (package / "coordinator/api/grpc_services.py").read_text()
-    )
+    assert '"shelves": shelf_pb2.' in (package / "coordinator/api/grpc_services.py").read_text()
 
 
 @pytest.mark.parametrize("component", SERVICES)

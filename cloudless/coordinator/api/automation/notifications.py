@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.adapters.notifications.process import TIMEOUT_S, deliver, identify_service
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_encryption
 from cloudless.coordinator.api.state_access import WriteDecision, deadline_s, serialize_request
 from cloudless.coordinator.identity.secret_encryption import decrypt_destination_url, encrypt_destination_url

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request, with_puts
 from cloudless.coordinator.api.workloads import find_workload
 from cloudless.coordinator.identity.caller import is_viewer, require_allowed

@@ -16,8 +16,9 @@ from typing import Any
 from cloudless.coordinator.api.compose_deploy import project_store
 from cloudless.coordinator.api.compose_deploy.values import PLACEHOLDER_HINT, ValuePlanner
 from cloudless.coordinator.api.compose_plan.observation import list_outdated, observe_volumes
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.plan_preview import list_overwritten_edits
+from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.state.release_transactions import add_history, fits, merge
 from cloudless.coordinator.workers.manifest_cache import Manifests
@@ -70,9 +71,11 @@ class Submission:
 class Deployment:
     """The plan for a submission, based on one revision of the state. If it has `problems`, do not call its methods."""
 
-    def __init__(self, context: HandlerContext, view: View, submission: Submission) -> None:
+    def __init__(
+        self, context: HandlerContext, workloads: WorkloadHandlers, view: View, submission: Submission
+    ) -> None:
         self._access, self._view, self._submission = context.access, view, submission
-        self._decide_apply = context.get_handler("workloads", "decide_apply")
+        self._decide_apply = workloads.decide_apply
         desired = submission.desired
         self._namespace = namespace = desired.conversion.namespace
         self._record = project_store.get_record(view, namespace)

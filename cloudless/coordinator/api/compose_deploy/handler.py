@@ -21,11 +21,12 @@ from cloudless.coordinator.api.compose_deploy.project_store import (
 )
 from cloudless.coordinator.api.compose_plan.observation import observe_namespace
 from cloudless.coordinator.api.compose_plan.response import PROBLEMS_MAX, add_services, finish_response
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.registry_images.resolver import with_resolved
 from cloudless.coordinator.api.releases.handlers import parse_namespace
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_level
 from cloudless.coordinator.api.state_access import WriteDecision, deadline_s
+from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.workers.fair_queue import FairQueue
 from cloudless.coordinator.workers.planner_thread import check_task_limit
@@ -57,7 +58,8 @@ REQUEST_BYTES_MAX = 200 * 1024
 
 
 class ComposeDeployHandler:
-    def __init__(self, context: HandlerContext) -> None:
+    def __init__(self, context: HandlerContext, workloads: WorkloadHandlers) -> None:
+        self._workloads = workloads
         self._context = context
         self._access = context.access
         self._queue = FairQueue("Compose deployment")
@@ -129,7 +131,7 @@ class ComposeDeployHandler:
     async def _resolve_images(
         self, submission: Submission, context: Any, *, dry_run: bool
     ) -> Submission | Sequence[SourceProblem]:
-        resolver, warnings = self._context.get_image_resolver(), list(submission.converted.warnings)
+        resolver, warnings = self._context.image_resolver, list(submission.converted.warnings)
         resolutions = await resolver.resolve(submission.manifests, "policy", deadline_s(context) / 2)
         if problems := [SourceProblem(item.error) for item in resolutions if item.blocks_deployment]:
             return problems
@@ -149,7 +151,7 @@ class ComposeDeployHandler:
     ) -> WriteDecision:
         if not isinstance(submission, Submission):
             raise _to_error(submission)
-        deployment = Deployment(self._context, view, submission)
+        deployment = Deployment(self._context, self._workloads, view, submission)
         if deployment.problems:
             raise _to_error(deployment.problems)
         if deployment.compute_token() != request.plan_token:
@@ -166,7 +168,7 @@ class ComposeDeployHandler:
 
     async def _add_plan(self, response: pb.DeployComposeResponse, submission: Submission) -> Sequence[SourceProblem]:
         converted, desired = submission.converted, submission.desired
-        deployment = Deployment(self._context, self._access.view, submission)
+        deployment = Deployment(self._context, self._workloads, self._access.view, submission)
         if deployment.problems:
             return deployment.problems
         deployment.build_transaction()
@@ -196,7 +198,7 @@ class ComposeDeployHandler:
         view, manifests = self._access.view, deployment.manifests
         tasks = sum(count_planned(view, manifest.namespace, manifest.name, manifest.spec) for manifest in manifests)
         check_task_limit(tasks)
-        preview, puts = self._context.get_handler("workloads", "preview"), deployment.first_step.puts
+        preview, puts = self._workloads.preview, deployment.first_step.puts
         return await self._context.planner.make(
             view, tasks, current_actor(), lambda view: preview(with_pending_writes(view, puts), manifests)
         )

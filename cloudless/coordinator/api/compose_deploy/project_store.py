@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from cloudless.coordinator.api.secrets.configs import ConfigHandlers
 from cloudless.coordinator.api.state_access import StateAccess
+from cloudless.coordinator.api.workload_admission import build_write
 from cloudless.core import keys
 from cloudless.core.compose.plan.observed_state import ObservedProject, ObservedWorkload
 from cloudless.core.compose.project_record import RECORD_CONFIG, ProjectRecord, decode_record
@@ -21,7 +22,6 @@ from cloudless.core.secrets import LIMITS, find_secret
 from cloudless.core.state import View
 from cloudless.core.state.releases import find_project, find_release
 from cloudless.core.tasks.registry_digests import with_digests
-from cloudless.core.workload_transactions import build_transaction
 from cloudless.errors import Conflict, TooLarge
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 
@@ -80,7 +80,7 @@ def plan_deletions(access: StateAccess, view: View, workloads: Sequence[Observed
     updates = [SpecChange(replace(record, deleted_at_ms=now_ms, updated_at_ms=now_ms)) for record in records]
     subjects = (f"workload/{record.namespace}/{record.name}" for record in records)
     events = [access.event("WorkloadDeleted", subject, "deletion requested") for subject in subjects]
-    return build_transaction(view, updates, Change(), events, "remove Compose services")
+    return build_write(view, updates, events, "remove Compose services")
 
 
 def guard_project(view: View, observed: ObservedProject) -> Change:

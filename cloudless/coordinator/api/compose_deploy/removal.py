@@ -7,7 +7,7 @@ from functools import reduce
 from typing import Any
 
 from cloudless.coordinator.api.compose_deploy import project_store
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.releases.deployments import add_adoption, require_releases
 from cloudless.coordinator.api.releases.handlers import parse_namespace
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.secrets.configs import ConfigHandlers
 from cloudless.coordinator.api.secrets.service import SecretHandlers
 from cloudless.coordinator.identity.secret_encryption import decrypt_secret_version

@@ -20,7 +20,8 @@ from cloudless.coordinator.api.compose_plan.observation import (
     observe_volumes,
 )
 from cloudless.coordinator.api.compose_plan.response import add_services, finish_response
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
+from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.identity.caller import current_actor, is_viewer
 from cloudless.coordinator.workers.fair_queue import FairQueue
 from cloudless.core.compose.names import to_object_name
@@ -48,9 +49,9 @@ _PROJECT_NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,254}")
 
 
 class ComposePlanHandler:
-    def __init__(self, context: HandlerContext) -> None:
+    def __init__(self, context: HandlerContext, workloads: WorkloadHandlers) -> None:
         self._access = context.access
-        self._plan_workloads = context.get_handler("workloads", "PlanWorkload")
+        self._workloads = workloads
         self._queue = FairQueue("Compose planning")
 
     async def PlanCompose(self, request: pb.PlanComposeRequest, context: Any) -> pb.PlanComposeResponse:
@@ -82,7 +83,7 @@ class ComposePlanHandler:
         read = ReadOptions(consistency=CONSISTENCY_STALE)
         request = PlanWorkloadRequest(read=read, manifest="---\n".join(manifests.values()))
         try:
-            response = await self._plan_workloads(request, context)
+            response = await self._workloads.PlanWorkload(request, context)
         except (InvalidSpec, Conflict, Denied) as error:
             return {}, list(locate_problems(desired, error))
         return dict(zip(manifests, response.workloads, strict=True)), []

@@ -12,7 +12,7 @@ from dataclasses import asdict, replace
 from functools import partial
 
 from cloudless.coordinator.api.disaster_recovery.artifact_recovery import ArtifactRecovery
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision
 from cloudless.coordinator.volume_backups.secrets import decrypt_credentials, with_credentials
 from cloudless.core import keys
@@ -42,7 +42,7 @@ class ClusterRecovery:
         self.progress = "checking the backup target"
         self._context = context
         self._access = context.access
-        self._repositories = context.get_backup_repositories()
+        self._repositories = context.backup_repositories
         self._warnings: list[str] = []
 
     async def run(self, source: BackupTargetRecord, credentials: TargetCredentials) -> pb.RecoveryReport:

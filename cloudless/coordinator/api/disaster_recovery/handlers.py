@@ -8,7 +8,7 @@ from dataclasses import fields, replace
 from typing import Any
 
 from cloudless.coordinator.api.disaster_recovery.cluster_recovery import ClusterRecovery
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision
 from cloudless.core import feature_gates, keys
 from cloudless.core.model import BackupTargetRecord

@@ -19,7 +19,7 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from loguru import logger
 
@@ -28,6 +28,7 @@ from cloudless.adapters.log_merge import group_into_batches
 from cloudless.coordinator.api.agent_channels import connect_to_task_agent
 from cloudless.coordinator.api.logs.cursor import LogCursor
 from cloudless.coordinator.api.logs.history import HistoryReader, build_response, find_removed_task
+from cloudless.coordinator.api.logs.namespace_logs import LogStream, NamespaceLogStream
 from cloudless.coordinator.api.logs.source_selection import (
     LogSource,
     LogTarget,
@@ -48,9 +49,6 @@ from cloudless.errors import AgentUnreachable, CloudlessError, InvalidSpec, NotF
 from cloudless.rpc.v1 import agent_pb2
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.agent_pb2_grpc import AgentLogServiceStub
-
-if TYPE_CHECKING:
-    from cloudless.coordinator.api.logs.namespace_logs import LogStream
 
 QUEUE_LENGTH_MAX = 64
 RESELECT_INTERVAL_S = 0.2
@@ -101,8 +99,6 @@ class LogHandlers:
         """Return the stream for a request, and the number of tasks that exceed the stream's limit."""
         open_target = partial(_LogStream, self._access, self._dialler, request)
         if request.all_workloads:
-            from cloudless.coordinator.api.logs.namespace_logs import NamespaceLogStream
-
             return NamespaceLogStream(self._access, request.namespace or DEFAULT_NAMESPACE, open_target), 0
         target = await self._resolve_target(request)
         return open_target(target), count_omitted_tasks(self._access.view, target)

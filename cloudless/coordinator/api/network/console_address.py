@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.adapters.pki.certificate_files import ServerCertificate
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.secrets.certificates import build_certificate_info, read_pem_fields
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_encryption
 from cloudless.coordinator.api.state_access import WriteDecision, check_revision, serialize_request, with_puts
@@ -19,11 +19,7 @@ from cloudless.core.model import OwnCertificate, PublishedConsole, RouteTls
 from cloudless.core.network.certificates.certificate_operations import require_current
 from cloudless.core.network.certificates.tls_hosts import build_console_tls_host
 from cloudless.core.network.console.coordinator_hosts import list_candidates
-from cloudless.core.network.console.publication import (
-    CONSOLE_NAMESPACE,
-    find_console_origin,
-    find_published_console,
-)
+from cloudless.core.network.console.publication import CONSOLE_NAMESPACE, find_console_origin, find_published_console
 from cloudless.core.network.console.status import describe_console
 from cloudless.core.state import View
 from cloudless.errors import Conflict, InvalidSpec, Problem

@@ -13,7 +13,7 @@ from typing import Any
 
 from cloudless.adapters.discovery.port_trial import PROBE_TIMEOUT_S
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision
 from cloudless.coordinator.peers.one_shot_rpc import call_once
 from cloudless.core import feature_gates, keys

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.network.ingress import to_route_message
 from cloudless.coordinator.api.state_access import paginate
 from cloudless.coordinator.api.storage.standby_messages import add_standbys

@@ -7,7 +7,7 @@ from dataclasses import asdict, replace
 from typing import Any
 
 from cloudless.coordinator.api.disaster_recovery.what_if import PLANS_PER_REPORT
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_level
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
 from cloudless.coordinator.identity.caller import allowed_namespaces, current_actor

@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.plan_preview import ManifestChange, plan_manifests
 from cloudless.coordinator.api.registry_images.resolver import Resolution
 from cloudless.coordinator.api.registry_images.tag_checker import CACHE_TTL_S, TagChecker
@@ -15,8 +15,8 @@ from cloudless.coordinator.api.releases.deployments import add_releases
 from cloudless.coordinator.api.releases.images import LOOKUP_SHARE
 from cloudless.coordinator.api.state_access import WriteDecision, deadline_s, serialize_request
 from cloudless.coordinator.api.storage.data_loss_warnings import find_replacement_warnings
-from cloudless.coordinator.api.workload_admission import authorize_updates
-from cloudless.coordinator.identity.caller import current_actor, is_viewer, may_see
+from cloudless.coordinator.api.workload_admission import admit_updates, check_updates
+from cloudless.coordinator.identity.caller import current_actor, is_viewer
 from cloudless.coordinator.workers.planner_thread import check_task_limit
 from cloudless.core import keys
 from cloudless.core.manifest import WorkloadManifest
@@ -30,7 +30,6 @@ from cloudless.core.state import View
 from cloudless.core.state.releases import is_compose_service
 from cloudless.core.tasks.image_name import find_image_name_error, normalize_image
 from cloudless.core.tasks.registry_digests import DIGEST, read_digests
-from cloudless.core.workload_transactions import build_transaction, guard_updates
 from cloudless.errors import Conflict, InvalidSpec, Problem
 from cloudless.rpc.v1 import image_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
@@ -44,7 +43,7 @@ class ImageUpdateHandlers:
     def __init__(self, context: HandlerContext) -> None:
         self._access = context.access
         self._planner = context.planner
-        self._resolver = context.get_image_resolver()
+        self._resolver = context.image_resolver
         self.checker = TagChecker(context.access, self._resolver.nodes)
 
     async def ListDeployedImages(
@@ -75,8 +74,7 @@ class ImageUpdateHandlers:
         resolution = await self._resolve(namespace, image, context)
         view = self._access.view
         updates = plan_tag_update(view, namespace, image, resolution.digest, self._access.clock.wall_ms())
-        authorize_updates(view, updates)
-        guard_updates(view, updates, may_see)
+        check_updates(view, updates)
         revisions = _map_revisions(view, updates)
         warnings = [_list_warnings(view, update.record, resolution) for update in updates]
         plans = await self._plan_tasks(view, namespace, updates)
@@ -112,13 +110,12 @@ class ImageUpdateHandlers:
             raise Conflict(f"the workloads that use image {image} have changed since the plan; review the update again")
         if not updates:
             return WriteDecision(None, {})
-        authorize_updates(view, updates)
         generations = {update.record.name: update.record.generation for update in updates}
         message = f"updated image {image} to {request.digest}"
         events = [
             self._access.event("WorkloadApplied", f"workload/{namespace}/{name}", message) for name in generations
         ]
-        change = build_transaction(view, updates, guard_updates(view, updates, may_see), events, message)
+        change = admit_updates(view, updates, events, message)
         projects = [namespace] if any(is_compose_service(update.record) for update in updates) else []
         pulled = {image: request.digest}
         change, release = add_releases(self._access, view, change, projects, updates, is_up=False, pulled=pulled)

@@ -1,11 +1,11 @@
-"""Resolve the images of an apply or a restart. The resolver is loaded only for workloads with registry images."""
+"""Resolve the images of an apply or a restart."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from cloudless.coordinator.api.registry_images.resolver import ImageResolver, list_failed_pulls, with_resolved
 from cloudless.coordinator.workers.manifest_cache import Manifests
 from cloudless.core.compose_labels import STOPPED_ANNOTATION
 from cloudless.core.model import ImagePullPolicy, WorkloadRecord
@@ -19,10 +19,6 @@ from cloudless.core.tasks.registry_digests import DIGEST, Digests, read_digests,
 from cloudless.errors import InvalidSpec, Problem
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest
 
-if TYPE_CHECKING:
-    from cloudless.coordinator.api.registry_images.resolver import ImageResolver
-
-GetResolver = Callable[[], "ImageResolver"]
 _LOADED_IMAGE_WARNING = (
     f"{ReasonCode.IMAGE_NOT_UPDATED.marker}: a node has built or loaded another image with this tag, but the service "
     "is pinned to a registry digest; set `pull_policy: never` to use the node's image"
@@ -30,7 +26,7 @@ _LOADED_IMAGE_WARNING = (
 
 
 async def resolve_for_apply(
-    get_resolver: GetResolver | None, view: View, manifests: Manifests, request: ApplyWorkloadRequest, context: Any
+    resolver: ImageResolver | None, view: View, manifests: Manifests, request: ApplyWorkloadRequest, context: Any
 ) -> tuple[Manifests, list[list[str]]]:
     """Return the manifests with the digests of their new tags, and any warnings in the order of the manifests.
 
@@ -42,39 +38,33 @@ async def resolve_for_apply(
         if not all(map(DIGEST.fullmatch, digests.values())):
             raise InvalidSpec([Problem("images.digests", "must contain only digests such as sha256:…")])
         return tuple(replace(manifest, spec=with_digests(manifest.spec, digests)) for manifest in manifests), []
-    if request.dry_run or get_resolver is None or not any(read_digests(manifest.spec) for manifest in manifests):
+    if request.dry_run or resolver is None or not any(read_digests(manifest.spec) for manifest in manifests):
         return manifests, []
-    from cloudless.coordinator.api.registry_images.resolver import list_failed_pulls, with_resolved
-
     if all(is_in_project(manifest) and follows_tag(manifest) for manifest in manifests):
-        await get_resolver().pull_in_background(manifests)
+        await resolver.pull_in_background(manifests)
         return manifests, []
     is_up = request.HasField("compose")
     is_stop = not is_up and all(STOPPED_ANNOTATION in manifest.annotations for manifest in manifests)
     pull = "missing" if is_stop or request.record_edits else ON_START
-    resolutions = await get_resolver().resolve_for_write(manifests, pull, context, retries=False)
+    resolutions = await resolver.resolve_for_write(manifests, pull, context, retries=False)
     warnings = [[*list_failed_pulls(item, resolutions), *describe_rejected_pulls(view, item)] for item in manifests]
     return tuple(with_resolved(manifest, resolutions) for manifest in manifests), warnings
 
 
 async def resolve_for_restart(
-    get_resolver: GetResolver | None, record: WorkloadRecord, context: Any, *, is_resolved: bool
+    resolver: ImageResolver | None, record: WorkloadRecord, context: Any, *, is_resolved: bool
 ) -> tuple[Digests, list[str]]:
     """Pull for a Compose service with the policy ALWAYS, or return the newer local image of another workload.
 
     The second result contains warnings.
     """
-    if get_resolver is None or not record.spec.registry_digest:
+    if resolver is None or not record.spec.registry_digest:
         return {}, []
     if not is_compose_service(record):
-        return await get_resolver().find_newer_local(record, context), []
+        return await resolver.find_newer_local(record, context), []
     if record.spec.image_pull_policy is not ImagePullPolicy.ALWAYS:
-        is_loaded = "" in (await get_resolver().find_newer_local(record, context)).values()
+        is_loaded = "" in (await resolver.find_newer_local(record, context)).values()
         return {}, [_LOADED_IMAGE_WARNING] if is_loaded else []
     if is_resolved:
         return {}, []
-    from cloudless.coordinator.api.registry_images.resolver import list_failed_pulls
-
-    return {}, list_failed_pulls(
-        record, await get_resolver().resolve_for_write([record], ON_START, context, retries=False)
-    )
+    return {}, list_failed_pulls(record, await resolver.resolve_for_write([record], ON_START, context, retries=False))

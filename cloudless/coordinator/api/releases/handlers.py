@@ -5,15 +5,12 @@ from __future__ import annotations
 from dataclasses import asdict
 from typing import Any
 
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.releases.deployments import require_releases
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
 from cloudless.coordinator.api.workload_admission import authorize_updates
 from cloudless.coordinator.identity.caller import current_actor, may_see
-from cloudless.coordinator.state.release_transactions import (
-    build_rollback,
-    merge,
-)
+from cloudless.coordinator.state.release_transactions import build_rollback, merge
 from cloudless.core.compose.releases.history import plan_adoption, plan_history_deletion
 from cloudless.core.compose.releases.rollback import RollbackOptions, RollbackPlan, plan_rollback
 from cloudless.core.compose.releases.services import as_started, get_service_name, is_stopped, list_services

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.registry_images.resolver import Resolution
 from cloudless.coordinator.api.state_access import deadline_s
 from cloudless.coordinator.identity.caller import current_actor
@@ -27,7 +27,7 @@ class ImageHandlers:
     def __init__(self, context: HandlerContext) -> None:
         self._access = context.access
         self._read_manifests = context.read_manifests
-        self._resolver = context.get_image_resolver()
+        self._resolver = context.image_resolver
 
     async def ResolveImages(self, request: pb.ResolveImagesRequest, context: Any) -> pb.ResolveImagesResponse:
         if (pull := request.pull or "policy") not in (*PULL_OPTIONS, ON_START):

@@ -13,8 +13,8 @@ from cloudless.coordinator.api.compose_deploy.source_update import SourceUpdate
 from cloudless.coordinator.api.releases.deployments import add_releases
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision
 from cloudless.coordinator.api.storage.data_loss_warnings import find_scale_warnings
-from cloudless.coordinator.api.workload_admission import authorize_updates
-from cloudless.coordinator.identity.caller import current_actor, may_see
+from cloudless.coordinator.api.workload_admission import admit_updates
+from cloudless.coordinator.identity.caller import current_actor
 from cloudless.core.compose.console_edits import build_compose_fragment, record_edits
 from cloudless.core.compose.edited_settings import WorkloadEdit
 from cloudless.core.compose.releases.services import is_stopped, list_services
@@ -27,7 +27,6 @@ from cloudless.core.plan import PutRecord
 from cloudless.core.state import View, Workload
 from cloudless.core.state.releases import is_compose_service, stores_releases
 from cloudless.core.workload_edits import plan_edit
-from cloudless.core.workload_transactions import build_transaction, guard_updates
 from cloudless.errors import Conflict
 
 
@@ -82,10 +81,9 @@ class EditPlan:
         response: dict[str, Any] = {"generation": self._edited.generation}
         if not updates:
             return WriteDecision(None, response)
-        authorize_updates(view, updates)
         events = [self._build_event(update.record) for update in updates]
         reason = f"edit workload {self._record.namespace}/{self._record.name}"
-        change = build_transaction(view, updates, guard_updates(view, updates, may_see), events, reason)
+        change = admit_updates(view, updates, events, reason)
         if self._running is None and is_compose_service(self._record) and stores_releases(view):
             change, release = add_releases(self._access, view, change, [self._record.namespace], updates, is_up=False)
             response |= release

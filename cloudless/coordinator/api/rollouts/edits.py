@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.coordinator.api.compose_deploy.source_update import SourceUpdate, prepare_source_update
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.plan_preview import ManifestChange, plan_manifests
 from cloudless.coordinator.api.registry_images.resolver import with_resolved
 from cloudless.coordinator.api.rollouts.edit_plan import EditPlan
@@ -16,9 +16,9 @@ from cloudless.coordinator.api.rollouts.handlers import plan_image_update
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_level
 from cloudless.coordinator.api.state_access import check_revision, serialize_request
 from cloudless.coordinator.api.storage.data_loss_warnings import find_replacement_warnings
-from cloudless.coordinator.api.workload_admission import authorize_updates
+from cloudless.coordinator.api.workload_admission import check_updates
 from cloudless.coordinator.api.workloads import find_workload
-from cloudless.coordinator.identity.caller import current_actor, may_see
+from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.workers.fair_queue import FairQueue
 from cloudless.coordinator.workers.planner_thread import check_task_limit
 from cloudless.core import feature_gates
@@ -33,7 +33,6 @@ from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.state.releases import is_compose_service
 from cloudless.core.tasks.image_name import find_image_name_error
 from cloudless.core.versions import has_reached
-from cloudless.core.workload_transactions import guard_updates
 from cloudless.errors import Conflict, InvalidSpec, Problem
 from cloudless.rpc.v1 import edit_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
@@ -49,7 +48,7 @@ class EditHandlers:
     def __init__(self, context: HandlerContext) -> None:
         self._access = context.access
         self._planner = context.planner
-        self._resolver = context.get_image_resolver()
+        self._resolver = context.image_resolver
         self._queue = FairQueue("Compose editing")
 
     async def EditWorkload(self, request: pb.EditWorkloadRequest, context: Any) -> pb.EditWorkloadResponse:
@@ -140,8 +139,7 @@ class EditHandlers:
         unchanged = PlannedWorkload(namespace=namespace, name=name, action="unchanged")
         if not updates:
             return [unchanged]
-        authorize_updates(view, updates)
-        guard_updates(view, updates, may_see)
+        check_updates(view, updates)
         changes, now_ms = [_to_manifest_change(view, update) for update in updates], self._access.clock.wall_ms()
         tasks = sum(count_planned(view, namespace, update.record.name, update.record.spec) for update in updates)
         check_task_limit(tasks)

@@ -6,7 +6,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from cloudless.coordinator.api.registry_images.requests import GetResolver, resolve_for_restart
+from cloudless.coordinator.api.registry_images.requests import resolve_for_restart
+from cloudless.coordinator.api.registry_images.resolver import ImageResolver
+from cloudless.coordinator.api.releases.deployments import add_releases
 from cloudless.coordinator.api.rollouts.long_poll import find_available_in_s, wait_for_change
 from cloudless.coordinator.api.state_access import (
     StateAccess,
@@ -16,24 +18,22 @@ from cloudless.coordinator.api.state_access import (
     with_puts,
 )
 from cloudless.coordinator.api.storage.data_loss_warnings import find_replacement_warnings
+from cloudless.coordinator.api.workload_admission import authorize_change, build_rollout_write
 from cloudless.coordinator.api.workload_cache import to_workload
 from cloudless.coordinator.api.workloads import find_workload, render_manifest
-from cloudless.coordinator.identity.caller import current_actor, may_see, require_allowed
+from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.workers.planner_thread import MakePlan, plan_inline
-from cloudless.core import feature_gates, keys
-from cloudless.core.artifacts.references import describe_pins, require_pushed, with_artifact_preconditions
-from cloudless.core.external_access.endpoint_reservations import guard_claims
-from cloudless.core.identity.privileges import authorize_workload_change
+from cloudless.core import feature_gates
+from cloudless.core.artifacts.references import describe_pins, require_pushed
 from cloudless.core.manifest import diff_fields
 from cloudless.core.model import WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration import SpecChange, count_planned, explain_workload, find_revision, find_rollout
 from cloudless.core.orchestration.revisions import renew_template
 from cloudless.core.orchestration.rollout_operations import pause, promote, restart, resume, undo
 from cloudless.core.orchestration.task_inventory import tasks_of
-from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.registry_images.selection import renew_images
-from cloudless.core.secrets import list_versions, renew_secrets, require_versions_exist, with_secret_preconditions
+from cloudless.core.secrets import list_versions, renew_secrets, require_versions_exist
 from cloudless.core.state import View, Workload
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.state.releases import find_project, find_rolled_back, is_compose_service
@@ -43,6 +43,7 @@ from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict, InvalidSpec, Problem
 from cloudless.rpc import codec
+from cloudless.rpc.rollout_outcome import build_outcome
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1 import workload_pb2 as pb
 
@@ -61,15 +62,13 @@ class RolloutHandlers:
     """Handle the GetRollout, UpdateRollout and ListRevisions RPCs."""
 
     def __init__(
-        self, access: StateAccess, make_plan: MakePlan = plan_inline, get_resolver: GetResolver | None = None
+        self, access: StateAccess, make_plan: MakePlan = plan_inline, resolver: ImageResolver | None = None
     ) -> None:
-        self._get_resolver = get_resolver
+        self._resolver = resolver
         self._access = access
         self._make_plan = make_plan
 
     async def GetRollout(self, request: pb.GetRolloutRequest, context: Any) -> pb.GetRolloutResponse:
-        from cloudless.rpc.rollout_outcome import build_outcome
-
         if not 0 <= request.generation <= GENERATION_MAX:
             raise InvalidSpec([Problem("generation", "must be a generation number, or 0 for the latest rollout")])
         waited_s = await wait_for_change(self._access, request, context)
@@ -106,7 +105,7 @@ class RolloutHandlers:
             changed = deployed or self._get_action(request)(view, existing.record)
             if changed is None:
                 return WriteDecision(None, {})
-            require_allowed(lambda caller: authorize_workload_change(view, caller, existing.record, changed.record))
+            authorize_change(view, existing.record, changed.record)
             if request.action == pb.ROLLOUT_ACTION_UNDO:
                 require_versions_exist(view, changed.record)
                 require_pushed(view, changed.record)
@@ -115,20 +114,9 @@ class RolloutHandlers:
                 warnings[:] = find_replacement_warnings(view, existing.record, record.spec)
             if request.keep_files and not deployed and has_reached(feature_level_of(view), feature_gates.IMAGE_VOLUMES):
                 record = replace(record, resumed_generation=record.task_generation)
-            key = keys.workload(record.namespace, record.name)
             message = "restarted" if restarting else f"rollout {_ACTION_PAST_TENSE[request.action]}"
-            change = Change(
-                puts=(PutRecord(key, record), *changed.puts),
-                deletes=changed.deletes,
-                preconditions=(Precondition(key, existing.mod_revision),),
-                reason=message,
-            )
-            change = guard_claims(view, change, [(existing.record, record)], may_see)
-            change = with_secret_preconditions(view, change, [(existing.record, record)])
-            change = with_artifact_preconditions(view, change, [(existing.record, record)])
+            change = build_rollout_write(view, replace(changed, record=record), message)
             if deployed and is_compose_service(record):
-                from cloudless.coordinator.api.releases.deployments import add_releases
-
                 change, _ = add_releases(
                     self._access, view, change, [record.namespace], [deployed], is_up=False, is_restart=True
                 )
@@ -154,9 +142,7 @@ class RolloutHandlers:
         existing = self._access.view.workloads.get((request.namespace or "default", request.name))
         if existing is None:
             return {}, []
-        return await resolve_for_restart(
-            self._get_resolver, existing.record, context, is_resolved=request.images_resolved
-        )
+        return await resolve_for_restart(self._resolver, existing.record, context, is_resolved=request.images_resolved)
 
     def _get_action(self, request: pb.UpdateRolloutRequest) -> Callable[[View, WorkloadRecord], SpecChange | None]:
         match request.action:

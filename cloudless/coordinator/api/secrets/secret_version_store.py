@@ -13,14 +13,14 @@ from dataclasses import dataclass
 from typing import Any
 
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, check_revision
-from cloudless.coordinator.identity.caller import current_actor, require_allowed
-from cloudless.core import keys
-from cloudless.core.identity.privileges import authorize_workload_change
+from cloudless.coordinator.api.workload_admission import authorize_change, build_write
+from cloudless.coordinator.identity.caller import current_actor
 from cloudless.core.keys import Kind
 from cloudless.core.manifest import DEFAULT_NAMESPACE
-from cloudless.core.model import ConfigRecord, SecretRecord, SecretVersion, WorkloadRecord
+from cloudless.core.model import ConfigRecord, SecretRecord, SecretVersion
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.network.basic_auth import check_login_secret
+from cloudless.core.orchestration import SpecChange
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.secrets import (
     LIMITS,
@@ -33,7 +33,6 @@ from cloudless.core.secrets import (
     plan_version_change,
     require_readable,
     require_valid_name,
-    with_secret_preconditions,
 )
 from cloudless.core.state import View, Workload
 from cloudless.core.state.releases import stores_releases
@@ -266,10 +265,8 @@ class VersionedValues:
         return sorted(updated)
 
     def _decide_rollout(self, view: View, stored: StoredSecret, outdated: Iterable[Workload]) -> WriteDecision:
-        puts: list[PutRecord] = []
-        deletes: list[str] = []
-        preconditions: list[Precondition] = []
-        changes: list[tuple[WorkloadRecord, WorkloadRecord]] = []
+        updates: list[SpecChange] = []
+        events: list[PutRecord] = []
         size = 0
         name, version = stored.record.name, stored.newest
         message = f"updated the workload to use version {version.number} of {self._kind_name} {name}"
@@ -277,22 +274,15 @@ class VersionedValues:
             self._require_allowed(view, workload, name)
             record = workload.record
             changed = plan_version_change(view, record, name, version, self._access.clock.wall_ms(), self._kind)
-            key = keys.workload(record.namespace, record.name)
-            workload_puts = [PutRecord(key, changed.record), *changed.puts]
-            size += sum(len(encode_record(put.record)) for put in workload_puts)
-            if changes and size > ROLLOUT_BATCH_BYTES_MAX:
+            size += sum(len(encode_record(item)) for item in (changed.record, *(put.record for put in changed.puts)))
+            if updates and size > ROLLOUT_BATCH_BYTES_MAX:
                 break
-            puts += workload_puts
-            puts.append(self._access.event("WorkloadApplied", f"workload/{record.namespace}/{record.name}", message))
-            deletes += changed.deletes
-            preconditions.append(Precondition(key, workload.mod_revision))
-            changes.append((record, changed.record))
-        change = Change(puts=tuple(puts), deletes=tuple(deletes), preconditions=tuple(preconditions), reason=message)
-        return WriteDecision(
-            with_secret_preconditions(view, change, changes), {"workloads": [after.name for _, after in changes]}
-        )
+            updates.append(changed)
+            events.append(self._access.event("WorkloadApplied", f"workload/{record.namespace}/{record.name}", message))
+        names = [update.record.name for update in updates]
+        return WriteDecision(build_write(view, updates, events, message), {"workloads": names})
 
     def _require_allowed(self, view: View, workload: Workload, name: str) -> None:
         """Raise Denied if the caller may not update the workload to a new version of the secret or config."""
         after = plan_version_change(view, workload.record, name, NEXT_VERSION, 0, self._kind).record
-        require_allowed(lambda caller: authorize_workload_change(view, caller, workload.record, after))
+        authorize_change(view, workload.record, after)

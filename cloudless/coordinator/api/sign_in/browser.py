@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from cloudless.adapters.oidc.client import OidcClient
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.sign_in.provider import find_redirect_uri
 from cloudless.coordinator.api.sign_in.tokens import decrypt_token, encrypt_token, generate_token
 from cloudless.coordinator.api.state_access import WriteDecision, with_puts

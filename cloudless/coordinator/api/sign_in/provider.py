@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.adapters.oidc.client import OidcClient
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_encryption
 from cloudless.coordinator.api.state_access import WriteDecision, check_revision, serialize_request
 from cloudless.coordinator.identity.secret_encryption import encrypt_private_key

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from cloudless.coordinator.api.enrollment import parse_role
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_encryption
 from cloudless.coordinator.api.state_access import WriteDecision, check_revision, serialize_request, with_puts
 from cloudless.coordinator.identity.caller import current_actor

@@ -21,6 +21,7 @@ from cloudless.coordinator.api.state_access import (
 from cloudless.coordinator.api.storage.artifact_transfers import ArtifactTransfers
 from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, find_artifact, list_artifacts, require_readable
+from cloudless.core.artifacts.backup_access import is_needed_for_commands
 from cloudless.core.artifacts.image_references import list_registry_images, list_unreferenced_images
 from cloudless.core.artifacts.names import parse_artifact_name
 from cloudless.core.artifacts.references import Uses, list_users, map_uses, may_fetch
@@ -34,6 +35,7 @@ from cloudless.core.artifacts.replica_placement import (
 )
 from cloudless.core.model import ArtifactHolder, ArtifactKind
 from cloudless.core.plan import Change, Precondition
+from cloudless.core.standbys.downloads import list_standby_downloads
 from cloudless.core.state import View
 from cloudless.errors import CloudlessError, Conflict, Denied, InvalidSpec, NoSpace, NotFound, Problem, Unavailable
 from cloudless.rpc.v1 import artifact_pb2 as pb
@@ -218,9 +220,6 @@ def to_artifact(view: View, stored: StoredArtifact, uses: Uses) -> pb.Artifact:
 def _may_download(view: View, node_id: str, namespace: str, digest: str) -> bool:
     if may_fetch(view, node_id, namespace, digest):
         return True
-    from cloudless.core.artifacts.backup_access import is_needed_for_commands
-    from cloudless.core.standbys.downloads import list_standby_downloads
-
     downloads = list_standby_downloads(view, node_id)
     if digest and any((download.namespace, download.digest) == (namespace, digest) for download in downloads):
         return True

@@ -17,10 +17,11 @@ from contextlib import AsyncExitStack, aclosing, asynccontextmanager
 from dataclasses import dataclass, replace
 from typing import Any
 
+from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.grpc.storage_calls import read_responses
 from cloudless.adapters.restic.rest_endpoint import RunOperation, serve_repository
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.core.state import View
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
 from cloudless.core.volume_backups.storage_nodes import StorageNode, find_node, parse_location
 from cloudless.errors import AgentUnreachable, Denied, RepositoryMissing, TargetUnreachable, Unavailable
@@ -46,8 +47,10 @@ class _Grant:
 class NodeStorage:
     """Makes repositories on nodes accessible to restic. The access to an external target is returned unchanged."""
 
-    def __init__(self, context: HandlerContext) -> None:
-        self._context = context
+    def __init__(self, view: View, dialer: Dialer, advertise_address: str) -> None:
+        self._view = view
+        self._dialer = dialer
+        self._advertise_address = advertise_address
         self._grants: dict[tuple[str, str], _Grant] = {}
 
     @asynccontextmanager
@@ -70,7 +73,7 @@ class NodeStorage:
         if (location := parse_location(access.location)) is None:
             yield access
             return
-        token, address = secrets.token_hex(32), self._context.settings.advertise_address
+        token, address = secrets.token_hex(32), self._advertise_address
         async with self._connect(*location, is_maintenance=False, writable=writable, session_id=session_id) as run:
             self._grants[node_id, token] = _Grant(run, writable)
             try:
@@ -138,14 +141,14 @@ class NodeStorage:
             yield run
 
     async def _open_stub(self, storage: StorageNode, stack: AsyncExitStack) -> Any:
-        view = self._context.access.view
+        view = self._view
         if find_node(view, storage) is None:
             raise RepositoryMissing(
                 f"the backups on node {storage.node_id} are lost, because the node was removed or has a new disk",
                 hint="if the old disk still exists, start the node's agent with it",
             )
         try:
-            connection = connect_to_node_agent(view, storage.node_id, self._context.dialer)
+            connection = connect_to_node_agent(view, storage.node_id, self._dialer)
             return AgentStorageServiceStub(await stack.enter_async_context(connection))  # type: ignore[no-untyped-call]
         except AgentUnreachable as error:
             raise TargetUnreachable(f"cannot access the backups, because {error.message}", hint=error.hint) from error

@@ -15,7 +15,9 @@ from cloudless.coordinator.api.state_access import (
     serialize_request,
     with_puts,
 )
+from cloudless.coordinator.api.storage.standby_messages import add_standbys
 from cloudless.coordinator.api.storage.volume_sizes import Measurer, measure_sizes
+from cloudless.coordinator.api.volume_backups.volume_ages import add_backup_times
 from cloudless.coordinator.identity.caller import may_see
 from cloudless.core.model import BackupRepository, VolumeRecord
 from cloudless.core.orchestration.volumes.move_requests import (
@@ -248,16 +250,12 @@ def check_volume_revision(view: View, namespace: str, name: str, request: Any) -
 
 
 def _add_backup_times(view: View, messages: list[pb.PersistentVolume]) -> None:
-    if view.entries_of(BackupRepository):  # other clusters do not load the backup code
-        from cloudless.coordinator.api.volume_backups.volume_ages import add_backup_times
-
+    if view.entries_of(BackupRepository):
         add_backup_times(view, messages)
 
 
 def _add_standbys(view: View, messages: list[pb.PersistentVolume], now_ms: int) -> None:
-    if any(message.HasField("protection") for message in messages):  # other clusters do not load the standby code
-        from cloudless.coordinator.api.storage.standby_messages import add_standbys
-
+    if any(message.HasField("protection") for message in messages):
         add_standbys(view, messages, now_ms)
 
 

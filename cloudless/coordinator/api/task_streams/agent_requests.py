@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 from cloudless.coordinator.api.agent_channels import connect_to_task_agent
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import deadline_s
 from cloudless.coordinator.api.task_streams.relay import get_authorized_task, require_container, write_audit_event
 from cloudless.coordinator.api.tasks import find_task

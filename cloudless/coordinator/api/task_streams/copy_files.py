@@ -10,7 +10,7 @@ from typing import Any
 
 from cloudless.adapters.grpc.start_message import read_start_message
 from cloudless.coordinator.api.agent_channels import connect_to_task_agent
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import deadline_s
 from cloudless.coordinator.api.task_streams.relay import (
     StreamLimit,

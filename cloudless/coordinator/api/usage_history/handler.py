@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.nodes import find_node
 from cloudless.coordinator.api.state_access import paginate
 from cloudless.coordinator.api.usage_history.agent_queries import AgentQueries, CollectedHistory

@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator
 from typing import Any
 
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.storage.volumes import parse_volume_ref
 from cloudless.core.state import View
 from cloudless.core.volume_backups.restore_advice import suggest_restore

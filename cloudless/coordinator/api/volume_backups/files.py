@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from cloudless.adapters.restic.repository import Repository
 from cloudless.adapters.restic.snapshot_files import Parts, SnapshotFiles
 from cloudless.adapters.restic.tree_parser import DIRECTORY, FILE, Entry
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.storage.volumes import parse_volume_ref
 from cloudless.core.orchestration.restores.backup_selection import Backup, select_readable
 from cloudless.core.text.file_names import format_file_name, parse_file_name
@@ -84,7 +84,7 @@ class BackupFileHandlers:
         backup, warnings = select_readable(view, namespace, name, request.id, request.at_ms)
         if is_dump(backup.snapshot.method):
             path = path or DUMP_PATH
-        async with self._context.get_backup_repositories().open(backup.repository) as repository:
+        async with self._context.backup_repositories.open(backup.repository) as repository:
             try:
                 files = SnapshotFiles(
                     repository, backup.snapshot.id, await self._find_root(repository, backup), self._slots

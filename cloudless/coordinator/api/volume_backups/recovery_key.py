@@ -10,7 +10,7 @@ import hmac
 from dataclasses import replace
 from typing import Any
 
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_encryption
 from cloudless.coordinator.api.state_access import WriteDecision
 from cloudless.coordinator.identity.certificate_issuer import Issuer

@@ -9,7 +9,7 @@ from typing import Any
 import grpc.aio
 
 from cloudless.adapters.grpc.error_status import from_rpc_error
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.volume_backups.coordinator_steps import CoordinatorSteps
 from cloudless.core.identity.identity_uri import IdentityKind, server_name
 from cloudless.errors import Unavailable

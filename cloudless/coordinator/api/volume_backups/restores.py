@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request, with_puts
 from cloudless.coordinator.api.storage.volumes import check_volume_revision, parse_volume_ref, to_volume_message
 from cloudless.coordinator.api.volume_backups.free_space import measure_free_space

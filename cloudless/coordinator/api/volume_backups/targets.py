@@ -9,7 +9,7 @@ from typing import Any
 
 from cloudless.adapters.restic.ssh import scan_host_keys
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
-from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
 from cloudless.coordinator.api.volume_backups.recovery_key import (
     is_key_pending,

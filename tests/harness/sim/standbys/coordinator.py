@@ -49,7 +49,7 @@ class StandbyCoordinator(CoordinatorLife):
     ) -> None:
         super().__init__(own_id, life, world, clock, seed)
         self._storage = SimStandbyStorage(own_id, world, trace, Random(f"{seed}-pools"), coverage)
-        self._standbys = StandbyController(self.replica, self.heartbeats, lambda: self._storage, clock)
+        self._standbys = StandbyController(self.replica, self.heartbeats, self._storage, clock)
         context: Any = SimpleNamespace(access=self.access, dialer=None)
         self.protection = ProtectionHandlers(context)
         self.undo = _UndoHandlers(context, self._storage)

@@ -13,7 +13,7 @@ from cloudless.adapters.compose_yaml import parse_documents
 from cloudless.adapters.manifest_reader import compose_process, process
 from cloudless.adapters.yaml_documents import TEXT_BYTES_MAX, dump_yaml
 from cloudless.coordinator.api.compose_plan import handler
-from cloudless.coordinator.api.lazy_handlers import LazyHandlers
+from cloudless.coordinator.api.compose_plan.handler import ComposePlanHandler
 from cloudless.coordinator.api.secrets.configs import ConfigHandlers
 from cloudless.coordinator.api.secrets.service import SecretHandlers
 from cloudless.coordinator.api.workloads import WorkloadHandlers
@@ -67,9 +67,7 @@ class Coordinator:
     def __init__(self, service):
         self.service = service
         self.workloads = WorkloadHandlers(service.access)
-        get_handler = lambda _, method: getattr(self.workloads, method)  # noqa: E731
-        handlers = LazyHandlers(SimpleNamespace(access=service.access, get_handler=get_handler))
-        self._plan = handlers.find("compose", "PlanCompose")
+        self._plan = ComposePlanHandler(SimpleNamespace(access=service.access), self.workloads).PlanCompose
 
     async def plan(self, text, *, caller=None, project="shop", **fields):
         revision = self.service.view.revision

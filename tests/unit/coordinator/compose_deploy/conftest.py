@@ -44,10 +44,9 @@ class Shop:
             issuer=service.issuer,
             read_manifests=parse_inline,
             planner=RequestPlanner(),
-            get_image_resolver=lambda: ImageResolver(service.access, self.images),
-            get_handler=lambda _, method: getattr(self.workloads, method),
+            image_resolver=ImageResolver(service.access, self.images),
         )
-        self._handler, self._removal = handler.ComposeDeployHandler(parts), ComposeRemovalHandler(parts)
+        self._handler, self._removal = handler.ComposeDeployHandler(parts, self.workloads), ComposeRemovalHandler(parts)
         self._edits = EditHandlers(parts)
 
     def sign_in(self, role):

@@ -33,7 +33,7 @@ async def deploy(directory, manifest=WEB, level="0.11"):
     async with run_shop(directory, level) as shop:
         resolver = ImageResolver(shop.access, FakeNodeImages())
         shop.edits = EditHandlers(
-            SimpleNamespace(access=shop.access, planner=RequestPlanner(), get_image_resolver=lambda: resolver)
+            SimpleNamespace(access=shop.access, planner=RequestPlanner(), image_resolver=resolver)
         )
         await shop.set_secret(b"first value", from_compose=True)
         await shop.up(manifest)

@@ -63,10 +63,10 @@ async def run_cluster(directory, level="0.12"):
         shop.images = FakeNodeImages({TAG: OLD})
         resolver = ImageResolver(shop.access, shop.images)
         shop.parts = SimpleNamespace(
-            access=shop.access, read_manifests=parse_inline, planner=None, get_image_resolver=lambda: resolver
+            access=shop.access, read_manifests=parse_inline, planner=None, image_resolver=resolver
         )
-        shop.workloads = WorkloadHandlers(shop.access, get_resolver=lambda: resolver)
-        shop.rollouts = RolloutHandlers(shop.access, get_resolver=lambda: resolver)
+        shop.workloads = WorkloadHandlers(shop.access, resolver=resolver)
+        shop.rollouts = RolloutHandlers(shop.access, resolver=resolver)
         adopter = DigestAdopter(shop.cluster.replica, shop.cluster.committer, shop.images, CLOCK)
         controller = ImageDigestController(shop.cluster.replica, CLOCK, lambda _: adopter)
         async with running(controller.run(1, shop.cluster.committer)):

@@ -83,7 +83,7 @@ async def test_the_leader_polls_less_often_while_a_start_stays_blocked(tmp_path,
         web = as_stopped(build_manifest("web", after=["db"]))
         await shop.up(as_stopped(DB), web, starts=["web"], wait_s=ACTIVE_DURATION_S + 5)
         planner = Mock(wraps=startup.plan_pending_start)
-        monkeypatch.setattr(startup, "plan_pending_start", planner)
+        monkeypatch.setattr("cloudless.coordinator.controllers.compose_projects.plan_pending_start", planner)
         await CLOCK.sleep(3 * IDLE_PERIOD_S)
         assert planner.call_count == 3
         await shop.scale("db", 1)

@@ -4,9 +4,13 @@ import json
 from types import SimpleNamespace
 
 from cloudless.adapters.http.messages import HttpCaller, HttpRequest, HttpResponse
+from cloudless.coordinator.api.ci_credentials import CiCredentialHandlers
 from cloudless.coordinator.api.grpc_services import SERVICES
-from cloudless.coordinator.api.lazy_handlers import LazyHandlers
+from cloudless.coordinator.api.network.console_address import ConsoleAddressHandlers
 from cloudless.coordinator.api.sign_in.browser import BrowserSignIn
+from cloudless.coordinator.api.sign_in.provider import ProviderHandlers
+from cloudless.coordinator.api.sign_in.sessions import SessionHandlers
+from cloudless.coordinator.api.sign_in.users import UserHandlers
 from cloudless.coordinator.httpapi.allowed_origins import CLIENT_HEADER
 from cloudless.coordinator.httpapi.api import CallContext, HttpApi
 from cloudless.coordinator.httpapi.public_gateway import PublicGateway
@@ -94,12 +98,13 @@ class Site:
     def restart(self):
         """Discard everything that is not stored, as if the next request reached another coordinator."""
         service = self.service
-        handlers, sign_in = LazyHandlers(service), BrowserSignIn(service)
+        classes = (SessionHandlers, UserHandlers, ProviderHandlers, ConsoleAddressHandlers, CiCredentialHandlers)
+        handlers = [service.admin, service.enrolment, *(build(service) for build in classes)]
+        sign_in = BrowserSignIn(service)
         sign_in.clock = SimpleNamespace(wall_ms=service.clock.wall_ms, monotonic_s=lambda: 0.0)
 
         def resolve(component, method):
-            owner = service.admin if hasattr(service.admin, method) else service.enrolment
-            return handlers.find(component, method) or getattr(owner, method)
+            return next(getattr(owner, method) for owner in handlers if hasattr(owner, method))
 
         def build_gateway(assets):
             return PublicGateway(lambda: sign_in, assets)

@@ -119,7 +119,7 @@ class ProtectedCluster(Serving):
         """Start a new term without any of the measurements of the previous leader."""
         await self.stop_leader()
         self.heartbeats = HeartbeatTable(CLOCK)
-        self._controller = StandbyController(self.cluster.replica, self.heartbeats, lambda: self.pools, CLOCK)
+        self._controller = StandbyController(self.cluster.replica, self.heartbeats, self.pools, CLOCK)
         await self.transfer_leadership()
 
     async def transfer_leadership(self):

@@ -62,7 +62,7 @@ def without_agents(monkeypatch):
 
 async def call(rig, method, **fields):
     name, service = method.path.rpartition("/")[2], rig.service
-    parts = SimpleNamespace(access=service.access, issuer=service.issuer, dialer=None, get_backup_repositories=object)
+    parts = SimpleNamespace(access=service.access, issuer=service.issuer, dialer=None, backup_repositories=object())
     (handler,) = (candidate(parts) for candidate in HANDLERS if hasattr(candidate, name))
     result = getattr(handler, name)(method.request(**fields), context())
     return [message async for message in result] if inspect.isasyncgen(result) else await result

@@ -32,9 +32,7 @@ async def test_another_target_is_ignored_if_it_is_unreadable(tmp_path, restored_
         await rig.put(keys.CLUSTER, replace(rig.view.cluster, restored_from=restored_from))
         await rig.put_volume(node_id="lost_n1")
         repositories = Repositories(rig.view, rig.service.issuer, SimpleNamespace(open=nullcontext))
-        recovery = ClusterRecovery(
-            SimpleNamespace(access=rig.service.access, get_backup_repositories=lambda: repositories)
-        )
+        recovery = ClusterRecovery(SimpleNamespace(access=rig.service.access, backup_repositories=repositories))
         (volume,) = list_volumes_with_data(rig.view)
         if restored_from == "offsite" and has_backup:
             await recovery._request_restore(volume, await recovery._list_repositories(volume))
