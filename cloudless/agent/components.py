@@ -8,12 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import Callable, Collection, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import AsyncExitStack
-from dataclasses import replace
-from functools import cached_property, partial
+from functools import partial
 from random import SystemRandom
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from loguru import logger
 
@@ -25,19 +24,17 @@ from cloudless.adapters.discovery.seed_resolver import SeedResolver
 from cloudless.adapters.docker.images.pulled_image_ledger import PulledImageLedger
 from cloudless.adapters.docker.running_container import container_id_files
 from cloudless.adapters.grpc.channel import Dialer
-from cloudless.adapters.grpc.server import Resolve
-from cloudless.adapters.host import tar_stream
 from cloudless.adapters.host.system_stats import raise_open_files_limit
 from cloudless.adapters.host.tmpfs_files import find_memory_dir
 from cloudless.adapters.process import ProcessExecutor
 from cloudless.adapters.watchdog import FenceWatchdog, Watchdog
-from cloudless.agent.api.artifacts import AgentArtifacts
+from cloudless.agent.api import artifacts, node_storage, snapshots, usage_history, volume_backups, volumes
 from cloudless.agent.api.authorizer import CoordinatorAuthorizer
-from cloudless.agent.api.server import start_server
-from cloudless.agent.api.volumes import AgentVolumes
-from cloudless.agent.config import AgentLimits, build_node_info, read_boot_id
+from cloudless.agent.api.server import Service, start_server
+from cloudless.agent.config import AgentLimits, build_node_info, read_boot_id, with_bound_port
 from cloudless.agent.coordinators.artifacts import ArtifactFetcher, ArtifactReporter
 from cloudless.agent.coordinators.assignments import AssignmentGate
+from cloudless.agent.coordinators.cluster_id_check import require_single_cluster
 from cloudless.agent.coordinators.contact_monitor import ContactMonitor
 from cloudless.agent.coordinators.fence_monitor import FenceMonitor
 from cloudless.agent.coordinators.session_dependencies import SessionDependencies
@@ -45,6 +42,7 @@ from cloudless.agent.coordinators.session_pool import SessionPool
 from cloudless.agent.coordinators.session_stream import grpc_dial
 from cloudless.agent.coordinators.task_start_guard import StartGuard, get_location_id
 from cloudless.agent.credentials import NodeCredentials
+from cloudless.agent.host_shutdown import HostShutdown
 from cloudless.agent.logs.archive import LogArchive
 from cloudless.agent.logs.retention import LogRetention
 from cloudless.agent.memory_reserve import MemoryReserve
@@ -54,14 +52,17 @@ from cloudless.agent.network.component_factory import build_parts
 from cloudless.agent.network.service_faults.monitor import ServiceFaultMonitor
 from cloudless.agent.network.service_map_disk_cache import MapFiles
 from cloudless.agent.network.service_network import ServiceNetwork
-from cloudless.agent.node_description import NodeDescription
+from cloudless.agent.node_description import NodeDescription, detect_features
 from cloudless.agent.pool.loader import PoolLoader
+from cloudless.agent.snapshots.final_replication import wait_for_replication
+from cloudless.agent.snapshots.space_guard import SpaceGuard
+from cloudless.agent.snapshots.store import SnapshotStore
 from cloudless.agent.state.artifacts import ArtifactStore
 from cloudless.agent.state.database_file_detection import inspect_claim
 from cloudless.agent.state.devices import DeviceMonitor
 from cloudless.agent.state.disk_space import DiskMonitor
 from cloudless.agent.state.docker_snap_warning import DockerSnapWarning
-from cloudless.agent.state.journal import AgentState, Journal
+from cloudless.agent.state.journal import AgentState, Journal, start_incarnation
 from cloudless.agent.state.memory_pressure import MemoryMonitor
 from cloudless.agent.state.network_drives import DriveMonitor
 from cloudless.agent.state.node_availability import Reachability
@@ -82,6 +83,7 @@ from cloudless.agent.tasks.image_volumes.local_volume_store import ImageVolumeSt
 from cloudless.agent.tasks.image_volumes.mounts import ImageVolumeMounts
 from cloudless.agent.tasks.image_volumes.reconciler import ImageVolumeReconciler
 from cloudless.agent.tasks.images.collector import ImageCollector
+from cloudless.agent.tasks.images.standby_downloader import StandbyDownloader
 from cloudless.agent.tasks.mount_sources import TaskMounts
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.resource_usage import UsageMeter, measure_tasks
@@ -90,27 +92,11 @@ from cloudless.agent.usage_history.recorder import UsageRecorder
 from cloudless.agent.usage_history.resource_sampler import ResourceSampler
 from cloudless.agent.usage_history.route_sampler import RouteSampler
 from cloudless.agent.volume_backups.crash_recovery import clean_up_capture
-from cloudless.core import feature_gates
+from cloudless.agent.volume_backups.storage_relay import RenewableGrants, open_repository
 from cloudless.core.discovery.addresses import split_address
 from cloudless.core.discovery.seeds import parse_seed
-from cloudless.core.model import NodeCondition
-from cloudless.core.model.node_condition import RUNTIME_FAILURES
-from cloudless.core.model.storage.standby_download import StandbyDownload
-from cloudless.core.tasks.node_features import (
-    CONFIGS,
-    FIELD_FEATURES,
-    FILES,
-    KEEP_VOLUMES,
-    MOVE_VOLUMES,
-    SECRETS,
-    SERVICE_MAP,
-)
 from cloudless.core.tasks.state_machine_types import LocalTask
-from cloudless.core.versions import has_reached
 from cloudless.settings import DETECT, AgentSettings
-
-if TYPE_CHECKING:
-    from cloudless.agent.snapshots.store import SnapshotStore
 
 SERVER_STOP_S = 0.2
 
@@ -163,18 +149,16 @@ class Components:
         await self._recover(head, tasks)
         await self._disk_space.check()  # the first report must not clear a condition that still applies
         self._memory.check()
-        self._node = await self._describe(head)
-        self._node.condition_sources.append(self._docker_health.list_conditions)
-        self._node.condition_sources.append(self.network.list_conditions)
-        self._node.condition_sources.append(self._pool.list_conditions)
-        self._node.condition_sources.append(self._self_check.list_conditions)
+        self.node = await self._describe(head)
         snap = DockerSnapWarning(self._settings.data_dir, lambda: self._docker.engine_info.snap, self._clock.wall_ms)
-        self._node.condition_sources.append(snap.list_conditions)
+        monitors = self._docker_health, self.network, self._pool, self._self_check, snap, self._standby_downloader
+        self.node.condition_sources.extend(monitor.list_conditions for monitor in monitors)
         self._build_links()
+        self._stack.push_async_callback(self._backups.close)  # registered late, so that it is closed early
         logger.info("agent {} is listening on {}", self._settings.node_id, self._settings.listen_address)
         if self._credentials is not None:
             renewal = self._credentials.run(
-                self._links.addresses, self._metrics.renew, self._start_hold.on_identity_rejected
+                self.links.addresses, self._metrics.renew, self._start_hold.on_identity_rejected
             )
             self._stack.callback(asyncio.create_task(renewal, name="credentials").cancel)
 
@@ -183,11 +167,11 @@ class Components:
         return [
             self.runner.run(),
             self.network.run(),
-            self._links.run(),
+            self.links.run(),
             self._docker.run(),
             self._docker_health.run(),
-            self._contact.run(self._links.send_heartbeats),
-            self._fences.run(self._links.send_heartbeats),
+            self._contact.run(self.links.send_heartbeats),
+            self._fences.run(self.links.send_heartbeats),
             self._disk_space.run(),
             self._memory.run(),
             self._self_check.run(),
@@ -197,43 +181,26 @@ class Components:
             self._service_faults.run(),
             self._trash.run(),
             self._pool.run(),
-            self._run_space_guard(),
+            SpaceGuard(self._snapshots, self._volumes).run(self._clock, self._pool.used),
             self._image_upkeep.run(),
             self._devices.run(),
             self._drives.run(),
             self._artifact_reporter.run(),
         ]
 
-    async def announce_restart(self) -> None:
-        """Notify the cluster that the agent is about to restart. The node's tasks keep running during the restart."""
-        await self._node.announce_restart(self._links)
-
-    async def shut_down_with_host(self, report_progress: Callable[[], None], *, reboot: bool) -> None:
-        """Take the node's tasks out of service and stop them, because the host is shutting down."""
-        from cloudless.agent.host_shutdown import HostShutdown
-
-        async def report_condition(condition: NodeCondition) -> bool:
-            is_stored = await self._node.announce_shutdown(self._links, condition)
-            return is_stored and has_reached(self._gate.feature_level, feature_gates.NODE_CONDITIONS)
-
-        await HostShutdown(
+    def build_host_shutdown(self, report_progress: Callable[[], None]) -> HostShutdown:
+        return HostShutdown(
             runner=self.runner,
             network=self.network,
             reports=self._reports,
             clock=self._clock,
-            report_condition=report_condition,
-            has_runtime_failed=lambda: any(
-                condition.kind in RUNTIME_FAILURES for condition in self._docker_health.list_conditions()
-            ),
+            report_condition=partial(self.node.announce_shutdown, self.links, self._gate),
+            has_runtime_failed=self._docker_health.has_runtime_failed,
             report_progress=report_progress,
-            wait_for_standbys=self._wait_for_standbys,
-        ).run(reboot=reboot)
-
-    async def _wait_for_standbys(self) -> None:
-        if volume_ids := [volume.id for volume in self._volumes.volumes if volume.pooled]:
-            from cloudless.agent.snapshots.final_replication import wait_for_replication
-
-            await wait_for_replication(self._snapshots, volume_ids, self._clock)
+            wait_for_standbys=lambda: wait_for_replication(
+                self._snapshots, [volume.id for volume in self._volumes.volumes if volume.pooled], self._clock
+            ),
+        )
 
     def _build_stores(self) -> None:
         data_dir = self._settings.data_dir
@@ -254,7 +221,7 @@ class Components:
         self._trash.release_space = self._logs.release_space
         self._artifacts = ArtifactStore(data_dir, self._settings.disk_reserve_mb)
         folders = TaskFolders(data_dir, self._artifacts, lambda: [task.desired for task in self.runner.tasks.values()])
-        self._mounts = TaskMounts(data_dir, folders, self._build_image_volumes())
+        self._mounts: TaskMounts = TaskMounts(data_dir, folders, self._build_image_volumes())
         self._logins = RegistryLogins(data_dir / "registry-logins")
 
     def _build_log_retention(self) -> LogRetention:
@@ -278,7 +245,7 @@ class Components:
             state,
             reserve_bytes,
             lambda *note: self.runner.set_note(*note),
-            lambda *note: self.runner.add_warning(*note),
+            lambda *note: self._mounts.add_warning(*note),
         )
 
     def _build_runner(self) -> None:
@@ -319,6 +286,7 @@ class Components:
             data_dir, reserve_mb, self._volumes, self.runner, self._image_volumes, self._clock, self._on_changed
         )
         self._volumes.pool = self._pool
+        self._snapshots = SnapshotStore(self._pool.load().pool)
 
     def _build_usage_recorder(self) -> None:
         data_dir = self._settings.data_dir
@@ -339,10 +307,6 @@ class Components:
 
     async def _serve(self) -> None:
         settings, credentials = self._settings, self._credentials
-        volume_service = AgentVolumes(
-            settings.data_dir, settings.disk_reserve_mb, self._volumes, self.runner, self._trash, self._image_volumes
-        )
-        artifact_service = AgentArtifacts(self._artifacts, lambda: self._agent_id, self._limits.artifact_copies_max)
         server, port = await start_server(
             settings.listen_address,
             settings.node_id,
@@ -350,81 +314,35 @@ class Components:
             self._limits,
             credentials,
             self._authorizer,
-            volume_service,
-            artifact_service,
             self._logs,
-            lazy_services={
-                "AgentBackupService": self._load_backup_service,
-                "AgentStorageService": self._load_storage_service,
-                "AgentSnapshotService": self._load_snapshot_service,
-                "AgentUsageService": self._load_usage_service,
-            },
+            self._build_services(),
         )
-        self._settings = _with_port(settings, port)
+        self._settings = with_bound_port(settings, port)
         self._stack.push_async_callback(server.stop, SERVER_STOP_S)
         if settings.metrics_address:
             directory = credentials.directory if credentials else None
             self._stack.callback(self._metrics.serve(settings.metrics_address, directory))
 
-    def _load_backup_service(self) -> tuple[Any, Resolve]:
-        from cloudless.agent.api.volume_backups import SERVICE, AgentBackups
-        from cloudless.agent.volume_backups.storage_relay import RenewableGrants, open_repository
-
-        settings, grants = self._settings, RenewableGrants()
-        connect = partial(open_repository, dialer=Dialer(self._credentials), grants=grants)
-        service = AgentBackups(
-            settings.data_dir,
-            settings.disk_reserve_mb,
-            self._volumes,
-            self.runner,
-            self._image_volumes,
-            connect,
-            grants,
-        )
-        self._stack.push_async_callback(service.close)
-        return SERVICE, partial(getattr, service)
-
-    def _load_usage_service(self) -> tuple[Any, Resolve]:
-        from cloudless.agent.api.usage_history import SERVICE, AgentUsage
-
-        return SERVICE, partial(getattr, AgentUsage(self._usage.history))
-
-    def _load_storage_service(self) -> tuple[Any, Resolve]:
-        from cloudless.agent.api.node_storage import SERVICE, AgentStorage
-
-        settings = self._settings
-        service = AgentStorage(settings.node_id, settings.data_dir, settings.disk_reserve_mb, lambda: self._agent_id)
-        return SERVICE, partial(getattr, service)
-
-    def _load_snapshot_service(self) -> tuple[Any, Resolve]:
-        from cloudless.agent.api.snapshots import SERVICE, AgentSnapshots
-
-        node_id, dialer = self._settings.node_id, Dialer(self._credentials)
+    def _build_services(self) -> list[Service]:
+        node_id, data_dir, reserve_mb = self._settings.node_id, self._settings.data_dir, self._settings.disk_reserve_mb
+        store, runner, images = self._volumes, self.runner, self._image_volumes
+        get_agent_id, dialer, grants = lambda: self._agent_id, Dialer(self._credentials), RenewableGrants()
+        connect = partial(open_repository, dialer=dialer, grants=grants)
+        self._backups = volume_backups.AgentBackups(data_dir, reserve_mb, store, runner, images, connect, grants)
         host, _ = split_address(self._settings.listen_address)
-        service = AgentSnapshots(
-            node_id,
-            lambda: self._agent_id,
-            self._snapshots,
-            self._pool.load(),
-            self._volumes,
-            self.runner,
-            dialer,
-            host,
+        snapshot_service = snapshots.AgentSnapshots(
+            node_id, get_agent_id, self._snapshots, self._pool.load(), store, runner, dialer, host
         )
-        self._authorizer.has_snapshot_offer = service.sender.has_offer
-        return SERVICE, partial(getattr, service)
-
-    @cached_property
-    def _snapshots(self) -> SnapshotStore:
-        from cloudless.agent.snapshots.store import SnapshotStore
-
-        return SnapshotStore(self._pool.load().pool)
-
-    async def _run_space_guard(self) -> None:
-        await self._pool.wait_until_used()
-        from cloudless.agent.snapshots.space_guard import SpaceGuard
-
-        await SpaceGuard(self._snapshots, self._volumes).run(self._clock)
+        self._authorizer.has_snapshot_offer = snapshot_service.sender.has_offer
+        copies_max = self._limits.artifact_copies_max
+        return [
+            (volumes.SERVICE, volumes.AgentVolumes(data_dir, reserve_mb, store, runner, self._trash, images)),
+            (artifacts.SERVICE, artifacts.AgentArtifacts(self._artifacts, get_agent_id, copies_max)),
+            (volume_backups.SERVICE, self._backups),
+            (node_storage.SERVICE, node_storage.AgentStorage(node_id, data_dir, reserve_mb, get_agent_id)),
+            (snapshots.SERVICE, snapshot_service),
+            (usage_history.SERVICE, usage_history.AgentUsage(self._usage.history)),
+        ]
 
     async def _load(self) -> tuple[AgentState, Sequence[LocalTask]]:
         """Load the agent's state from disk, and increment its restart counter (the incarnation number)."""
@@ -432,8 +350,6 @@ class Components:
         await self._files.store.load()
         await self._logins.load()
         if not head.cluster_id and self._credentials is None:  # a certificate already identifies one cluster
-            from cloudless.agent.coordinators.cluster_id_check import require_single_cluster
-
             await require_single_cluster(self._seeds)
         self._start_hold.compare_host(
             head.place, get_location_id(self._settings.data_dir, read_boot_id()), self._clock.monotonic_s()
@@ -472,10 +388,16 @@ class Components:
             self._image_volumes,
             self._pulled_images,
         )
+        self._docker.add_warning = self._mounts.add_warning
         self._disk_space.list_docker_dirs = lambda: self._docker.engine_info.data_dirs
         self._gate = AssignmentGate(head, self._journal, settings.node_id)
         self._gate.on_feature_level = self._set_feature_level
-        self._gate.on_standby_downloads = self._start_standby_downloader
+        self._gate.delete_volumes = self.runner.volume_deleter.request
+        self._standby_downloader = StandbyDownloader(
+            self.runner.executors, self._artifacts, self._logins, self._clock, self._disk_space.check, self._on_changed
+        )
+        self._stack.callback(self._standby_downloader.update, ())
+        self._gate.on_standby_downloads = self._standby_downloader.update
         self._authorizer.find_enrolled = lambda: self._gate.head.enrolled
         self._build_contact_monitors(head.agent_id)
         awaited = await self._docker.find_pending_executors(tasks)
@@ -508,31 +430,8 @@ class Components:
         self._usage.feature_level = level
         self._service_faults.feature_level = level
 
-    def _start_standby_downloader(self, downloads: Collection[StandbyDownload]) -> None:
-        """Create the downloader when the node gets its first standby. The downloader receives all later lists."""
-        if not downloads:
-            return
-        from cloudless.agent.tasks.images.standby_downloader import StandbyDownloader
-
-        downloader = StandbyDownloader(
-            self.runner.executors, self._artifacts, self._logins, self._clock, self._disk_space.check, self._on_changed
-        )
-        self._stack.callback(downloader.update, ())
-        self._node.condition_sources.append(downloader.list_conditions)
-        self._gate.on_standby_downloads = downloader.update
-        downloader.update(downloads)
-
     async def _describe(self, head: AgentState) -> NodeDescription:
-        features = {
-            **self._process.features,
-            SECRETS: self._files.fault,
-            FILES: self._files.fault,
-            MOVE_VOLUMES: await asyncio.to_thread(tar_stream.check_copy_support),
-            **dict.fromkeys(FIELD_FEATURES, ""),
-            KEEP_VOLUMES: "",
-            CONFIGS: "",
-            SERVICE_MAP: "",
-        }
+        features = await detect_features(self._process.features, self._files.fault)
         info = build_node_info(self._settings, (self._process.name,), head.agent_id, features, head.incarnation)
         reserve = MemoryReserve(self._settings, self.runner.tasks)
         return NodeDescription(
@@ -553,16 +452,16 @@ class Components:
     def _build_links(self) -> None:
         settings = self._settings
         meter = UsageMeter(settings.node_id, settings.data_dir, partial(measure_tasks, self.runner), self._clock)
-        self._links = SessionPool(self._seeds, self._build_session_parts(meter))
+        self.links = SessionPool(self._seeds, self._build_session_parts(meter))
         node_id, store, dialler = settings.node_id, self._artifacts, Dialer(self._credentials)
-        store.fetch = ArtifactFetcher(node_id, store, self._links, dialler, self._clock).fetch
+        store.fetch = ArtifactFetcher(node_id, store, self.links, dialler, self._clock).fetch
         self._artifact_reporter = ArtifactReporter(
-            node_id, store, self._links, self._gate, self.runner.tasks, dialler, self._clock
+            node_id, store, self.links, self._gate, self.runner.tasks, dialler, self._clock
         )
         sources = MetricsSampler(
-            self._node.start,
+            self.node.start,
             self.runner,
-            self._links,
+            self.links,
             self._reports,
             self._contact,
             self._disk_space,
@@ -587,7 +486,7 @@ class Components:
 
     def _build_session_parts(self, meter: UsageMeter) -> SessionDependencies:
         return SessionDependencies(
-            info=self._node.read,
+            info=self.node.read,
             limits=self._limits,
             clock=self._clock,
             random=SystemRandom(),
@@ -609,26 +508,3 @@ class Components:
             network=self.network,
             fences=self._fences,
         )
-
-
-def _with_port(settings: AgentSettings, port: int) -> AgentSettings:
-    """Return a copy of the agent's settings in which the advertised address has the actual listening port. An
-    advertised port of 0 is replaced by `port`, to which the server is bound.
-    """
-    host, _, advertised = (settings.advertise_address or settings.listen_address).rpartition(":")
-    return replace(settings, advertise_address=f"{host}:{port if advertised == '0' else advertised}")
-
-
-async def start_incarnation(head: AgentState, journal: Journal, wall_ms: int, new_agent_id: str) -> AgentState:
-    """Increment the agent's restart counter (the incarnation number), and save it in the journal.
-
-    The new number is at least the wall clock time, so it increases even if the previous number was never written to
-    disk.
-    """
-    incarnation = max(head.incarnation + 1, wall_ms)
-    head = replace(head, incarnation=incarnation, agent_id=head.agent_id or new_agent_id)
-    try:
-        await journal.save_head(head)
-    except OSError as error:
-        logger.error("cannot write to the data directory: {}; no tasks will be started", error.strerror or error)
-    return head

@@ -7,7 +7,7 @@ The settings that users can change are in `cloudless.settings.AgentSettings`.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 
 import cloudless
 from cloudless.adapters.host import procfs
@@ -145,3 +145,11 @@ def read_boot_id() -> str:
         return procfs.boot_id()
     except OSError:
         return ""
+
+
+def with_bound_port(settings: AgentSettings, port: int) -> AgentSettings:
+    """Return a copy of the agent's settings in which the advertised address has the actual listening port. An
+    advertised port of 0 is replaced by `port`, to which the server is bound.
+    """
+    host, _, advertised = (settings.advertise_address or settings.listen_address).rpartition(":")
+    return replace(settings, advertise_address=f"{host}:{port if advertised == '0' else advertised}")

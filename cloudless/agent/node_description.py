@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from loguru import logger
 
+from cloudless.adapters.host import tar_stream
+from cloudless.agent.coordinators.assignments import AssignmentGate
 from cloudless.agent.coordinators.session_pool import SessionPool
 from cloudless.agent.state.devices import DeviceMonitor
 from cloudless.agent.state.disk_space import DiskMonitor
@@ -17,17 +20,26 @@ from cloudless.agent.state.volume_trash import VolumeTrash
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.docker_monitor import NAME as DOCKER
 from cloudless.agent.tasks.docker_monitor import DockerMonitor
+from cloudless.core import feature_gates
 from cloudless.core.model import NodeCondition, NodeInfo, NodeNetwork
 from cloudless.core.tasks.gpus import GpuVendor
 from cloudless.core.tasks.network_drives import DRIVER
 from cloudless.core.tasks.node_features import (
     BE_REACHED,
+    CONFIGS,
     CONTAINER_GPUS,
     FEATURE_DESCRIPTIONS,
+    FIELD_FEATURES,
+    FILES,
     GPUS,
+    KEEP_VOLUMES,
+    MOVE_VOLUMES,
     RETAIN_VOLUMES,
+    SECRETS,
+    SERVICE_MAP,
     START,
 )
+from cloudless.core.versions import has_reached
 
 RESTART_NOTICE_TIMEOUT_S = 1.0
 """How long a stopping agent waits for the cluster to receive its restart notice."""
@@ -132,7 +144,19 @@ class NodeDescription:
         if await links.publish_node_info(RESTART_NOTICE_TIMEOUT_S):
             logger.info("notified the cluster that this agent is restarting")
 
-    async def announce_shutdown(self, links: SessionPool, condition: NodeCondition) -> bool:
-        """Notify the coordinators that the host is shutting down, and return whether they stored the notice."""
+    async def announce_shutdown(self, links: SessionPool, gate: AssignmentGate, condition: NodeCondition) -> bool:
+        """Notify the coordinators that the host is shutting down, and return whether the leader can act on it."""
         self.shutdown = condition
-        return await links.publish_node_info(SHUTDOWN_NOTICE_TIMEOUT_S)
+        is_stored = await links.publish_node_info(SHUTDOWN_NOTICE_TIMEOUT_S)
+        return is_stored and has_reached(gate.feature_level, feature_gates.NODE_CONDITIONS)
+
+
+async def detect_features(process_features: Mapping[str, str], files_fault: str) -> dict[str, str]:
+    """Map each feature that is fixed at startup to the reason why it is unavailable, or to ""."""
+    return {
+        **process_features,
+        SECRETS: files_fault,
+        FILES: files_fault,
+        MOVE_VOLUMES: await asyncio.to_thread(tar_stream.check_copy_support),
+        **dict.fromkeys((*FIELD_FEATURES, KEEP_VOLUMES, CONFIGS, SERVICE_MAP), ""),
+    }

@@ -94,10 +94,12 @@ async def _prepare_exit(agent: Components, notify_socket: str, *, stop_tasks: bo
     if host in (HostState.REBOOTING, HostState.POWERING_OFF):
         logger.info("the host is {}; tasks will be taken out of service and stopped", host.value)
         report_progress = partial(extend_timeout, notify_socket, STOP_EXTENSION_S)
-        await agent.shut_down_with_host(report_progress, reboot=host is HostState.REBOOTING)
+        await agent.build_host_shutdown(report_progress).run(reboot=host is HostState.REBOOTING)
         return
     logger.info("shutting down; tasks {}", "will be stopped" if stop_tasks else "will keep running")
     if stop_tasks:
-        await agent.runner.stop_all()
+        agent.runner.suspend_starts()
+        agent.runner.probes.close()
+        await agent.runner.stopper.stop_all()
     elif host is HostState.RUNNING:
-        await agent.announce_restart()
+        await agent.node.announce_restart(agent.links)

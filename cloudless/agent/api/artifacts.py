@@ -9,6 +9,7 @@ from typing import Any
 
 from cloudless.agent.state.artifact_files import ArtifactRef
 from cloudless.agent.state.artifacts import ArtifactStore, read_next
+from cloudless.core.artifacts.docker_save_archive import read_saved_image
 from cloudless.core.artifacts.file_index import EntryKind
 from cloudless.core.artifacts.index_encoding import (
     DIGEST_PATTERN,
@@ -79,8 +80,6 @@ class AgentArtifacts:
         return pb.FindStoredLayersResponse(layers=layers)
 
     def _find_layers(self, refs: list[ArtifactRef], diff_ids: set[str]) -> list[pb.StoredLayer]:
-        from cloudless.core.artifacts.docker_save_archive import read_saved_image
-
         namespaces: dict[tuple[str, Blob], str] = {}
         for ref in refs:
             with suppress(CloudlessError, OSError):  # An unreadable image has no layers to reuse.

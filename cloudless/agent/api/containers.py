@@ -64,7 +64,7 @@ async def send_signal(runner: TaskRunner, task_id: str, signal: str) -> pb.Signa
 async def _open_container(runner: TaskRunner, task_id: str, action: str) -> AsyncIterator[tuple[Engine, str]]:
     """Yield the engine and the name of a task's container. `action` is worded to follow "cannot"."""
     task = runner.tasks.get(task_id)
-    target = runner.find_probe_target(task) if task is not None else None
+    target = runner.starter.find_probe_target(task) if task is not None else None
     if task is None or target is None:
         raise build_missing_task_error(runner, task_id)
     if not isinstance(target.executor, DockerExecutor):

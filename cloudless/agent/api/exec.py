@@ -13,7 +13,10 @@ from contextlib import aclosing, asynccontextmanager
 from typing import Any
 
 from cloudless.adapters.grpc.start_message import read_start_message
+from cloudless.agent.api.containers import copy_files, describe_image, list_processes, send_signal
+from cloudless.agent.api.images import find_image
 from cloudless.agent.api.missing_task import build_missing_task_error
+from cloudless.agent.api.port_forward import forward_connection
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import ExecutorKind
 from cloudless.errors import AgentUnreachable, CommitUncertain, Conflict, Denied, ExecutorUnavailable, TemporaryError
@@ -57,8 +60,6 @@ class AgentExec:
     async def ForwardPort(
         self, requests: AsyncIterator[exec_pb2.ForwardPortRequest], context: Any
     ) -> AsyncGenerator[exec_pb2.ForwardPortResponse, None]:
-        from cloudless.agent.api.port_forward import forward_connection
-
         async with aclosing(forward_connection(self._runner, requests)) as responses:
             async for response in responses:
                 yield response
@@ -66,8 +67,6 @@ class AgentExec:
     async def CopyTaskFiles(
         self, requests: AsyncIterator[exec_pb2.CopyTaskFilesRequest], context: Any
     ) -> AsyncGenerator[exec_pb2.CopyTaskFilesResponse, None]:
-        from cloudless.agent.api.containers import copy_files
-
         async with translate_engine_errors(), aclosing(copy_files(self._runner, requests)) as responses:
             async for response in responses:
                 yield response
@@ -75,26 +74,18 @@ class AgentExec:
     async def ListTaskProcesses(
         self, request: exec_pb2.ListTaskProcessesRequest, context: Any
     ) -> exec_pb2.ListTaskProcessesResponse:
-        from cloudless.agent.api.containers import list_processes
-
         async with translate_engine_errors():
             return await list_processes(self._runner, request.task_id)
 
     async def GetTaskImage(self, request: exec_pb2.GetTaskImageRequest, context: Any) -> exec_pb2.GetTaskImageResponse:
-        from cloudless.agent.api.containers import describe_image
-
         async with translate_engine_errors():
             return await describe_image(self._runner, request.task_id)
 
     async def FindImage(self, request: agent_pb2.FindImageRequest, context: Any) -> agent_pb2.FindImageResponse:
-        from cloudless.agent.api.images import find_image
-
         async with translate_engine_errors():
             return await find_image(self._runner, request)
 
     async def SignalTask(self, request: exec_pb2.SignalTaskRequest, context: Any) -> exec_pb2.SignalTaskResponse:
-        from cloudless.agent.api.containers import send_signal
-
         try:
             return await send_signal(self._runner, request.task_id, request.signal)
         except ExecutorUnavailable as error:  # The signal may still arrive, so the client must not repeat it.
@@ -106,12 +97,12 @@ class AgentExec:
         if (task := self._runner.tasks.get(request.task_id)) is None:
             raise build_missing_task_error(self._runner, request.task_id)
         if not request.dry_run:
-            self._runner.set_stop_timeout(task, request.timeout_s)
+            self._runner.stopper.set_timeout(task, request.timeout_s)
         return exec_pb2.SetTaskStopTimeoutResponse()
 
     def _build_request(self, start: exec_pb2.ExecStart) -> tuple[Executor, ExecRequest]:
         task = self._runner.tasks.get(start.task_id)
-        environment = self._runner.find_probe_target(task) if task is not None else None
+        environment = self._runner.starter.find_probe_target(task) if task is not None else None
         if environment is None:
             raise build_missing_task_error(self._runner, start.task_id)
         if (sidecar := environment.request.spec.container.sidecar_of).exec:

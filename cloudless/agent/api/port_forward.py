@@ -12,6 +12,7 @@ import struct
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import suppress
 
+from cloudless.adapters.docker.container_sockets import create_container_sockets
 from cloudless.adapters.grpc.start_message import read_start_message
 from cloudless.agent.api.missing_task import build_missing_task_error
 from cloudless.agent.tasks.runner import TaskRunner
@@ -31,7 +32,7 @@ async def forward_connection(
 ) -> AsyncGenerator[pb.ForwardPortResponse, None]:
     start = (await read_start_message(requests)).start
     task = runner.tasks.get(start.task_id)
-    target = runner.find_probe_target(task) if task is not None else None
+    target = runner.starter.find_probe_target(task) if task is not None else None
     if task is None or target is None:
         raise build_missing_task_error(runner, start.task_id)
     if task.state is not TaskState.RUNNING:
@@ -76,8 +77,6 @@ async def _connect(task_id: str, pid: int, node_address: str, port: ForwardedPor
     """Connect to the port on the task's loopback interface, or else at the node's address. Raises Conflict."""
     candidates: list[tuple[socket.socket, tuple[str, int]]] = []
     if port.isolated:
-        from cloudless.adapters.docker.container_sockets import create_container_sockets
-
         inside = await asyncio.to_thread(create_container_sockets, pid)
         candidates += [(candidate, (_LOOPBACK[candidate.family], port.number)) for candidate in inside]
     else:

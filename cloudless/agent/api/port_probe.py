@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from cloudless.adapters.discovery.port_trial import probe_trial_listeners
 from cloudless.agent.api.missing_task import build_missing_task_error
 from cloudless.agent.tasks.port_checks import check_port
 from cloudless.agent.tasks.runner import TaskRunner
@@ -25,7 +26,7 @@ class AgentPorts:
 
     async def TryTaskPort(self, request: pb.TryTaskPortRequest, context: Any) -> pb.TryTaskPortResponse:
         task = self._runner.tasks.get(request.task_id)
-        environment = self._runner.find_probe_target(task) if task is not None else None
+        environment = self._runner.starter.find_probe_target(task) if task is not None else None
         if task is None or environment is None:
             raise build_missing_task_error(self._runner, request.task_id)
         spec, number = task.desired.spec, task.ports.get(request.port)
@@ -37,6 +38,4 @@ class AgentPorts:
         return pb.TryTaskPortResponse()
 
     async def ProbeTrialPorts(self, request: ProbeTrialPortsRequest, context: Any) -> ProbeTrialPortsResponse:
-        from cloudless.adapters.discovery.port_trial import probe_trial_listeners
-
         return ProbeTrialPortsResponse(errors=await probe_trial_listeners(request.addresses))

@@ -4,31 +4,32 @@ from __future__ import annotations
 
 import asyncio
 import functools
-from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
+from collections.abc import AsyncGenerator, Iterable, Iterator
 from contextlib import aclosing, contextmanager
 from typing import Any
 
 from cloudless.adapters.clock_and_ids import SystemClock
-from cloudless.adapters.grpc.server import GrpcServer, Resolve
-from cloudless.agent.api.artifacts import SERVICE as ARTIFACT_SERVICE
-from cloudless.agent.api.artifacts import AgentArtifacts
+from cloudless.adapters.grpc.server import GrpcServer
+from cloudless.adapters.log_merge import group_into_batches
 from cloudless.agent.api.authorizer import CoordinatorAuthorizer
 from cloudless.agent.api.exec import SERVICE as EXEC_SERVICE
 from cloudless.agent.api.exec import AgentExec, translate_engine_errors
 from cloudless.agent.api.missing_task import build_missing_task_error
 from cloudless.agent.api.port_probe import SERVICE as PORT_SERVICE
 from cloudless.agent.api.port_probe import AgentPorts
-from cloudless.agent.api.volumes import SERVICE as VOLUME_SERVICE
-from cloudless.agent.api.volumes import AgentVolumes
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.logs.archive_format import Owner
+from cloudless.agent.logs.history import read_history
 from cloudless.agent.logs.retention import LogRetention
+from cloudless.agent.logs.task_history import HistoryQuery
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.errors import AgentUnreachable, NotFound, Unavailable
 from cloudless.ports import CredentialSource, LogQuery
 from cloudless.rpc.v1 import agent_pb2
 
 SERVICE = agent_pb2.DESCRIPTOR.services_by_name["AgentLogService"]
+Service = tuple[Any, object]
+"""A protobuf service descriptor, and the object whose methods implement the service."""
 
 
 class AgentLogs:
@@ -70,10 +71,6 @@ class AgentLogs:
         self, request: agent_pb2.ReadLogHistoryRequest, context: Any
     ) -> AsyncGenerator[agent_pb2.ReadLogHistoryResponse, None]:
         """Stream the existing output of all attempts of a workload or task, in time order."""
-        from cloudless.adapters.log_merge import group_into_batches
-        from cloudless.agent.logs.history import read_history
-        from cloudless.agent.logs.task_history import HistoryQuery
-
         query = HistoryQuery(
             owner=Owner(request.owner.namespace, request.owner.workload, request.owner.workload_uid),
             task_id=request.task_id,
@@ -121,10 +118,8 @@ async def start_server(
     limits: AgentLimits,
     credentials: CredentialSource | None = None,
     authorizer: CoordinatorAuthorizer | None = None,
-    volumes: AgentVolumes | None = None,
-    artifacts: AgentArtifacts | None = None,
     retention: LogRetention | None = None,
-    lazy_services: Mapping[str, Callable[[], tuple[Any, Resolve]]] | None = None,
+    services: Iterable[Service] = (),
 ) -> tuple[GrpcServer, int]:
     """Start the agent's gRPC server on `address`, and return the server and its port.
 
@@ -142,15 +137,13 @@ async def start_server(
         credentials=credentials,
         authorizer=(authorizer or CoordinatorAuthorizer()) if credentials else None,
     )
-    server.add(SERVICE, functools.partial(getattr, AgentLogs(runner, limits.log_streams_max, retention)))
-    server.add(EXEC_SERVICE, functools.partial(getattr, AgentExec(node_id, runner)))
-    server.add(PORT_SERVICE, functools.partial(getattr, AgentPorts(runner)))
-    if volumes is not None:
-        server.add(VOLUME_SERVICE, functools.partial(getattr, volumes))
-    if artifacts is not None:
-        server.add(ARTIFACT_SERVICE, functools.partial(getattr, artifacts))
-    for name, load in (lazy_services or {}).items():
-        server.add_lazy(f"{SERVICE.file.package}.{name}", load)
+    for descriptor, handler in (
+        (SERVICE, AgentLogs(runner, limits.log_streams_max, retention)),
+        (EXEC_SERVICE, AgentExec(node_id, runner)),
+        (PORT_SERVICE, AgentPorts(runner)),
+        *services,
+    ):
+        server.add(descriptor, functools.partial(getattr, handler))
     port = await server.start()
     await server.set_serving(True)
     return server, port

@@ -1,4 +1,4 @@
-"""RPC handlers that back up, verify and restore volumes. The agent imports this module on the first call."""
+"""RPC handlers that back up, verify and restore volumes."""
 
 from __future__ import annotations
 

@@ -20,6 +20,8 @@ from typing import Any
 from cloudless.adapters.host.disk_stats import measure_space
 from cloudless.adapters.host.durable_files import sync_filesystem
 from cloudless.adapters.host.tar_stream import measure, pack, unpack
+from cloudless.adapters.host.untrusted_archive import unpack_untrusted
+from cloudless.agent.api.volume_profiles import profile_volumes
 from cloudless.agent.state.volume_trash import VolumeTrash
 from cloudless.agent.state.volumes import CLAIM_DATA, VolumeStore, volume_path
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
@@ -68,8 +70,6 @@ class AgentVolumes:
         return pb.MeasureVolumesResponse(size_bytes=sizes, free_bytes=max(0, await self._get_free_bytes()))
 
     async def _profile(self, request: pb.MeasureVolumesRequest) -> pb.MeasureVolumesResponse:
-        from cloudless.agent.api.volume_profiles import profile_volumes
-
         volumes = [self._volumes.get(id) for id in request.volume_ids if self._volumes.has(id)]
         timeout_s = request.profile_timeout_s
         profiles = await asyncio.to_thread(profile_volumes, self._data_dir, self._reserve_bytes, volumes, timeout_s)
@@ -178,8 +178,6 @@ class AgentVolumes:
                 del self._receiving[volume_id]
 
     async def _receive(self, volume: HeldVolume, requests: AsyncIterator[pb.VolumePart], imported: bool) -> None:
-        from cloudless.adapters.host.untrusted_archive import unpack_untrusted
-
         staging_dir = await asyncio.to_thread(self._volumes.start_copy, volume.id)
         try:
             parts = self._read_parts(requests)

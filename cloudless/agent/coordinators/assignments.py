@@ -51,14 +51,6 @@ class AssignmentHandler(Protocol):
         """Stop and remove all tasks on this node except the tasks with the given IDs."""
         ...
 
-    def delete_volumes(self, volume_ids: Collection[str]) -> None:
-        """Delete the listed persistent volumes if they exist on this node."""
-        ...
-
-    def trash_volumes(self, volume_ids: Collection[str]) -> None:
-        """Move the listed persistent volumes to the node's trash."""
-        ...
-
 
 @dataclass(slots=True)
 class Cursor:
@@ -82,6 +74,7 @@ class AssignmentGate:
         self._node_id = node_id
         self.feature_level = ""
         self.on_feature_level: Callable[[str], None] = lambda level: None
+        self.delete_volumes: Callable[..., None] = lambda volume_ids, purge: None
         self.on_standby_downloads: Callable[[Collection[StandbyDownload]], None] = lambda downloads: None
 
     def check_cluster(self, cluster_id: str) -> None:
@@ -154,9 +147,9 @@ class AssignmentGate:
         if message.kind == Assignments.COMPLETE:
             runner.unassign_others(listed | set(message.unreadable_task_ids))
         if message.deleted_volume_ids:
-            runner.delete_volumes(message.deleted_volume_ids)
+            self.delete_volumes(message.deleted_volume_ids, purge=True)
         if message.trashed_volume_ids:
-            runner.trash_volumes(message.trashed_volume_ids)
+            self.delete_volumes(message.trashed_volume_ids, purge=False)
         try:
             self.on_standby_downloads([from_message(item, StandbyDownload) for item in message.standby_downloads])
         except Malformed as error:

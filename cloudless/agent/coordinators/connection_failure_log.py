@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from loguru import logger
 
+from cloudless.core.backoff import compute_backoff
 from cloudless.ports import Clock
 
 FIRST_AFTER_S = 10.0
@@ -27,18 +28,18 @@ class OutageLog:
         self._clock = clock
         self._since_s: float | None = None
         self._next_s = 0.0
-        self._interval_s = 0.0
+        self._warnings = 0
         self._reasons: dict[str, str] = {}
 
     def record_failure(self, address: str, reason: str) -> None:
         now_s = self._clock.monotonic_s()
         if self._since_s is None:
-            self._since_s, self._next_s, self._interval_s = now_s, now_s + FIRST_AFTER_S, FIRST_AFTER_S
+            self._since_s, self._next_s, self._warnings = now_s, now_s + FIRST_AFTER_S, 0
         self._reasons.pop(address, None)
         self._reasons[address] = " ".join(reason.split())[:REASON_LENGTH_MAX] or "no response"
         if now_s >= self._next_s:
-            self._interval_s = min(INTERVAL_MAX_S, 2 * self._interval_s)
-            self._next_s = now_s + self._interval_s
+            self._warnings += 1
+            self._next_s = now_s + compute_backoff(self._warnings + 1, FIRST_AFTER_S, INTERVAL_MAX_S)
             logger.warning(
                 "this agent has been unable to connect to a coordinator for {:.0f} s: {}",
                 now_s - self._since_s,

@@ -145,7 +145,7 @@ class FenceMonitor(FenceHooks):
         expired = {(task.id, task.attempt) for task, _ in fenced if self.has_expired(task)}
         for task_id, attempt in sorted(expired - self._posted):
             logger.warning("the volume fence of task {task} has expired", task=task_id)
-            self._runner.post_observation(task_id, FenceExpired(attempt))
+            self._runner.post_event(task_id, FenceExpired(attempt))
         self._posted = expired
         if fenced and now_s >= max(self._lease.renewed_s + PING_AFTER_S, self._pinged_s + PING_PERIOD_S):
             self._pinged_s = now_s
@@ -178,7 +178,7 @@ class FenceMonitor(FenceHooks):
         for task_id, fence in fences.items():
             if self._acknowledged.get(task_id) != fence and self._runner.is_journaled(task_id):
                 self._acknowledged[task_id] = fence
-                self._runner.post_observation(task_id, FenceAcknowledged())
+                self._runner.post_event(task_id, FenceAcknowledged())
 
     async def _save_lease(self) -> None:
         """Save the lease for the next agent process. The saved lease must not extend the watchdog's deadlines."""

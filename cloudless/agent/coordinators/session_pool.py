@@ -35,6 +35,7 @@ from cloudless.agent.coordinators.connection_failure_log import OutageLog
 from cloudless.agent.coordinators.session import EndKind, Session, SessionEnd, SessionEnded
 from cloudless.agent.coordinators.session_dependencies import SessionDependencies
 from cloudless.agent.coordinators.session_stream import StreamBroken
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.discovery.endpoint_order import Endpoint, order_endpoints
 from cloudless.rpc.v1 import agent_pb2
 
@@ -295,8 +296,7 @@ class SessionPool:
 
     def _connect_timeout_s(self, address: str) -> float:
         failures = self._get_retry_state(address).failures + (self._limits.second_failures if self._primary else 0)
-        longer_s = self._limits.connect_timeout_s * 2.0 ** min(failures, 16)
-        return min(self._limits.connect_timeout_max_s, longer_s)
+        return compute_backoff(failures + 1, self._limits.connect_timeout_s, self._limits.connect_timeout_max_s)
 
     def _prune_retry_states(self, addresses: set[str]) -> None:
         """Delete the backoff state of coordinator addresses that are no longer in use. Nothing is deleted until the
@@ -327,6 +327,5 @@ class SessionPool:
                 if self._primary is not None:
                     first_s *= max(1.0, self._period_s / self._limits.heartbeat_period_default_s)
                     longest_s = self._limits.retry_second_max_s
-                delay_s = min(longest_s, first_s * 2.0 ** min(address.failures, 16))
-                return self._parts.random.uniform(0, delay_s)
+                return self._parts.random.uniform(0, compute_backoff(address.failures + 1, first_s, longest_s))
         return self._parts.random.uniform(delay_s / 2, delay_s)

@@ -1,7 +1,4 @@
-"""Read the log history of a workload or task on this node, and report the output that is missing from it.
-
-The agent imports this module on the first request for a log history.
-"""
+"""Read the log history of a workload or task on this node, and report the output that is missing from it."""
 
 from __future__ import annotations
 

@@ -110,7 +110,7 @@ class VolumeConverter:
 
     def _list_users(self, volume: HeldVolume) -> list[str]:
         tasks = (task for task in self._runner.tasks.values() if mounts_volume(task.desired, volume))
-        return [*(task.id for task in tasks if self._may_run(task)), *self._runner.list_orphans()]
+        return [*(task.id for task in tasks if self._may_run(task)), *self._runner.orphans.list_ids()]
 
     def _may_run(self, task: LocalTask) -> bool:
         if is_final(task.state):

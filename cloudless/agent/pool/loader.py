@@ -1,4 +1,4 @@
-"""Connect the pool to the rest of the agent. The code of the pool is imported only when the node needs a pool."""
+"""Connect the pool to the rest of the agent."""
 
 from __future__ import annotations
 
@@ -6,23 +6,22 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from cloudless.adapters.btrfs.support import check_pool_support
+from cloudless.agent.pool.conversion import VolumeConverter
+from cloudless.agent.pool.pool_monitor import PoolMonitor
+from cloudless.agent.pool.pooled_volumes import PooledVolumes
+from cloudless.agent.pool.volume_pool import VolumePool
 from cloudless.agent.state.pool_layout import has_pool
+from cloudless.agent.state.volumes import VolumeStore
+from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
+from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core import feature_gates
+from cloudless.core.model import NodeCondition, TaskDesired
 from cloudless.core.model.node_condition import POOL_BROKEN, POOL_FULL
 from cloudless.core.tasks.node_features import PROTECT_VOLUMES
 from cloudless.core.versions import has_reached
-
-if TYPE_CHECKING:
-    from cloudless.agent.pool.pool_monitor import PoolMonitor
-    from cloudless.agent.pool.pooled_volumes import PooledVolumes
-    from cloudless.agent.state.volumes import VolumeStore
-    from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
-    from cloudless.agent.tasks.runner import TaskRunner
-    from cloudless.core.model import NodeCondition, TaskDesired
-    from cloudless.ports import Clock
+from cloudless.ports import Clock
 
 SUPPORT_RETRY_S = 15.0
 STARTUP_TIMEOUT_S = 5.0
@@ -42,40 +41,28 @@ class PoolLoader:
         on_change: Callable[[], None],
     ) -> None:
         self._data_dir = data_dir
-        self._reserve_mb = reserve_mb
-        self._volumes = volumes
         self._runner = runner
-        self._images = images
         self._clock = clock
         self._on_change = on_change
-        self._pooled: PooledVolumes | None = None
-        self._monitor: PoolMonitor | None = None
-        self._used = asyncio.Event()
+        self.used = asyncio.Event()
+        """Set as soon as the node has a pool."""
         self._admitted_task_ids: set[str] = set()
         self._support_fault = ""
         self._has_feature_level = False
+        pool = VolumePool(data_dir, reserve_mb, self.used.set)
+        converter = VolumeConverter(pool, volumes, runner, self._admitted_task_ids, clock)
+        self._pooled = PooledVolumes(pool, volumes, converter, images)
+        self._monitor = PoolMonitor(pool, clock, on_change)
 
     def load(self) -> PooledVolumes:
-        if self._pooled is None:
-            from cloudless.agent.pool.conversion import VolumeConverter
-            from cloudless.agent.pool.pooled_volumes import PooledVolumes
-            from cloudless.agent.pool.volume_pool import VolumePool
-
-            pool = VolumePool(self._data_dir, self._reserve_mb, self._used.set)
-            converter = VolumeConverter(pool, self._volumes, self._runner, self._admitted_task_ids, self._clock)
-            self._pooled = PooledVolumes(pool, self._volumes, converter, self._images)
         return self._pooled
 
     async def open(self) -> None:
         """Mount the pool if the node has one. A broken pool does not prevent the agent from starting."""
         self._support_fault = await asyncio.to_thread(check_pool_support, self._data_dir)
         if await asyncio.to_thread(has_pool, self._data_dir):
-            await self._load_monitor().check(STARTUP_TIMEOUT_S)
-            self._used.set()
-
-    async def wait_until_used(self) -> None:
-        """Wait until the node has a pool."""
-        await self._used.wait()
+            await self._monitor.check(STARTUP_TIMEOUT_S)
+            self.used.set()
 
     async def run(self) -> None:
         await asyncio.gather(self._wait_for_support(), self._maintain())
@@ -87,42 +74,35 @@ class PoolLoader:
 
     def describe_features(self) -> dict[str, str]:
         """Map the pool's node feature to the reason why it is unavailable, or to ""."""
-        if not self._has_feature_level and not self._used.is_set():
+        if not self._has_feature_level and not self.used.is_set():
             return {}
         return {PROTECT_VOLUMES: "the volume pool is unavailable" if self.is_broken else self._support_fault}
 
     def list_conditions(self) -> list[NodeCondition]:
-        return [self._monitor.condition] if self._monitor and self._monitor.condition else []
+        return [self._monitor.condition] if self._monitor.condition else []
 
     @property
     def is_full(self) -> bool:
-        return self._monitor is not None and self._monitor.has_condition(POOL_FULL)
+        return self._monitor.has_condition(POOL_FULL)
 
     @property
     def is_broken(self) -> bool:
-        return self._monitor is not None and self._monitor.has_condition(POOL_BROKEN)
+        return self._monitor.has_condition(POOL_BROKEN)
 
     async def require(self) -> None:
-        await self.load().pool.require()
+        await self._pooled.pool.require()
 
     async def try_create(self, volume_id: str) -> None:
-        await self.load().converter.try_convert(volume_id)
+        await self._pooled.converter.try_convert(volume_id)
 
     async def admit(self, desired: TaskDesired, notify: Callable[[str], None]) -> None:
-        if desired.protected_volume_ids or self._pooled is not None:
-            await self.load().converter.prepare_start(desired, notify)
+        await self._pooled.converter.prepare_start(desired, notify)
         self._admitted_task_ids.intersection_update(self._runner.tasks)
         self._admitted_task_ids.add(desired.id)
 
-    def _load_monitor(self) -> PoolMonitor:
-        from cloudless.agent.pool.pool_monitor import PoolMonitor
-
-        self._monitor = self._monitor or PoolMonitor(self.load().pool, self._clock, self._on_change)
-        return self._monitor
-
     async def _maintain(self) -> None:
-        await self.wait_until_used()
-        await asyncio.gather(self._load_monitor().run(), self.load().converter.run())
+        await self.used.wait()
+        await asyncio.gather(self._monitor.run(), self._pooled.converter.run())
 
     async def _wait_for_support(self) -> None:
         """Detect that btrfs-progs has been installed, so that the agent needs no restart."""

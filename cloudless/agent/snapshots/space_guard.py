@@ -40,7 +40,8 @@ class SpaceGuard:
         self._store = store
         self._volumes = volumes
 
-    async def run(self, clock: Clock) -> None:
+    async def run(self, clock: Clock, has_pool: asyncio.Event) -> None:
+        await has_pool.wait()
         while True:
             try:
                 await self.check()

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+from cloudless.adapters.host.database_detection import find_databases
 from cloudless.adapters.host.safe_paths import open_beneath
 from cloudless.agent.state.volumes import CLAIM_DATA, volume_path
 from cloudless.errors import PermanentError
@@ -51,8 +52,6 @@ async def inspect_directory(top: Path, sub_path: str) -> Contents:
 
 
 def _inspect(top: Path, sub_path: str) -> Contents:
-    from cloudless.adapters.host.database_detection import find_databases
-
     try:
         with open_beneath(top, sub_path) as target:
             # Use the open handle, because a task could replace the path with a symlink.

@@ -19,7 +19,7 @@ import zlib
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -286,3 +286,18 @@ def _write(path: Path, message: Message) -> None:
         os.fsync(directory)
     finally:
         os.close(directory)
+
+
+async def start_incarnation(head: AgentState, journal: Journal, wall_ms: int, new_agent_id: str) -> AgentState:
+    """Increment the agent's restart counter (the incarnation number), and save it in the journal.
+
+    The new number is at least the wall clock time, so it increases even if the previous number was never written to
+    disk.
+    """
+    incarnation = max(head.incarnation + 1, wall_ms)
+    head = replace(head, incarnation=incarnation, agent_id=head.agent_id or new_agent_id)
+    try:
+        await journal.save_head(head)
+    except OSError as error:
+        logger.error("cannot write to the data directory: {}; no tasks will be started", error.strerror or error)
+    return head

@@ -21,6 +21,7 @@ import os
 import shutil
 from pathlib import Path
 
+from cloudless.adapters.btrfs.subvolumes import delete_subvolume
 from cloudless.adapters.host.durable_files import sync_directory, sync_filesystem
 
 POOL, POOL_FILE, POOL_ID = "pool", "pool.img", "pool.id"
@@ -47,8 +48,6 @@ def link_subvolume(data_dir: Path, volume_id: str, link: Path) -> None:
 def remove_volume_directory(path: Path) -> None:
     """Remove a volume's directory, or its subvolume and symlink, if the volume exists."""
     if is_pooled(path):
-        from cloudless.adapters.btrfs.subvolumes import delete_subvolume
-
         subvolume = path.resolve().parent
         if not subvolume.parent.is_dir():
             raise OSError(errno.ENODEV, "the volume pool is not mounted")

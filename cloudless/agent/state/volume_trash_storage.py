@@ -20,6 +20,7 @@ from pathlib import Path
 
 from loguru import logger
 
+from cloudless.adapters.btrfs.subvolumes import clone_recursively, delete_subvolume
 from cloudless.adapters.host.durable_files import sync_directory, write_durably
 from cloudless.agent.state.pool_layout import (
     CONTENT,
@@ -170,8 +171,6 @@ class TrashFiles:
 
     def _restore_subvolume(self, deleted: HeldVolume, restored: HeldVolume) -> None:
         """Restore a volume in the pool from a snapshot. Creating the symlink is the commit point."""
-        from cloudless.adapters.btrfs.subvolumes import clone_recursively, delete_subvolume
-
         staging = self._data_dir / POOL_STAGING / f"undelete-{restored.id}"
         delete_subvolume(staging)
         clone_recursively(self._data_dir / SUBVOLUMES / deleted.id, staging)

@@ -80,7 +80,7 @@ class ContainerChecks:
             elif task.state is TaskState.STOPPING and condition and _has_exited(task, container):
                 message = "the container exited while Docker was unavailable, so its exit code is unknown"
                 instance = Instance(task_id=task.id, attempt=task.attempt, running=False, message=message)
-                self._runner.post_observation(task.id, Exited(instance))
+                self._runner.post_event(task.id, Exited(instance))
         await asyncio.gather(*checks)
 
     def _list_tasks(self) -> list[LocalTask]:
@@ -95,10 +95,10 @@ class ContainerChecks:
             container.withdrawn = False  # The readiness probe can run again.
         elif error := await self._find_error(task, container, failing=failing, condition=condition):
             container.withdrawn = container.withdrawn or task.ready
-            self._runner.post_observation(task.id, Probed(task.attempt, ProbePurpose.READINESS, False, error))
+            self._runner.post_event(task.id, Probed(task.attempt, ProbePurpose.READINESS, False, error))
         elif container.withdrawn:
             container.withdrawn = False
-            self._runner.post_observation(task.id, Probed(task.attempt, ProbePurpose.READINESS, True))
+            self._runner.post_event(task.id, Probed(task.attempt, ProbePurpose.READINESS, True))
 
     async def _check_early(self, task: LocalTask, container: _Container) -> None:
         if await self._find_error(task, container, failing=True, condition="") == EXITED:

@@ -35,7 +35,7 @@ from cloudless.adapters.docker.ping import request_version
 from cloudless.agent.tasks.container_checks import ContainerChecks
 from cloudless.agent.tasks.docker_monitor import DockerMonitor
 from cloudless.core.model import NodeCondition
-from cloudless.core.model.node_condition import RUNTIME_DOWN, RUNTIME_HUNG
+from cloudless.core.model.node_condition import RUNTIME_DOWN, RUNTIME_FAILURES, RUNTIME_HUNG
 from cloudless.ports import Clock
 
 CHECK_PERIOD_S = 1.0
@@ -63,6 +63,9 @@ class DockerHealth:
 
     def list_conditions(self) -> tuple[NodeCondition, ...]:
         return () if self._condition is None else (self._condition,)
+
+    def has_runtime_failed(self) -> bool:
+        return self._condition is not None and self._condition.kind in RUNTIME_FAILURES
 
     async def check_at_startup(self) -> None:
         """Report an unavailable engine without delay, so that restarting the agent does not clear the condition."""

@@ -71,6 +71,7 @@ class DockerMonitor:
         self._exec_tasks_dir = settings.data_dir / "exec-tasks"
         self._agent_id = agent_id
         self._runner = runner
+        self.add_warning: Callable[[str, str], None] = lambda task_id, text: None
         self._artifacts = artifacts
         self._image_volumes = image_volumes
         self._on_change = on_change
@@ -151,7 +152,7 @@ class DockerMonitor:
             report_status=self._runner.set_note,
             artifacts=self._artifacts,
             pulled_images=self._pulled_images,
-            add_warning=self._runner.add_warning,
+            add_warning=self.add_warning,
             id_files=self._id_files,
             exec_tasks_dir=self._exec_tasks_dir,
         )

@@ -21,6 +21,7 @@ from loguru import logger
 
 from cloudless.adapters.host.artifact_files import materialize_index, staging_directory
 from cloudless.adapters.host.safe_paths import open_beneath
+from cloudless.agent.state.folder_sync import SyncState, read_sync_state, sync_folder
 from cloudless.agent.state.volumes import STAGING_PREFIX, data_path
 from cloudless.core.artifacts.file_index import Entry
 from cloudless.core.artifacts.index_encoding import Blob
@@ -111,8 +112,6 @@ class TaskFolders:
         }
 
     async def _sync_claim(self, path: Path, desired: TaskDesired, volume: Volume) -> list[str]:
-        from cloudless.agent.state.folder_sync import SyncState, sync_folder
-
         index = await self._artifacts.ensure(desired.namespace, volume.folder_digest, lambda message: None)
         target = SyncState(volume.folder_digest, desired.folder_times_ms.get(volume.name, 0), index)
         sub_paths = {
@@ -135,8 +134,6 @@ class TaskFolders:
 
 
 async def _needs_sync(path: Path, desired: TaskDesired, volume: Volume) -> bool:
-    from cloudless.agent.state.folder_sync import read_sync_state
-
     applied = await asyncio.to_thread(read_sync_state, path)
     return applied.needs_sync(volume.folder_digest, desired.folder_times_ms.get(volume.name, 0))
 

@@ -65,6 +65,10 @@ class TaskMounts:
             for volume in sub_path_volumes:
                 await asyncio.to_thread(bind_mounts.release, self._pin_path(desired, volume))
 
+    def add_warning(self, task_id: str, text: str) -> None:
+        """Add a warning about a task's files to all future reports of the task."""
+        self.warnings[task_id] = text
+
     def annotate(self, report: TaskObserved) -> TaskObserved:
         """Add any mount warnings to a task report, and return the new report."""
         if warning := self.warnings.get(report.task_id):

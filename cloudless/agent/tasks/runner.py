@@ -34,7 +34,6 @@ from cloudless.agent.state.volume_trash import VolumeTrash
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.duplicate_database_check import WriterGuard
 from cloudless.agent.tasks.executor_registry import Executors
-from cloudless.agent.tasks.executor_request_builder import build_request, get_probe_address
 from cloudless.agent.tasks.file_injection import TaskFiles
 from cloudless.agent.tasks.freeze_gate import FreezeGate
 from cloudless.agent.tasks.gpu_allocator import GpuAllocator
@@ -43,23 +42,22 @@ from cloudless.agent.tasks.journal_writer import JournalWriter
 from cloudless.agent.tasks.lifecycle_hooks import FenceHooks, TaskHooks
 from cloudless.agent.tasks.log_hooks import LogHooks
 from cloudless.agent.tasks.mount_sources import TaskMounts
+from cloudless.agent.tasks.orphans import Orphans
 from cloudless.agent.tasks.port_allocator import ResolvePorts, resolve_ports
 from cloudless.agent.tasks.port_discovery import PortDiscovery
-from cloudless.agent.tasks.probes import Prober, ProbeTarget
+from cloudless.agent.tasks.probes import Prober
 from cloudless.agent.tasks.report_buffer import ReportBuffer, redact_failure
 from cloudless.agent.tasks.rollout_overlap import OverlapGuard
 from cloudless.agent.tasks.sidecars import Sidecars, build_interruption
 from cloudless.agent.tasks.start_blockers import StartBlockers
-from cloudless.agent.tasks.stop_timeouts import StopTimeouts
 from cloudless.agent.tasks.task_starter import Starter
+from cloudless.agent.tasks.task_stopper import Stopper, StopTimeouts
 from cloudless.agent.tasks.telemetry import TransitionLog
 from cloudless.agent.tasks.volumes.deletion import VolumeDeleter
 from cloudless.agent.tasks.volumes.locks import VolumeLocks
 from cloudless.core.model import Instance, TaskDesired, TaskState
-from cloudless.core.reason_codes import Reason
 from cloudless.core.tasks.disconnect_timeout import is_fenced
 from cloudless.core.tasks.gpus import Gpu
-from cloudless.core.tasks.host_shutdown import needs_confirmation
 from cloudless.core.tasks.state_machine import accept, accept_orphan, observe, step
 from cloudless.core.tasks.state_machine_types import (
     Action,
@@ -69,12 +67,10 @@ from cloudless.core.tasks.state_machine_types import (
     BackoffOver,
     Event,
     Exited,
-    FenceAcknowledged,
     FenceExpired,
     Interrupted,
     LocalTask,
     Moment,
-    Probed,
     Remove,
     Report,
     ScheduleAt,
@@ -87,7 +83,6 @@ from cloudless.core.tasks.state_machine_types import (
     Unlisted,
     Watch,
 )
-from cloudless.core.tasks.state_transitions import is_final
 from cloudless.errors import ExecutorError, PermanentError, TemporaryError
 from cloudless.observability.secret_filter import register_environment_secrets
 from cloudless.ports import Clock, Executor
@@ -99,7 +94,7 @@ async def no_fault() -> str:
 
 
 class TaskRunner:
-    """Manages all tasks on this node.
+    """Drives the state machines of all tasks on this node.
 
     Create the runner inside the event loop, call `recover`, and then run `run` in the background. `find_fault` returns
     the reason why no task can start now, or "" if tasks can start. `journal_fault` is the error that currently prevents
@@ -131,20 +126,15 @@ class TaskRunner:
         self._hooks = hooks or TaskHooks()
         self._logs = logs or LogHooks()
         self._clock = clock
-        self._find_fault = find_fault
         self._settings = settings
         self._limits = limits
-        self._executors = Executors(executors)
-        self._stop_timeouts = StopTimeouts(clock)
+        self.executors = Executors(executors)
         self._journal = JournalWriter(journal)
         self._reports = reports
         self._tasks: dict[str, LocalTask] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._queued_assignments: dict[str, Assigned] = {}
-        self._orphans: dict[str, Instance] = {}
-        self._listed: set[str] | None = None
         self._watched: set[tuple[str, int]] = set()
-        self._blocked: set[str] = set()
         self.tasks_loaded = False
         self.transitions = TransitionLog()
         self._sequence_floor = 0
@@ -154,32 +144,34 @@ class TaskRunner:
         self.freeze_gate = FreezeGate()
         self.fences = FenceHooks()
         self.stop_if_overdue: Callable[[LocalTask], str] = lambda task: ""
-        self._writers = WriterGuard(
-            self._tasks, clock, inspect_claim, self._executors.find_image_command, self.set_note
-        )
-        self._sidecars = Sidecars(self._tasks, self._post_event)
-        self._gpus = GpuAllocator(settings.data_dir / "gpus.json", self._tasks, find_gpus, self._may_run)
-        self._stopping_orphans: set[str] = set()
-        self._deleter = VolumeDeleter(volumes, trash, self._volume_locks, self._spawn, limits.remove_retry_s)
-        self._prefetcher = ImagePrefetcher(self._executors, logins, clock, self._spawn, self.report_again)
+        self._writers = WriterGuard(self._tasks, clock, inspect_claim, self.executors.find_image_command, self.set_note)
+        self._sidecars = Sidecars(self._tasks, self.post_event)
+        self.orphans = Orphans(self._tasks, self.executors, self._files, mounts, limits, self._spawn)
+        self._gpus = GpuAllocator(settings.data_dir / "gpus.json", self._tasks, find_gpus, self.orphans.may_run)
+        self.volume_deleter = VolumeDeleter(volumes, trash, self._volume_locks, self._spawn, limits.remove_retry_s)
+        self._prefetcher = ImagePrefetcher(self.executors, logins, clock, self._spawn, self.report_again)
         self._blockers = StartBlockers(
-            executors=self._executors,
+            executors=self.executors,
             sidecars=self._sidecars,
             volume_locks=self._volume_locks,
-            overlaps=OverlapGuard(self._tasks, settings.data_dir, self._executors.find_image_command),
+            overlaps=OverlapGuard(self._tasks, settings.data_dir, self.executors.find_image_command),
             writers=self._writers,
             gpus=self._gpus,
             drives=drives,
-            list_orphans=self.list_orphans,
+            orphans=self.orphans,
+            tasks=self._tasks,
+            journal=self._journal,
+            retry_s=limits.blocker_retry_s,
             find_node_fault=find_fault,
-            find_fence_blocker=self._find_fence_blocker,
+            get_fences=lambda: self.fences,
+            get_task_lock=self._lock,
         )
-        self._starter = Starter(
+        self.starter = Starter(
             settings,
             limits,
-            self._executors,
+            self.executors,
             self._tasks,
-            self._find_blocker,
+            self._blockers.find,
             self._files,
             self._gpus,
             self._hooks,
@@ -195,15 +187,28 @@ class TaskRunner:
             self.freeze_gate,
             has_fence_expired=lambda task: self.fences.has_expired(task),
         )
+        self.stopper = Stopper(
+            limits=limits,
+            clock=clock,
+            tasks=self._tasks,
+            executors=self.executors,
+            hooks=self._hooks,
+            sidecars=self._sidecars,
+            freeze_gate=self.freeze_gate,
+            reports=reports,
+            timeouts=StopTimeouts(clock),
+            get_fences=lambda: self.fences,
+            spawn=self._spawn,
+        )
         self._background: set[asyncio.Task[None]] = set()
         self._discovery = PortDiscovery(
-            clock, self._tasks, self._hooks, self._starter.allocate_more_ports, self._handle_event, self._spawn
+            clock, self._tasks, self._hooks, self.starter.allocate_more_ports, self._handle_event, self._spawn
         )
         self.probes = Prober(
             clock,
             limits.probe_starts_max,
-            self.find_probe_target,
-            self._post_event,
+            self.starter.find_probe_target,
+            self.post_event,
             self._spawn,
             self._discovery.before_ready,
         )
@@ -218,16 +223,8 @@ class TaskRunner:
         return self._tasks
 
     @property
-    def executors(self) -> Iterable[Executor]:
-        return self._executors
-
-    @property
     def journal_fault(self) -> str:
         return self._journal.fault
-
-    def list_orphans(self) -> list[str]:
-        """Return the IDs of the tasks that have a process or container but no journal entry."""
-        return sorted(self._stopping_orphans | self._orphans.keys())
 
     def is_journaled(self, task_id: str) -> bool:
         return task_id not in self._journal.unsaved
@@ -238,22 +235,7 @@ class TaskRunner:
     def find_executor(self, task_id: str) -> Executor | None:
         """Return the task's executor, or None if the task is unknown or its executor is not available."""
         task = self._tasks.get(task_id)
-        return self._executors.find(task) if task else None
-
-    def find_probe_target(self, task: LocalTask) -> ProbeTarget | None:
-        """Return the target for a task's health probes, or None if the task's executor is unavailable. The target
-        refers to the latest attempt.
-        """
-        executor = self._executors.find(task)
-        request = build_request(task.desired, task.attempt, task.ports, self._settings)
-        request = self._gpus.add_to(self._files.add_to(request, task.desired), task.desired)
-        return ProbeTarget(get_probe_address(self._settings), request, executor) if executor else None
-
-    def set_stop_timeout(self, task: LocalTask, timeout_s: float) -> None:
-        """Override the grace period of a task's next stop. A stop that is in progress can only be shortened."""
-        self._stop_timeouts.set(task.id, timeout_s)
-        if task.state is TaskState.STOPPING:
-            self._spawn(self._stop(task, task.attempt, task.desired.spec.stop_grace_s))
+        return self.executors.find(task) if task else None
 
     async def recover(
         self,
@@ -284,61 +266,32 @@ class TaskRunner:
             self._report(task)
         self.tasks_loaded = True
         on_known()
-        instances = await self._executors.adopt(awaited)
+        instances = await self.executors.adopt(awaited)
         self._adopt(instances, {task.desired.spec.executor.value for task in self._tasks.values()} - set(awaited))
         for task in list(self._tasks.values()):
-            if reason := self._executors.describe_pending(task):
-                self._post_event(task.id, StatusMessageChanged(task.attempt, f"state unknown: {reason}"))
+            if reason := self.executors.describe_pending(task):
+                self.post_event(task.id, StatusMessageChanged(task.attempt, f"state unknown: {reason}"))
 
     async def add_executor(self, executor: Executor) -> None:
         """Register an executor that became available after startup, and resume its tasks.
 
         Raises ExecutorError, in which case nothing is changed.
         """
-        self._adopt(await self._executors.add(executor), {executor.name})
-        if self._listed is not None:
-            self._remove_orphans(self._listed)
+        self._adopt(await self.executors.add(executor), {executor.name})
+        self.orphans.remove_unlisted()
 
     def set_note(self, task_id: str, attempt: int, note: str, reason_code: str = "") -> None:
         """Set the status message of an active task attempt. An empty string clears the note."""
         self._prefetcher.set_progress(task_id, note)
-        self._post_event(task_id, StatusMessageChanged(attempt, note, reason_code))
-
-    def post_observation(self, task_id: str, event: Probed | Exited | FenceExpired | FenceAcknowledged) -> None:
-        """Apply the result of a check that was made without the task's executor."""
-        self._post_event(task_id, event)
-
-    def add_warning(self, task_id: str, text: str) -> None:
-        """Add a warning about a task's files to all future reports of the task."""
-        if self._mounts is not None:
-            self._mounts.warnings[task_id] = text
+        self.post_event(task_id, StatusMessageChanged(attempt, note, reason_code))
 
     def report_again(self, task_id: str) -> None:
         """Send a new report for a running task after its mount details or its prefetch status have changed."""
-        self._post_event(task_id, Annotated())
+        self.post_event(task_id, Annotated())
 
     def _adopt(self, instances: Iterable[Instance], executors: Collection[str]) -> None:
-        """Reattach existing processes and containers to their tasks. Only tasks that use one of `executors` are
-        considered. Instances without a task are recorded as orphans.
-        """
-        latest: dict[str, Instance] = {}
-        for instance in instances:
-            if instance.task_id not in latest or latest[instance.task_id].attempt < instance.attempt:
-                latest[instance.task_id] = instance
-        adopted = 0
-        for task in list(self._tasks.values()):
-            if task.desired.spec.executor.value in executors:
-                task_instance = latest.pop(task.id, None)
-                adopted += task_instance is not None and task_instance.running
-                self._post_event(task.id, Adopted(task_instance))
-        self._orphans.update(latest)
-        if self._tasks or latest:
-            logger.info(
-                "recovered {} tasks from the journal, of which {} are still running; also found {} orphaned tasks",
-                len(self._tasks),
-                adopted,
-                len(latest),
-            )
+        for task_id, instance in self.orphans.match(instances, executors).items():
+            self.post_event(task_id, Adopted(instance))
 
     def assign(self, desired: TaskDesired) -> None:
         """Apply a task assignment from the coordinator."""
@@ -348,7 +301,7 @@ class TaskRunner:
         elif self._is_applied(existing, desired):
             return
         event = self._queued_assignments[desired.id] = Assigned(desired)
-        self._post_event(desired.id, event)
+        self.post_event(desired.id, event)
 
     def _is_applied(self, task: LocalTask, desired: TaskDesired) -> bool:
         """Return whether an assignment changes nothing. An assignment that reverts a queued change is still needed."""
@@ -357,11 +310,11 @@ class TaskRunner:
 
     def stop(self, task_id: str, reason: str) -> None:
         """Stop a task without a request from a coordinator. The task is not restarted."""
-        self._post_event(task_id, StopRequested(reason))
+        self.post_event(task_id, StopRequested(reason))
 
     def interrupt(self, task_id: str, reason: str = "") -> None:
         """Restart a running task. For a shutdown of the host, call `suspend_starts` first."""
-        self._post_event(task_id, Interrupted(reason))
+        self.post_event(task_id, Interrupted(reason))
 
     def suspend_starts(self) -> None:
         """Start no more attempts. The next agent process starts the tasks that are still assigned."""
@@ -369,10 +322,10 @@ class TaskRunner:
 
     def unassign(self, task_id: str) -> None:
         """Stop and remove a task that the coordinator no longer assigns to this node."""
-        if self._listed is not None:
-            self._listed.discard(task_id)
+        if self.orphans.listed is not None:
+            self.orphans.listed.discard(task_id)
         if task_id in self._tasks:
-            self._post_event(task_id, Unlisted())
+            self.post_event(task_id, Unlisted())
 
     def unassign_others(self, listed: set[str]) -> None:
         """Stop and remove all tasks that are no longer assigned to this node. `listed` is the complete set of assigned
@@ -380,47 +333,14 @@ class TaskRunner:
         """
         for task_id in sorted(self._tasks.keys() - listed):
             self.unassign(task_id)
-        self._listed = listed
-        self._remove_orphans(listed)
-        self._spawn(self._files.sweep(self._may_run))
-        self._sweep_folders()
-
-    def _sweep_folders(self) -> None:
-        """Start a background cleanup of the downloaded folders that no task on this node mounts. Nothing is deleted
-        while an orphaned task may still be using them.
-        """
-        if self._mounts is not None and self._listed is not None and not self._orphans and not self._stopping_orphans:
-            self._spawn(self._mounts.folders.sweep())
-
-    def _remove_orphans(self, listed: set[str]) -> None:
-        for task_id in sorted(self._orphans.keys() - listed - self._tasks.keys()):
-            self._stopping_orphans.add(task_id)
-            self._spawn(self._remove_orphan(self._orphans.pop(task_id)))
-
-    async def _remove_orphan(self, orphan: Instance) -> None:
-        await self._executors.remove_orphan(orphan, self._limits.exit_margin_s, self._limits.remove_retry_s)
-        self._stopping_orphans.discard(orphan.task_id)
-        await self._files.sweep(self._may_run)
-        self._sweep_folders()
-
-    def _may_run(self, task_id: str) -> bool:
-        """Return whether a task is possibly still running and using its resources. This includes tasks whose journal
-        entry was lost.
-        """
-        known = self._tasks.keys() | self._orphans.keys() | self._stopping_orphans
-        return task_id in known or task_id in (self._listed or ())
-
-    def delete_volumes(self, volume_ids: Collection[str]) -> None:
-        """Permanently delete the given volumes. Each volume is deleted as soon as no task on this node is using it."""
-        self._deleter.request(volume_ids, purge=True)
-
-    def trash_volumes(self, volume_ids: Collection[str]) -> None:
-        """Move the given volumes to the trash. Each volume is moved as soon as no task on this node is using it."""
-        self._deleter.request(volume_ids, purge=False)
+        self.orphans.listed = listed
+        self.orphans.remove_unlisted()
+        self._spawn(self._files.sweep(self.orphans.may_run))
+        self.orphans.sweep_folders()
 
     def lock_volume_for_copy(self, volume_id: str) -> AbstractContextManager[None]:
         """Block tasks from using a volume while it is copied. Raises TemporaryError if a task may still write to it."""
-        if orphans := self.list_orphans():
+        if orphans := self.orphans.list_ids():
             raise TemporaryError(f"orphaned task {orphans[0]} has not stopped yet and may be using the volume")
         return self._volume_locks.lock_for_copy(volume_id)
 
@@ -437,24 +357,6 @@ class TaskRunner:
                 async with self._lock(task_id):
                     if task_id in self._tasks:
                         await self._journal.save(self._tasks[task_id])
-
-    async def stop_all(self) -> None:
-        """Stop the processes of all tasks for agent shutdown, and report their status.
-
-        No task is restarted until the next agent process resumes it.
-        """
-        self.suspend_starts()
-        self.probes.close()
-        live = [task for task in self._tasks.values() if task.attempt and not is_final(task.state)]
-        await asyncio.gather(*(self._executors.stop_for_shutdown(task, self._limits) for task in live))
-        deadline_s = self._clock.monotonic_s() + self._limits.last_reports_wait_s
-        while (self._still_running(live) or self._reports.pending_count) and self._clock.monotonic_s() < deadline_s:
-            await asyncio.sleep(self._limits.report_gap_s)
-
-    def _still_running(self, tasks: Iterable[LocalTask]) -> bool:
-        """Return whether any of `tasks` is still recorded as starting, running or stopping."""
-        states = [self._tasks[task.id].state for task in tasks if task.id in self._tasks]
-        return any(state in (TaskState.STARTING, TaskState.RUNNING, TaskState.STOPPING) for state in states)
 
     def detach(self) -> None:
         """Cancel all background work, leaving the tasks running."""
@@ -474,13 +376,14 @@ class TaskRunner:
         self._logs.after_step(task)
 
     def _accept(self, desired: TaskDesired) -> None:
-        if (orphan := self._orphans.pop(desired.id, None)) is None:
+        if (orphan := self.orphans.found.pop(desired.id, None)) is None:
             self._add(accept(desired, sequence=self._clock.wall_ms()))
         else:
             self._add(accept_orphan(desired, orphan, sequence=self._clock.wall_ms()))
-            self._post_event(desired.id, Adopted(orphan))
+            self.post_event(desired.id, Adopted(orphan))
 
-    def _post_event(self, task_id: str, event: Event) -> None:
+    def post_event(self, task_id: str, event: Event) -> None:
+        """Queue an event for the state machine of a task."""
         self._spawn(self._handle_event(task_id, event))
 
     async def _handle_event(self, task_id: str, event: Event) -> None:
@@ -524,7 +427,7 @@ class TaskRunner:
             return
         if after != before and not await self._journal.save(after) and any(isinstance(a, Start) for a in actions):
             # Never start an attempt that is not in the journal. Treat the start as failed instead.
-            self._blocked.add(task_id)
+            self._blockers.blocked.add(task_id)
             fault = StartFailed(after.attempt, StartFault.AGENT, self.journal_fault)
             after, actions = step(after, fault, self._now())
         self._tasks[task_id] = after
@@ -553,7 +456,7 @@ class TaskRunner:
                     self._watched.add((task.id, attempt))
                     self._spawn(self._watch(task, attempt))
             case Stop(attempt, grace_s):
-                self._spawn(self._stop(task, attempt, grace_s))
+                self._spawn(self.stopper.stop(task, attempt, grace_s))
             case ScheduleAt(monotonic_s, attempt):
                 self._spawn(self._schedule(task.id, monotonic_s, attempt))
             case Remove():
@@ -573,63 +476,20 @@ class TaskRunner:
     # --- actions --------------------------------------------------------------------------------
 
     async def _start(self, task: LocalTask, attempt: int) -> None:
-        await self._handle_event(task.id, await self._starter.start(task, attempt))
-
-    async def _find_blocker(self, task: LocalTask) -> Reason:
-        """Return the reason why the task cannot start now, if any, and mark such a task as blocked."""
-        if blocker := Reason(self._journal.fault) or await self._blockers.find(task):
-            self._blocked.add(task.id)
-        return blocker
-
-    async def _find_fence_blocker(self, task_id: str) -> str:
-        task = self._tasks.get(task_id)
-        if task is None or not (task.desired.fence or task.desired.protected_volume_ids):
-            return ""
-        blocker = await self.fences.find_start_blocker(task)
-        async with self._lock(task_id):  # a stop that arrived together with the lease must take effect first
-            return blocker
+        await self._handle_event(task.id, await self.starter.start(task, attempt))
 
     async def _watch(self, task: LocalTask, attempt: int) -> None:
         try:
-            instance = await self._executors.wait(task, attempt, self._limits.wait_retry_s)
+            instance = await self.executors.wait(task, attempt, self._limits.wait_retry_s)
         finally:
             self._watched.discard((task.id, attempt))
         await self._files.clear(task.desired)
         await self._handle_event(task.id, Exited(instance))
 
-    async def _stop(self, task: LocalTask, attempt: int, grace_s: float) -> None:
-        if task.fence_expired:  # the deadline leaves no time to wait for connections, sidecars or a freeze
-            grace_s = self.fences.limit_grace_s(task, grace_s)
-            await self._executors.stop(task, attempt, grace_s, self._limits.wait_retry_s)
-            return
-        timeout_s = self._stop_timeouts.find(task)
-        if timeout_s != 0:
-            await self._hooks.before_stop(task)
-            await self._sidecars.stop_before(task)
-        await self.freeze_gate.wait(task.desired)
-        grace_s = grace_s if timeout_s is None else timeout_s
-        await self._executors.stop(task, attempt, grace_s, self._limits.wait_retry_s)
-
     async def _schedule(self, task_id: str, monotonic_s: float, attempt: int) -> None:
         await asyncio.sleep(max(0.0, monotonic_s - self._clock.monotonic_s()))
-        while await self._awaits_assignments(task_id) or self._sidecars.awaits_owner(task_id):
-            await asyncio.sleep(self._limits.blocker_retry_s)
-        # A blocked task is not retried until it is unblocked, because every attempt is journaled and reported.
-        while task_id in self._blocked and (task := self._tasks.get(task_id)) and await self._find_blocker(task):
-            await asyncio.sleep(self._limits.blocker_retry_s)
-        self._blocked.discard(task_id)
+        await self._blockers.wait_until_unblocked(task_id)
         await self._handle_event(task_id, BackoffOver(attempt))
-
-    async def _awaits_assignments(self, task_id: str) -> bool:
-        """Return whether a task must wait for a lease or, if a shutdown interrupted it, for the first assignments after
-        the boot. A start that is blocked for this reason would be reported as a failed attempt.
-        """
-        task = self._tasks.get(task_id)
-        if task is not None and task.wanted and self.fences.awaits_lease(task):
-            return True
-        if task is None or not task.interrupted or self._listed is not None:
-            return False
-        return needs_confirmation(task) or bool(await self._find_fault())
 
     async def _remove(self, task: LocalTask) -> None:
         """Remove a finished task, retrying until its files have been deleted."""
@@ -640,10 +500,8 @@ class TaskRunner:
                 if current is None or current.listed:
                     return
                 try:
-                    with suppress(
-                        PermanentError
-                    ):  # the node no longer has this executor, so there is nothing to remove
-                        await self._executors.get(task).remove(task.id)
+                    with suppress(PermanentError):  # the node no longer has this executor
+                        await self.executors.get(task).remove(task.id)
                     await self._files.clear(task.desired)
                     await self._files.store.forget(task.id)
                     if self._mounts is not None:
@@ -654,14 +512,14 @@ class TaskRunner:
                 else:
                     self._tasks.pop(task.id)
                     self.probes.forget(task.id)
-                    self._starter.forget(task.id)
+                    self.starter.forget(task.id)
                     self._sidecars.forget(task.id)
                     self._prefetcher.forget(task.id)
                     self._hooks.forget(task.id)
                     self._logs.forget(task.id)
                     self._reports.forget(task.id)
                     if any(volume.folder for volume in task.desired.spec.volumes):
-                        self._sweep_folders()
+                        self.orphans.sweep_folders()
                     return
             await asyncio.sleep(self._limits.remove_retry_s)
 

@@ -19,14 +19,15 @@ from cloudless.agent.state.registry_logins import RegistryLogins
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.duplicate_database_check import WriterGuard
 from cloudless.agent.tasks.executor_registry import Executors
-from cloudless.agent.tasks.executor_request_builder import build_request
+from cloudless.agent.tasks.executor_request_builder import build_request, get_probe_address
 from cloudless.agent.tasks.file_injection import TaskFiles
 from cloudless.agent.tasks.freeze_gate import FreezeGate
 from cloudless.agent.tasks.gpu_allocator import GpuAllocator
 from cloudless.agent.tasks.images.prefetcher import ImagePrefetcher
 from cloudless.agent.tasks.lifecycle_hooks import TaskHooks
 from cloudless.agent.tasks.mount_sources import TaskMounts
-from cloudless.agent.tasks.port_allocator import ResolvePorts, resolve_ports
+from cloudless.agent.tasks.port_allocator import ResolvePorts
+from cloudless.agent.tasks.probes import ProbeTarget
 from cloudless.agent.tasks.sidecars import Sidecars
 from cloudless.agent.tasks.start_limiter import StartLimiter
 from cloudless.agent.tasks.telemetry import record_outcome, start_span
@@ -37,6 +38,7 @@ from cloudless.core.tasks.state_machine_types import LocalTask, Started, StartFa
 from cloudless.core.tasks.writable_layer_reuse import list_predecessors
 from cloudless.errors import ExecutorError, ExecutorUnavailable, PermanentError, PortTaken, TemporaryError
 from cloudless.observability import tracing
+from cloudless.ports import StartRequest
 from cloudless.settings import AgentSettings
 
 
@@ -56,20 +58,20 @@ class Starter:
         files: TaskFiles,
         gpus: GpuAllocator,
         hook: TaskHooks,
-        volumes: VolumeStore | None = None,
-        volume_locks: VolumeLocks | None = None,
-        logins: RegistryLogins | None = None,
-        resolve: ResolvePorts = resolve_ports,
-        mounts: TaskMounts | None = None,
-        set_note: Callable[[str, int, str], None] = lambda task_id, attempt, note: None,
-        writers: WriterGuard | None = None,
-        sidecars: Sidecars | None = None,
-        prefetcher: ImagePrefetcher | None = None,
-        freeze_gate: FreezeGate | None = None,
-        has_fence_expired: Callable[[LocalTask], bool] = lambda task: False,
+        volumes: VolumeStore | None,
+        volume_locks: VolumeLocks,
+        logins: RegistryLogins | None,
+        resolve: ResolvePorts,
+        mounts: TaskMounts | None,
+        set_note: Callable[[str, int, str], None],
+        writers: WriterGuard,
+        sidecars: Sidecars,
+        prefetcher: ImagePrefetcher,
+        freeze_gate: FreezeGate,
+        has_fence_expired: Callable[[LocalTask], bool],
     ) -> None:
         self._has_fence_expired = has_fence_expired
-        self._freeze_gate = freeze_gate or FreezeGate()
+        self._freeze_gate = freeze_gate
         self._prefetcher = prefetcher
         self._sidecars = sidecars
         self._writers = writers
@@ -85,7 +87,7 @@ class Starter:
         self._gpus = gpus
         self._hook = hook
         self._volumes = volumes
-        self._volume_locks = volume_locks or VolumeLocks(tasks)
+        self._volume_locks = volume_locks
         self._logins = logins
         self._ports: dict[str, dict[str, int]] = {}
         # One limiter per executor, so that a hanging executor does not block the tasks of other executors.
@@ -108,6 +110,16 @@ class Starter:
         """Release the ports of a task that has been removed."""
         self._ports.pop(task_id, None)
 
+    def find_probe_target(self, task: LocalTask) -> ProbeTarget | None:
+        """Return the target for probes and commands in a task's latest attempt, or None without its executor."""
+        executor = self._executors.find(task)
+        request = self._build_request(task, task.attempt, task.ports)
+        return ProbeTarget(get_probe_address(self._settings), request, executor) if executor else None
+
+    def _build_request(self, task: LocalTask, attempt: int, ports: Mapping[str, int]) -> StartRequest:
+        request = build_request(task.desired, attempt, ports, self._settings)
+        return self._gpus.add_to(self._files.add_to(request, task.desired), task.desired)
+
     async def _try_start(self, task: LocalTask, attempt: int) -> Started | StartFailed:
         try:
             await self._check(task, attempt)
@@ -115,16 +127,14 @@ class Starter:
             await self._files.obtain(task.desired)
             # This runs outside the start limiter, so that a slow image pull does not block other tasks.
             request = build_request(task.desired, attempt, {}, self._settings)
-            if self._prefetcher is not None:
-                request = self._prefetcher.avoid_second_pull(request, task.desired)
+            request = self._prefetcher.avoid_second_pull(request, task.desired)
             login = self._logins.find(task.desired) if self._logins is not None else None
             with tracing.child("prepare"):
                 await executor.prepare(replace(request, login=login))
             await self._obtain_folders(task, attempt)
             if self._volumes is not None and self._volumes.pool is not None:
                 await self._volumes.pool.admit(task.desired, partial(self._set_note, task.id, attempt))
-            if self._writers is not None:
-                await self._writers.admit(task, partial(self._require_wanted, task, attempt))
+            await self._writers.admit(task, partial(self._require_wanted, task, attempt))
             # An exec task uses the mounts of its owner, and Docker rejects it while the owner is frozen.
             is_exec = task.desired.spec.container.sidecar_of.exec
             mounting_task = self._tasks.get(task.desired.owner_task_id, task) if is_exec else task
@@ -133,14 +143,12 @@ class Starter:
                 await self._open_volumes(task)
                 await self._gpus.allocate(task.desired)
                 ports = self._ports[task.id] = self._resolve_ports(task)
-                request = build_request(task.desired, attempt, ports, self._settings)
-                request = self._gpus.add_to(self._files.add_to(request, task.desired), task.desired)
+                request = self._build_request(task, attempt, ports)
                 request = replace(request, inherits_from=list_predecessors(task.desired, self._tasks))
                 if not task.desired.spec.container.sidecar_of.shares_network:
                     with tracing.child("network"):
                         request = await self._hook.before_start(task.desired, request)
-                if self._sidecars is not None:
-                    request = self._sidecars.add_to(request, task.desired)
+                request = self._sidecars.add_to(request, task.desired)
                 async with (
                     self._mounts.add_to(request, task.desired)
                     if self._mounts and not is_exec

@@ -41,7 +41,7 @@ def select_task(runner: TaskRunner, volume: HeldVolume, workload: str) -> ProbeT
         key=rank,
         default=None,
     )
-    target = runner.find_probe_target(task) if task is not None else None
+    target = runner.starter.find_probe_target(task) if task is not None else None
     if target is None:
         raise BackupError(
             f"cannot run the dump command, because no running task mounts volume {volume.name}",

@@ -99,7 +99,7 @@ class VolumeWriters:
         return [
             *(desired.id for desired in self._runner.freeze_gate.starting if self._mounts_any(desired)),
             *(task.id for task in self._list_writers() if task.state is TaskState.STOPPING),
-            *self._runner.list_orphans(),  # their volumes are unknown
+            *self._runner.orphans.list_ids(),  # their volumes are unknown
         ]
 
     async def _freeze_writers(self, operation: Operation, timeout_s: float, journal: Path) -> float:

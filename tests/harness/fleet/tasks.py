@@ -6,8 +6,6 @@ sequence number only increases, and unassigned tasks are no longer reported.
 
 from __future__ import annotations
 
-from collections.abc import Collection
-
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.core.model import Desired, TaskDesired, TaskObserved, TaskState
 from cloudless.ports import Clock
@@ -52,12 +50,6 @@ class LightTasks:
         if state is not None:
             self.running -= state is TaskState.RUNNING
             self._reports.forget(task_id)
-
-    def delete_volumes(self, volume_ids: Collection[str]) -> None:
-        """There are none."""
-
-    def trash_volumes(self, volume_ids: Collection[str]) -> None:
-        """There are none."""
 
     def unassign_others(self, listed: set[str]) -> None:
         for task_id in sorted(self._states.keys() - listed):

@@ -12,7 +12,6 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from cloudless.agent.components import start_incarnation
 from cloudless.agent.config import AgentLimits, build_node_info
 from cloudless.agent.coordinators.assignments import AssignmentGate, AssignmentHandler, Cursor
 from cloudless.agent.coordinators.fence_monitor import FenceMonitor
@@ -21,7 +20,7 @@ from cloudless.agent.coordinators.session_pool import SessionPool
 from cloudless.agent.coordinators.session_stream import StreamBroken
 from cloudless.agent.network.component_interface import NetworkParts
 from cloudless.agent.network.service_network import ServiceNetwork
-from cloudless.agent.state.journal import AgentState, Journal, _from_entry, _to_entry
+from cloudless.agent.state.journal import AgentState, Journal, _from_entry, _to_entry, start_incarnation
 from cloudless.agent.state.volumes import VolumeMetadata
 from cloudless.agent.tasks.file_injection import TaskFiles
 from cloudless.agent.tasks.report_buffer import ReportBuffer
@@ -272,6 +271,7 @@ class AgentLife:
             await self.volumes.load(head.agent_id)
         gate = _ObservedGate(head, journal, host.node_id)
         gate.tell = world.tell
+        gate.delete_volumes = runner.volume_deleter.request
         fences = self._install_fences(gate, runner)
         await runner.recover(tasks, incarnation=head.incarnation)
         info = replace(build_node_info(settings, (executor.name,), head.agent_id, self.features), boot_id=host.boot_id)

@@ -94,7 +94,7 @@ async def test_an_exit_after_the_timeout_is_a_stop_even_if_the_agent_handles_the
 
         now_s += silence_s
         exited = Instance(task_id="t1", attempt=1, running=False, exit_code=exit_code)
-        world.runner.post_observation("t1", Exited(exited))
+        world.runner.post_event("t1", Exited(exited))
         if reconnects:
             contact.record_message(now_s)
         await until(lambda: is_final(world.state("t1")))
@@ -142,7 +142,7 @@ async def test_a_sidecar_that_exits_with_its_overdue_owner_has_not_completed(tmp
         await until(lambda: world.state("t2") is TaskState.RUNNING)
 
         now_s += 61
-        world.runner.post_observation("t2", Exited(Instance(task_id="t2", attempt=1, running=False, exit_code=0)))
+        world.runner.post_event("t2", Exited(Instance(task_id="t2", attempt=1, running=False, exit_code=0)))
         await until(lambda: world.state("t2") is not TaskState.RUNNING)
         assert world.told("t2").message.startswith("interrupted because the sidecar's owner, task t1, stopped")
 

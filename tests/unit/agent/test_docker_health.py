@@ -54,7 +54,7 @@ class Host:
     def find_executor(self, task_id):
         return object()
 
-    def post_observation(self, task_id, event):
+    def post_event(self, task_id, event):
         self.tasks[task_id], _ = step(self.tasks[task_id], event, NOW)
 
     def count_change(self):
@@ -75,7 +75,7 @@ class Host:
         self.failing, self.listening, self.process_ticks, self.port_open = True, False, None, False
 
     def request_stop(self):
-        self.post_observation("t1", Assigned(replace(self.task.desired, desired=Desired.STOPPED)))
+        self.post_event("t1", Assigned(replace(self.task.desired, desired=Desired.STOPPED)))
 
     @property
     def task(self):

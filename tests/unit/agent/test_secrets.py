@@ -253,7 +253,7 @@ async def test_the_crash_history_contains_no_part_of_a_secret(tmp_path, failure,
     if failure == "exit":
         executor.machine.end("t1", 1, exit_code=1, message=message)
     elif failure == "probe":
-        runner.post_observation("t1", Probed(1, ProbePurpose.LIVENESS, False, message))
+        runner.post_event("t1", Probed(1, ProbePurpose.LIVENESS, False, message))
     await until(lambda: reports.all()[0].crash_history)
     runner.detach()
     journal.close()

@@ -68,7 +68,7 @@ async def test_a_sidecar_can_wait_until_its_owner_is_ready():
         assign_sidecar(node, when_ready=True)
         await asyncio.sleep(LONG_S)
         assert node.started == {"vpn"}
-        node.runner.post_observation("vpn", Probed(1, ProbePurpose.READINESS, True))
+        node.runner.post_event("vpn", Probed(1, ProbePurpose.READINESS, True))
         await eventually(lambda: "client" in node.running)
 
 
@@ -125,7 +125,7 @@ async def test_a_sidecar_stops_before_its_owner_and_waits_to_be_replaced():
 async def test_a_killed_owner_does_not_wait_for_the_grace_period_of_its_sidecar():
     async with open_node() as node:
         await start_pair(node, command=("stubborn",), stop_grace_s=10 * LONG_S)
-        node.runner.set_stop_timeout(node.runner.tasks["vpn"], 0)
+        node.runner.stopper.set_timeout(node.runner.tasks["vpn"], 0)
         node.runner.assign(replace(node.runner.tasks["vpn"].desired, desired=Desired.STOPPED))
         await asyncio.sleep(LONG_S)
         assert node.runner.tasks["vpn"].state is TaskState.STOPPED

@@ -114,7 +114,7 @@ async def test_a_copy_that_is_cut_off_changed_or_unwanted_leaves_nothing(tmp_pat
     for parts in (cut(), parts_of(source, damaged)):
         with pytest.raises(TemporaryError):
             await target.receive(parts)
-    target.runner.delete_volumes(["copy"])
+    target.runner.volume_deleter.request(["copy"], purge=True)
     with pytest.raises(Conflict, match=r"the copy of volume .* was canceled"):
         await target.receive(parts_of(source))
     assert target.ids() == [] == target.directories()
@@ -142,7 +142,7 @@ async def test_a_copy_that_is_cancelled_as_it_is_taken_in_goes_again(tmp_path, m
 
     def cancelled(store, held, place):
         take_in(store, held, place)
-        target.runner.delete_volumes(["copy"])
+        target.runner.volume_deleter.request(["copy"], purge=True)
 
     monkeypatch.setattr(VolumeStore, "_install_copy", cancelled)
     with pytest.raises(Conflict, match=r"the copy of volume .* was canceled"):

@@ -12,6 +12,7 @@ from typing import Any
 
 from loguru import logger
 
+from cloudless.adapters.nftables import tcp_reset
 from cloudless.adapters.nftables.conntrack import delete_flows, list_connections
 from cloudless.core.network.kernel.connection_resets import (
     Connection,
@@ -81,8 +82,6 @@ class ConnectionResetter:
         connections: list[Connection] = await self._run_in_thread(partial(list_connections, to_reset | to_probe))
         if not connections:
             return
-        from cloudless.adapters.nftables import tcp_reset  # most agents never need this module
-
         doomed = [connection for connection in connections if connection.target in to_reset]
         await self._run_in_thread(partial(tcp_reset.install_reset_table, connections, doomed))
         try:

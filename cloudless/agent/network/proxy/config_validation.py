@@ -17,12 +17,15 @@ from typing import TypeVar
 
 from loguru import logger
 
+from cloudless.adapters.caddy.binary_lookup import find_caddy
 from cloudless.adapters.caddy.process import validate_config
 from cloudless.adapters.caddy.proxy_directory import ProxyDirectory
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.network.proxy.caddy_config_snippets import ProxyPorts
 from cloudless.core.network.proxy.config import build_apps
 from cloudless.core.network.proxy.served_routes import Item, describe_item, disable_rejected
 from cloudless.errors import HostNotReady
+from cloudless.etcd.progress import create_line_reporter
 
 T = TypeVar("T")
 _ANY_PORTS = ProxyPorts(http=80, https=443, names=53)
@@ -41,7 +44,7 @@ class PlanValidator:
         self._home = home
         self._binary: Path | None = None
         self._rejected: list[tuple[Item, str]] = []
-        self._backoff_s = _BACKOFF_INITIAL_S
+        self._failures = 1
         self._retry_at_s = 0.0
 
     async def get_binary(self) -> Path:
@@ -71,8 +74,8 @@ class PlanValidator:
             )
         if rejected := [(item, reason) for item, reason in rejected if item not in loaded]:
             has_new = any(item not in previous for item, _ in rejected)
-            self._backoff_s = _BACKOFF_INITIAL_S if has_new else min(2 * self._backoff_s, _BACKOFF_MAX_S)
-            self._retry_at_s = time.monotonic() + self._backoff_s
+            self._failures = 1 if has_new else self._failures + 1
+            self._retry_at_s = time.monotonic() + compute_backoff(self._failures, _BACKOFF_INITIAL_S, _BACKOFF_MAX_S)
         self._rejected = still_rejected + rejected
         return disable_rejected(plan, [item for item, _ in self._rejected])
 
@@ -106,9 +109,6 @@ class PlanValidator:
 
 
 def _find_binary() -> Path:
-    from cloudless.adapters.caddy.binary_lookup import find_caddy
-    from cloudless.etcd.progress import create_line_reporter
-
     return find_caddy(report=create_line_reporter(logger.info))
 
 

@@ -29,6 +29,7 @@ from cloudless.agent.network.proxy.listen_address import choose_address
 from cloudless.agent.network.proxy.request_log_switch import RequestLogSwitch
 from cloudless.agent.network.proxy.request_tracker import RequestTracker
 from cloudless.agent.network.proxy.supervisor import STOP_GRACE_S, Supervisor
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import NodeCondition, NodeNetwork
 from cloudless.core.network.proxy.caddy_config_snippets import CHALLENGES, NODE_UNREADY, TOKEN, UNREADY
 from cloudless.core.network.proxy.reverse_proxy_handlers import UPSTREAM_EXPIRY_S
@@ -102,16 +103,18 @@ class Proxy:
 
     async def run(self) -> None:
         delay_s = None if self._plan is None else 0.0  # the plan is already set if this loop restarts after a failure
+        failures = 0
         while True:
             await _wait(self._planned, delay_s)
             self._planned.clear()
             try:
                 self._update_status(await self._reconcile())
-                delay_s = _POLL_S if self._plan else None
+                delay_s, failures = (_POLL_S, 1) if self._plan else (None, 0)  # a poll counts as the first delay
             except (CloudlessError, OSError) as error:
                 self._request_log.invalidate()
                 self._update_status(str(error))
-                delay_s = min(2 * delay_s, _RETRY_MAX_S) if delay_s else _POLL_S
+                failures += 1
+                delay_s = compute_backoff(failures, _POLL_S, _RETRY_MAX_S)
             if not self._planned.is_set():
                 self._settled.set()
 

@@ -1,4 +1,4 @@
-"""Extend the Docker executor with exec tasks. Their implementation is imported only on nodes that have such tasks."""
+"""Extend the Docker executor with exec tasks."""
 
 from __future__ import annotations
 
@@ -6,14 +6,12 @@ import asyncio
 from collections.abc import AsyncGenerator
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from cloudless.adapters.docker import DockerExecutor, Engine
+from cloudless.agent.tasks.exec_tasks.registry import ExecTasks
 from cloudless.core.model import Instance
 from cloudless.ports import LogChunk, LogQuery, StartRequest
-
-if TYPE_CHECKING:
-    from cloudless.agent.tasks.exec_tasks.registry import ExecTasks
 
 
 class ExecTaskExecutor(DockerExecutor):
@@ -22,7 +20,7 @@ class ExecTaskExecutor(DockerExecutor):
     def __init__(self, engine: Engine, agent_id: str, *, exec_tasks_dir: Path, **options: Any) -> None:
         super().__init__(engine, agent_id, **options)
         self._exec_tasks_dir = exec_tasks_dir
-        self._exec_tasks: ExecTasks | None = None
+        self._exec_tasks = ExecTasks(engine, exec_tasks_dir)
 
     async def prepare(self, request: StartRequest) -> None:
         if request.spec.container.sidecar_of.exec:
@@ -33,7 +31,7 @@ class ExecTaskExecutor(DockerExecutor):
         if not request.spec.container.sidecar_of.exec:
             return await super().start(request)
         async with self._lock(request.task_id):
-            return await self._load_exec_tasks().start(request)
+            return await self._exec_tasks.start(request)
 
     async def stop(self, task_id: str, attempt: int, *, grace_s: float) -> None:
         tasks = self._find_exec_tasks(task_id)
@@ -47,7 +45,7 @@ class ExecTaskExecutor(DockerExecutor):
         containers = await super().adopt()
         if not await asyncio.to_thread(self._exec_tasks_dir.exists):
             return containers
-        return (*containers, *await self._load_exec_tasks().adopt())
+        return (*containers, *await self._exec_tasks.adopt())
 
     async def remove(self, task_id: str) -> None:
         tasks = self._find_exec_tasks(task_id)
@@ -59,15 +57,8 @@ class ExecTaskExecutor(DockerExecutor):
 
     def close(self) -> None:
         super().close()
-        if self._exec_tasks is not None:
-            self._exec_tasks.close()
-
-    def _load_exec_tasks(self) -> ExecTasks:
-        from cloudless.agent.tasks.exec_tasks.registry import ExecTasks
-
-        self._exec_tasks = self._exec_tasks or ExecTasks(self.engine, self._exec_tasks_dir)
-        return self._exec_tasks
+        self._exec_tasks.close()
 
     def _find_exec_tasks(self, task_id: str) -> ExecTasks | None:
         """Return the registry of exec tasks if it contains the task."""
-        return self._exec_tasks if self._exec_tasks is not None and task_id in self._exec_tasks else None
+        return self._exec_tasks if task_id in self._exec_tasks else None

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from loguru import logger
 
 from cloudless.adapters.docker import Engine
+from cloudless.adapters.docker.images.image_removal import remove_unused_images
 from cloudless.adapters.docker.images.pulled_image_ledger import PulledImageLedger
 from cloudless.core.tasks.registry_digests import inline_digest
 from cloudless.core.tasks.state_machine_types import LocalTask
@@ -64,8 +65,6 @@ class ImageCollector:
                 await self._collect(engine, retention_s)
 
     async def _collect(self, engine: Engine, retention_s: float) -> None:
-        from cloudless.adapters.docker.images.image_removal import remove_unused_images
-
         used_before_ms = self._clock.wall_ms() - round(retention_s * 1000)
         try:
             referenced = await self._fetch_references()

@@ -14,8 +14,10 @@ from typing import Any
 
 from loguru import logger
 
+from cloudless.adapters.docker.executor import DockerExecutor
 from cloudless.agent.state.registry_logins import RegistryLogins
 from cloudless.agent.tasks.executor_registry import Executors
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import ExecutorKind, ImagePullPolicy, PrefetchStatus, TaskDesired, TaskSpec
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.core.tasks.state_transitions import is_final
@@ -108,7 +110,6 @@ class ImagePrefetcher:
         return replace(request, spec=replace(request.spec, image_pull_policy=ImagePullPolicy.IF_NOT_PRESENT))
 
     async def _run(self, prefetch: _Prefetch, replacement: TaskDesired) -> None:
-        delay_s = RETRY_FIRST_S
         for failures in count(1):
             try:
                 declared_paths = await self._fetch(replacement)
@@ -121,13 +122,10 @@ class ImagePrefetcher:
             else:
                 prefetch.status = replace(prefetch.status, declared_paths=declared_paths[:PATHS_MAX])
                 return self._set_status(prefetch, "", done=True)
-            await self._clock.sleep(delay_s)
-            delay_s = min(2 * delay_s, RETRY_MAX_S)
+            await self._clock.sleep(compute_backoff(failures, RETRY_FIRST_S, RETRY_MAX_S))
 
     async def _fetch(self, replacement: TaskDesired) -> tuple[str, ...]:
         """Fetch an image, and return its `VOLUME` paths."""
-        from cloudless.adapters.docker.executor import DockerExecutor  # a node without Docker does not load it
-
         request = StartRequest(
             task_id=replacement.id + _ID_SUFFIX,
             attempt=1,

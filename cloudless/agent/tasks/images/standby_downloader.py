@@ -15,6 +15,7 @@ from loguru import logger
 
 from cloudless.agent.state.registry_logins import RegistryLogins
 from cloudless.agent.tasks.images.prefetcher import RETRY_FIRST_S, TEMPORARY_FAILURES_MAX
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import ExecutorKind, ImagePullPolicy, NodeCondition, TaskSpec
 from cloudless.core.model.storage.standby_download import STANDBY_DOWNLOAD_FAILED, StandbyDownload
 from cloudless.errors import CloudlessError, PermanentError, TemporaryError
@@ -60,7 +61,7 @@ class StandbyDownloader:
         return tuple(self._failures.values())[:1]
 
     async def _run(self, download: StandbyDownload) -> None:
-        next_fetch, failures, retry_s = download, 0, RETRY_FIRST_S
+        next_fetch, failures = download, 0
         while True:
             try:
                 await self._fetch(next_fetch)
@@ -68,11 +69,10 @@ class StandbyDownloader:
                 failures += 1
                 if isinstance(error, PermanentError) or failures >= TEMPORARY_FAILURES_MAX:
                     self._report_failure(download, error)
-                await self._clock.sleep(retry_s)
-                retry_s = min(2 * retry_s, CHECK_PERIOD_S)
+                await self._clock.sleep(compute_backoff(failures, RETRY_FIRST_S, CHECK_PERIOD_S))
                 continue
             self._clear_failure(download)
-            failures, retry_s = 0, RETRY_FIRST_S
+            failures = 0
             if download.image_pull_policy is ImagePullPolicy.ALWAYS:
                 next_fetch = replace(download, image_pull_policy=ImagePullPolicy.IF_NOT_PRESENT)
             await self._clock.sleep(CHECK_PERIOD_S)
