@@ -6,11 +6,10 @@ import asyncio
 import json
 import os
 import socket
-from collections.abc import Callable
-from contextlib import closing
+from collections.abc import AsyncIterator, Callable
 
 from cloudless.adapters.caddy.proxy_directory import ProxyDirectory
-from cloudless.adapters.host.http_client import HttpConnection
+from cloudless.adapters.host.http_client.single_request import open_request, read_body
 from cloudless.core.network.proxy.caddy_config_snippets import ADMIN_SOCKET, Json
 from cloudless.core.network.proxy.config import NOTE_ID
 from cloudless.core.network.proxy.in_flight_requests import exclude_streams
@@ -58,12 +57,15 @@ async def _request(
     body: bytes = b"",
     on_sent: Callable[[], None] = lambda: None,
 ) -> bytes:
+    async def send_body() -> AsyncIterator[bytes]:
+        yield body
+        on_sent()  # The kernel has accepted the whole request.
+
+    headers = {"Host": "127.0.0.1", **({"Content-Length": str(len(body))} if body else {})}
     try:
-        async with asyncio.timeout(timeout_s):
-            with closing(HttpConnection(*await asyncio.open_unix_connection(sock=_connect(home)))) as connection:
-                await connection.send_fully(method, path, {"Host": "127.0.0.1"}, body)
-                on_sent()
-                status, content = await connection.read_response()
+        request = open_request({"sock": _connect(home)}, method, path, headers, send_body() if body else None)
+        async with asyncio.timeout(timeout_s), request as response:
+            status, content = response.status, await read_body(response)
     except ValueError as error:
         raise HostNotReady(f"Caddy rejected {method} {path}: {error}") from error
     except OSError as error:

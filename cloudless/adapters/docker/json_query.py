@@ -6,13 +6,11 @@ query, and would need a thread.
 
 from __future__ import annotations
 
-import asyncio
 import json
-from contextlib import closing
 from typing import Any
 
 from cloudless.adapters.docker.engine_errors import EngineApiError, EngineUnavailableError
-from cloudless.adapters.host.http_client import HttpConnection, InvalidResponseError
+from cloudless.adapters.host.http_client.single_request import InvalidResponseError, open_request, read_body
 
 
 async def query_json(host: str, target: str) -> Any:
@@ -36,9 +34,8 @@ async def query_json(host: str, target: str) -> Any:
 
 async def send_get(host: str, target: str) -> tuple[int, bytes]:
     """Return the status and the body of the response. Raises OSError or ValueError."""
-    with closing(HttpConnection(*await asyncio.open_unix_connection(host.removeprefix("unix://")))) as connection:
-        connection.send("GET", target, {"Host": "docker"})
-        return await connection.read_response()
+    async with open_request({"path": host.removeprefix("unix://")}, "GET", target, {"Host": "docker"}) as response:
+        return response.status, await read_body(response)
 
 
 def read_error_message(body: bytes) -> str:

@@ -12,10 +12,9 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from contextlib import closing
 from urllib.parse import urlsplit
 
-from cloudless.adapters.host.http_client import HttpConnection
+from cloudless.adapters.host.http_client.single_request import open_request
 from cloudless.etcd.flags import TlsFiles
 
 
@@ -25,10 +24,9 @@ async def is_responsive(url: str, tls: TlsFiles | None, timeout_s: float) -> boo
     headers = {"Host": parts.netloc, "Content-Type": "application/json"}
     try:
         async with asyncio.timeout(timeout_s):
-            streams = await asyncio.open_connection(parts.hostname, parts.port, ssl=_ssl_context(tls))
-            with closing(HttpConnection(*streams)) as connection:
-                connection.send("POST", "/v3/maintenance/status", headers, b"{}")
-                return await connection.read_status() == 200
+            endpoint = {"host": parts.hostname, "port": parts.port, "ssl": _ssl_context(tls)}
+            async with open_request(endpoint, "POST", "/v3/maintenance/status", headers, b"{}") as response:
+                return response.status == 200
     except (OSError, ValueError):
         return False
 

@@ -1,14 +1,11 @@
-"""A minimal HTTP client for health checks against the tasks of a dev cluster. Each GET request uses its own connection
-and deadline.
-"""
+"""GET requests for health checks and metrics. Each request has its own connection and deadline."""
 
 from __future__ import annotations
 
 import asyncio
 import ssl
-from contextlib import closing
 
-from cloudless.adapters.host.http_client import HttpConnection
+from cloudless.adapters.host.http_client.single_request import open_request, read_body
 from cloudless.core.identity.identity_uri import ANY_COORDINATOR
 
 
@@ -24,12 +21,9 @@ async def get(
 
     Raises OSError, TimeoutError, or ValueError if the response is not HTTP.
     """
-    async with asyncio.timeout(timeout_s):
-        streams = await asyncio.open_connection(host, port, ssl=tls, server_hostname=server_name if tls else None)
-        with closing(HttpConnection(*streams)) as connection:
-            connection.send("GET", path, {"Host": f"{host}:{port}"})
-            status, body = await connection.read_response()
-    return status, body.decode(errors="replace")
+    endpoint = {"host": host, "port": port, "ssl": tls, "server_hostname": server_name if tls else None}
+    async with asyncio.timeout(timeout_s), open_request(endpoint, "GET", path, {"Host": f"{host}:{port}"}) as response:
+        return response.status, (await read_body(response)).decode(errors="replace")
 
 
 async def read_metric(host: str, port: int, name: str, tls: ssl.SSLContext | None = None) -> float | None:

@@ -6,12 +6,11 @@ inside the container's file system.
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import json
 import posixpath
 from collections.abc import AsyncIterator
-from contextlib import aclosing, asynccontextmanager
+from contextlib import asynccontextmanager
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
@@ -33,8 +32,8 @@ class PathStatus(NamedTuple):
 
 async def stat_path(engine: Engine, container: str, path: str, *, follow_symlink: bool) -> PathStatus:
     try:
-        async with open_exchange(engine, "HEAD", f"/containers/{container}/archive", path=path) as exchange:
-            headers = await exchange.read_head(has_body=False)
+        async with open_exchange(engine, "HEAD", f"/containers/{container}/archive", path=path) as response:
+            headers = response.headers
     except EngineApiError as refused:
         if refused.status == 404:
             return PathStatus(path)
@@ -59,10 +58,8 @@ async def is_in_tmpfs(engine: Engine, container: str, path: str) -> bool:
 @asynccontextmanager
 async def read_archive(engine: Engine, container: str, path: str) -> AsyncIterator[AsyncIterator[bytes]]:
     """Open a tar archive of a file or directory. The archive's first entry is `path` itself."""
-    async with open_exchange(engine, "GET", f"/containers/{container}/archive", path=path) as exchange:
-        await exchange.read_head()
-        async with aclosing(exchange.read_body()) as chunks:
-            yield chunks
+    async with open_exchange(engine, "GET", f"/containers/{container}/archive", path=path) as response:
+        yield response.chunks
 
 
 async def extract_archive(
@@ -70,15 +67,5 @@ async def extract_archive(
 ) -> None:
     """Extract a tar archive into an existing directory. A file never replaces a directory, or the other way around."""
     params = {"path": directory, "noOverwriteDirNonDir": "true", "copyUIDGID": str(as_container_user).lower()}
-    async with open_exchange(engine, "PUT", f"/containers/{container}/archive", **params) as exchange:
-        # The engine can reject the archive before it has read all of it.
-        sending, response = asyncio.create_task(exchange.send_body(chunks)), asyncio.create_task(exchange.read_head())
-        try:
-            await asyncio.wait((sending, response), return_when=asyncio.FIRST_COMPLETED)
-            if sending.done():
-                sending.result()
-            await response
-        finally:
-            sending.cancel()
-            response.cancel()
-            await asyncio.gather(sending, response, return_exceptions=True)
+    async with open_exchange(engine, "PUT", f"/containers/{container}/archive", chunks, **params):
+        pass

@@ -7,82 +7,81 @@ an archive, so the connection must be easy to abort.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping
-from contextlib import aclosing, asynccontextmanager, suppress
+from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Callable, Mapping
+from contextlib import aclosing, asynccontextmanager
+from typing import NamedTuple
 from urllib.parse import urlencode
 
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_errors import EngineApiError, EngineUnavailableError
 from cloudless.adapters.docker.json_query import read_error_message
-from cloudless.adapters.host.http_client import HttpConnection, InvalidResponseError
+from cloudless.adapters.host.http_client.single_request import InvalidResponseError, open_request, read_body
 from cloudless.errors import Conflict
 
+_CHUNK_BYTES = 64 * 1024
 STALL_TIMEOUT_S = 60.0
 """A transfer without progress is aborted after this time, because Docker cannot stop a locked container."""
 
 
-class HttpExchange:
-    """One request and its response. Use `open_exchange` to create it."""
+class EngineResponse(NamedTuple):
+    headers: Mapping[str, str]
+    chunks: AsyncIterator[bytes]
 
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._connection = HttpConnection(reader, writer)
-        self._stall_timer: asyncio.TimerHandle | None = None
-        self.has_stalled = False
 
-    def send_head(self, method: str, target: str) -> None:
-        body = {"Content-Type": "application/x-tar", "Transfer-Encoding": "chunked"} if method == "PUT" else {}
-        self._connection.send(method, target, {"Host": "docker", "Connection": "keep-alive", **body})
-        self._record_progress()
+class _StallTimer:
+    """Aborts a connection after `STALL_TIMEOUT_S` without progress, even while no task is reading from it."""
 
-    async def send_body(self, chunks: AsyncIterator[bytes]) -> None:
-        """Send the request body. If the engine stops reading, its response contains the reason."""
-        with suppress(ConnectionError):
-            async for chunk in chunks:
-                if chunk:
-                    await self._connection.send_chunk(chunk)
-                    self._record_progress()
-            await self._connection.send_chunk(b"")
+    def __init__(self) -> None:
+        self._abort: Callable[[], None] = lambda: None
+        self._timer: asyncio.TimerHandle | None = None
+        self.has_expired = False
 
-    async def read_head(self, *, has_body: bool = True) -> Mapping[str, str]:
-        """Return the response headers, with lowercase names. Raises EngineApiError for an error response."""
-        status, headers = await self._connection.read_status(), await self._connection.read_headers()
-        if status == 200:
-            return headers
-        body = b"".join([chunk async for chunk in self.read_body()]) if has_body else b""
-        raise EngineApiError(status, read_error_message(body).strip() or f"Docker responded with status {status}")
+    def start(self, abort: Callable[[], None]) -> None:
+        self._abort = abort
+        self._restart()
 
-    async def read_body(self) -> AsyncGenerator[bytes, None]:
-        """Yield the response body. Raises EOFError if the connection is closed before its end."""
-        async with aclosing(self._connection.read_body()) as chunks:
-            async for data in chunks:
-                self._record_progress()
-                yield data
+    def stop(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
 
-    def close(self) -> None:
-        if self._stall_timer is not None:
-            self._stall_timer.cancel()
-        self._connection.close()
+    async def watch(self, chunks: AsyncIterable[bytes]) -> AsyncGenerator[bytes, None]:
+        async for chunk in chunks:
+            if chunk:
+                self._restart()
+                yield chunk
 
-    def _record_progress(self) -> None:
-        if self._stall_timer is not None:
-            self._stall_timer.cancel()
-        self._stall_timer = asyncio.get_running_loop().call_later(STALL_TIMEOUT_S, self._abort_stalled)
+    def _restart(self) -> None:
+        self.stop()
+        self._timer = asyncio.get_running_loop().call_later(STALL_TIMEOUT_S, self._expire)
 
-    def _abort_stalled(self) -> None:
-        self.has_stalled = True
-        self.close()
+    def _expire(self) -> None:
+        self.has_expired = True
+        self._abort()
 
 
 @asynccontextmanager
-async def open_exchange(engine: Engine, method: str, resource: str, **params: str) -> AsyncIterator[HttpExchange]:
-    """Send the head of a request. Raises EngineUnavailableError, or Conflict if the transfer stalls."""
-    exchange = None
+async def open_exchange(
+    engine: Engine, method: str, resource: str, archive: AsyncIterator[bytes] | None = None, **params: str
+) -> AsyncIterator[EngineResponse]:
+    """Send a request, and yield its successful response. The engine can respond before it has read all of `archive`.
+
+    Raises EngineApiError, EngineUnavailableError, or Conflict if the transfer stalls.
+    """
+    timer = _StallTimer()
+    endpoint, target = {"path": engine.host.removeprefix("unix://")}, f"{resource}?{urlencode(params)}"
+    headers = {"Host": "docker", "Connection": "keep-alive"}
+    if archive is not None:
+        headers["Content-Type"] = "application/x-tar"
+        archive = timer.watch(archive)
     try:
-        exchange = HttpExchange(*await asyncio.open_unix_connection(engine.host.removeprefix("unix://")))
-        exchange.send_head(method, f"{resource}?{urlencode(params)}")
-        yield exchange
+        async with open_request(endpoint, method, target, headers, archive, timer.start) as response:
+            if (status := response.status) != 200:
+                message = read_error_message(await read_body(response)).strip()
+                raise EngineApiError(status, message or f"Docker responded with status {status}")
+            async with aclosing(timer.watch(response.content.iter_chunked(_CHUNK_BYTES))) as chunks:
+                yield EngineResponse(response.headers, chunks)
     except (OSError, EOFError, InvalidResponseError) as error:
-        if exchange is not None and exchange.has_stalled:
+        if timer.has_expired:
             raise Conflict(
                 f"the copy was aborted because no data was transferred for {STALL_TIMEOUT_S:g} s",
                 hint="if you use a pipe, copy to or from a local file instead",
@@ -90,5 +89,4 @@ async def open_exchange(engine: Engine, method: str, resource: str, **params: st
         engine.request_probe()
         raise EngineUnavailableError(f"the connection to the Docker engine at {engine.host} was lost") from error
     finally:
-        if exchange is not None:
-            exchange.close()
+        timer.stop()
