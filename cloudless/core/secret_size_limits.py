@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from cloudless.core import feature_gates
 from cloudless.core.keys import Kind
 
 
@@ -21,6 +22,6 @@ class Limits:
 
 
 LIMITS = {
-    Kind.SECRET: Limits("0.2", 64 * 1024, 512 * 1024),
-    Kind.CONFIG: Limits("0.3", 256 * 1024, 768 * 1024),
+    Kind.SECRET: Limits(feature_gates.SECRETS, 64 * 1024, 512 * 1024),
+    Kind.CONFIG: Limits(feature_gates.CONFIGS, 256 * 1024, 768 * 1024),
 }

@@ -70,8 +70,7 @@ def list_deferred_imports(tree: ast.AST) -> set[str]:
 
 def test_the_core_imports_no_project_module_inside_a_function() -> None:
     found = {(name_of(path), module) for path in CORE for module in list_deferred_imports(parsed(path))}
-    # `compose ps` imports this module, and must not load the model (tests/unit/cli/test_loaded_modules.py).
-    assert found == {("cloudless/core/compose/compose_terms.py", "cloudless.core.manifest.declarations")}
+    assert not found
 
 
 @pytest.mark.parametrize("statement", ["import cloudless.errors", "from cloudless import errors", "from . import keys"])

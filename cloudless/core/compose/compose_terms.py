@@ -7,10 +7,12 @@ A message that Compose users can see must therefore mark its fields in this way,
 
 from __future__ import annotations
 
-import functools
 import re
 from collections.abc import Iterable, Mapping
 
+from cloudless.core.manifest.declarations import SECTIONS
+
+_FIELD_PATHS = [field.path.split(".") for fields in SECTIONS.values() for field in fields]
 _KEYS = {
     **{key: key for key in "image ports volumes secrets networks hostname tmpfs devices sysctls dns".split()},
     "after": "depends_on",
@@ -114,11 +116,4 @@ def _replace_field(match: re.Match[str]) -> str:
 
 
 def _is_field(parts: list[str]) -> bool:
-    return any(path[: len(parts)] == parts[: len(path)] for path in _list_field_paths())
-
-
-@functools.cache
-def _list_field_paths() -> list[list[str]]:
-    from cloudless.core.manifest.declarations import SECTIONS  # `compose ps` must not load the model
-
-    return [field.path.split(".") for fields in SECTIONS.values() for field in fields]
+    return any(path[: len(parts)] == parts[: len(path)] for path in _FIELD_PATHS)
