@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import functools
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, Protocol
@@ -154,19 +153,6 @@ class _Reflection(reflection.aio.ReflectionServicer):
                 yield response
 
 
-class _LazyService(grpc.GenericRpcHandler):
-    """Builds the method handlers of a service when its first call arrives."""
-
-    def __init__(self, full_name: str, build: Callable[[], Any]) -> None:
-        self._prefix = f"/{full_name}/"
-        self._build = functools.cache(build)
-
-    def service(self, handler_call_details: Any) -> Any:
-        if not handler_call_details.method.startswith(self._prefix):
-            return None
-        return self._build().service(handler_call_details)
-
-
 class GrpcServer:
     """A gRPC server that serves several services on one address.
 
@@ -211,13 +197,6 @@ class GrpcServer:
         """
         self._server.add_generic_rpc_handlers((self._build_service(descriptor, resolve),))
         self._names.append(descriptor.full_name)
-
-    def add_lazy(self, full_name: str, load: Callable[[], tuple[Any, Resolve]]) -> None:
-        """Register a service without importing its messages. On the first call, `load` returns the arguments of `add`.
-
-        The reflection service does not list such a service.
-        """
-        self._server.add_generic_rpc_handlers((_LazyService(full_name, lambda: self._build_service(*load())),))
 
     def _build_service(self, descriptor: Any, resolve: Resolve) -> Any:
         handlers = {
