@@ -8,9 +8,11 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.lazy_commands import LazyGroup
+from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.unsupported_options import no_names
+from cloudless.cli.options.write_options import request_id_option
 
 if TYPE_CHECKING:
     from cloudless.rpc.v1.identity_pb2 import Authority
@@ -49,7 +51,7 @@ def status() -> None:
     metavar="DURATION",
     help="Lifetime of the certificates that the new CAs issue. Default: unchanged.",
 )
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 def rotate(purposes: tuple[str, ...], hurry: bool, leaf_lifetime: int | None, yes: bool) -> None:
     """Rotate the certificate authorities without downtime.
 
@@ -93,7 +95,7 @@ def key() -> None:
 @ca.command("rotate-key", cls=Command)
 @click.option("--no-wait", is_flag=True, help="Return immediately. The rotation continues in the background.")
 @click.option("--wait-timeout", default=180.0, show_default=True, metavar="SECONDS", help="Maximum time to wait.")
-@click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
+@request_id_option
 @no_names
 def rotate_key(no_wait: bool, wait_timeout: float, request_id: str) -> None:
     """Rotate the cluster key without downtime.

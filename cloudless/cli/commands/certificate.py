@@ -13,6 +13,7 @@ from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import CERTIFICATE
 from cloudless.cli.options.secret_input import read_value
 from cloudless.cli.options.unsupported_options import no_names
+from cloudless.cli.options.write_options import if_revision_option, request_id_option
 
 FILE_BYTES_MAX = 1024 * 1024
 
@@ -54,10 +55,8 @@ def list_() -> None:
     metavar="FILE|-",
     help="File that contains the password of an encrypted key. Default: prompt for the password.",
 )
-@click.option(
-    "--if-revision", default=0, metavar="N", help="Apply the change only if the certificate is still at revision N."
-)
-@click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
+@if_revision_option("certificate")
+@request_id_option
 def set_(name: str, files: tuple[str, ...], password_file: str | None, if_revision: int, request_id: str) -> None:
     """Store or replace custom certificate NAME.
 

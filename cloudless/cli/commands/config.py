@@ -15,6 +15,7 @@ from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import CONFIG
 from cloudless.cli.options.secret_input import read_value
 from cloudless.cli.options.unsupported_options import no_names
+from cloudless.cli.options.write_options import request_id_option
 
 
 @click.group(cls=LazyGroup, aliases={"create": "set"})
@@ -39,7 +40,7 @@ def config() -> None:
     metavar="N",
     help="Apply the change only if the configuration file is still at revision N.",
 )
-@click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
+@request_id_option
 def set_(name: str, file: str, no_rollout: bool, if_revision: int, request_id: str) -> None:
     """Create or update configuration file NAME. Workloads that use it get the new content through a rollout."""
     from cloudless.cli.output.formats import show_done

@@ -9,6 +9,7 @@ import click
 from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NAMESPACE
+from cloudless.cli.options.write_options import if_revision_option, request_id_option
 
 
 @click.group(cls=LazyGroup)
@@ -48,10 +49,8 @@ def list_() -> None:
     metavar="N",
     help="Maximum workload priority (0 to 1000) for users who are restricted to this namespace. Default: 0",
 )
-@click.option(
-    "--if-revision", default=0, metavar="N", help="Apply the change only if the settings are still at revision N."
-)
-@click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
+@if_revision_option("settings")
+@request_id_option
 def set_(name: str, privileged: bool | None, priority_max: int | None, if_revision: int, request_id: str) -> None:
     """Change the settings of namespace NAME. The namespace does not need to contain workloads yet."""
     from cloudless.cli.output.formats import show_done

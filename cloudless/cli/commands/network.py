@@ -12,6 +12,7 @@ from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.selectors import parse_selector
 from cloudless.cli.options.unsupported_options import cluster_wide, no_names
+from cloudless.cli.options.write_options import if_revision_option, request_id_option
 
 if TYPE_CHECKING:
     from cloudless.client.operations.network import NetworkChanges
@@ -80,10 +81,8 @@ def get() -> None:
     "system roots.",
 )
 @click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation before changing the service addresses.")
-@click.option(
-    "--if-revision", default=0, metavar="N", help="Apply the change only if the settings are still at revision N."
-)
-@click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
+@if_revision_option("settings")
+@request_id_option
 @cluster_wide
 @no_names
 def set_(yes: bool, if_revision: int, request_id: str, **params: Any) -> None:

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
 from cloudless.cli.lazy_commands import LazyGroup
-from cloudless.cli.options.dry_run import dry_run_option, validate_dry_run
+from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NODE
 from cloudless.cli.options.unsupported_options import cluster_wide
 from cloudless.cli.options.waiting import wait_timeout_option
+from cloudless.cli.options.write_options import dry_run_option, if_revision_option, request_id_option, validate_dry_run
 
 if TYPE_CHECKING:
     from cloudless.cli.interaction.batch_errors import Attempt
@@ -213,18 +214,10 @@ def _show_details(node: Node) -> None:
     )
 
 
-def _write_options(command: Any) -> Any:
-    command = click.option(
-        "--if-revision", default=0, metavar="N", help="Apply the change only if the node is still at revision N."
-    )(command)
-    return click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")(
-        command
-    )
-
-
 @node.command("cordon", cls=Command)
 @click.argument("node_ids", type=NODE, nargs=-1, required=True)
-@_write_options
+@request_id_option
+@if_revision_option("node")
 @cluster_wide
 def cordon(node_ids: tuple[str, ...], if_revision: int, request_id: str) -> None:
     """Mark NODE_IDS as unschedulable. The nodes get no new tasks, but their existing tasks keep running."""
@@ -235,7 +228,8 @@ def cordon(node_ids: tuple[str, ...], if_revision: int, request_id: str) -> None
 
 @node.command("uncordon", cls=Command)
 @click.argument("node_ids", type=NODE, nargs=-1, required=True)
-@_write_options
+@request_id_option
+@if_revision_option("node")
 @cluster_wide
 def uncordon(node_ids: tuple[str, ...], if_revision: int, request_id: str) -> None:
     """Mark NODE_IDS as schedulable again. This also cancels a drain."""
@@ -258,7 +252,8 @@ def uncordon(node_ids: tuple[str, ...], if_revision: int, request_id: str) -> No
 @click.option(
     "--yes", "-y", is_flag=True, help="Do not ask for confirmation, even if moved tasks will lose their data."
 )
-@_write_options
+@request_id_option
+@if_revision_option("node")
 @cluster_wide
 def drain(
     node_ids: tuple[str, ...],
@@ -322,8 +317,9 @@ def _parse_deadline(text: str) -> float:
 
 @node.command("remove", cls=Command)
 @click.argument("node_ids", type=NODE, nargs=-1, required=True)
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
-@_write_options
+@yes_option
+@request_id_option
+@if_revision_option("node")
 @cluster_wide
 @dry_run_option
 def remove(node_ids: tuple[str, ...], yes: bool, if_revision: int, request_id: str, dry_run: bool) -> None:
@@ -361,7 +357,8 @@ def remove(node_ids: tuple[str, ...], yes: bool, if_revision: int, request_id: s
 @node.command("label", cls=Command)
 @click.argument("node_id", type=NODE)
 @click.argument("changes", nargs=-1, required=True, metavar="KEY=VALUE|KEY-…")
-@_write_options
+@request_id_option
+@if_revision_option("node")
 def label(node_id: str, changes: tuple[str, ...], if_revision: int, request_id: str) -> None:
     """Set (KEY=VALUE) or remove (KEY-) labels of NODE_ID."""
     from cloudless.cli.options.selectors import parse_label_changes
@@ -376,7 +373,8 @@ def label(node_id: str, changes: tuple[str, ...], if_revision: int, request_id: 
 @node.command("taint", cls=Command)
 @click.argument("node_id", type=NODE)
 @click.argument("changes", nargs=-1, required=True, metavar="KEY=VALUE:EFFECT|KEY:EFFECT-|KEY-…")
-@_write_options
+@request_id_option
+@if_revision_option("node")
 @cluster_wide
 def taint(node_id: str, changes: tuple[str, ...], if_revision: int, request_id: str) -> None:
     """Add or remove taints on NODE_ID.

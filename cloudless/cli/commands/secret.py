@@ -9,6 +9,7 @@ from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import SECRET
 from cloudless.cli.options.secret_input import read_value
+from cloudless.cli.options.write_options import if_revision_option, request_id_option
 
 
 @click.group(cls=LazyGroup, aliases={"create": "set"})
@@ -31,10 +32,8 @@ def secret() -> None:
     help="Do not restart the workloads that use the secret. To apply the new value later, run `cloudless "
     "workload restart NAME --new-values`.",
 )
-@click.option(
-    "--if-revision", default=0, metavar="N", help="Apply the change only if the secret is still at revision N."
-)
-@click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
+@if_revision_option("secret")
+@request_id_option
 def set_(name: str, file: str | None, no_rollout: bool, if_revision: int, request_id: str) -> None:
     """Create or update secret NAME. Workloads that use the secret receive the new value through a rollout."""
     from cloudless.cli.output.formats import show_done

@@ -13,6 +13,7 @@ from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.logs import build_request, log_options
 from cloudless.cli.options.name_completion import NODE, TASK, WORKLOAD
 from cloudless.cli.options.unsupported_options import text_only
+from cloudless.cli.options.write_options import request_id_option
 
 if TYPE_CHECKING:
     from cloudless.client.transport.sync_client import Client
@@ -175,9 +176,6 @@ def logs(task_id: str, **log_params: Any) -> None:
 
 
 def _action_options(command: Callable[..., None]) -> Callable[..., None]:
-    request_id = click.option(
-        "--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent."
-    )
     wait = click.option("--wait/--no-wait", default=True, help="Wait until the operation is complete. Default: wait.")
     limit = click.option(
         "--wait-timeout",
@@ -186,7 +184,7 @@ def _action_options(command: Callable[..., None]) -> Callable[..., None]:
         metavar="SECONDS",
         help="Maximum time to wait for each task.",
     )
-    return request_id(wait(limit(command)))
+    return request_id_option(wait(limit(command)))
 
 
 @task.command("restart", cls=Command)

@@ -15,6 +15,7 @@ from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NAMESPACE, TOKEN
 from cloudless.cli.options.unsupported_options import cluster_wide, ignores_namespace
+from cloudless.cli.options.write_options import request_id_option
 
 if TYPE_CHECKING:
     from cloudless.client.transport.sync_client import Client
@@ -66,7 +67,7 @@ def token() -> None:
     help="Restrict a viewer or operator to this namespace.",
 )
 @click.option("--description", default="", metavar="TEXT", help="Description to show in `token list`.")
-@click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
+@request_id_option
 def create(
     role: str,
     ttl: int,

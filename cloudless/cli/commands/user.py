@@ -7,6 +7,7 @@ import click
 from cloudless.cli.commands.console.grant import grant
 from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options import confirmation
+from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.durations import Duration, format_duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NAMESPACE
@@ -88,7 +89,7 @@ user.add_command(grant)
 @click.argument("names", nargs=-1, required=True)
 @click.option("--reason", default="", metavar="TEXT", help="Reason, which the removed user can see.")
 @click.option("--dry-run", is_flag=True, help="Show what would be revoked without revoking it.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 @cluster_wide
 def remove(names: tuple[str, ...], reason: str, dry_run: bool, yes: bool) -> None:
     """Revoke the access and the open invitations of users immediately.

@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 from contextlib import nullcontext, suppress
 from pathlib import Path
-from typing import Any
 
 import click
 
@@ -13,27 +12,18 @@ from cloudless.cli.commands import volume_protection, volume_undo
 from cloudless.cli.commands.protect.cleanup import cleanup
 from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options import confirmation
-from cloudless.cli.options.confirmation import accepts_yes
-from cloudless.cli.options.dry_run import dry_run_option, validate_dry_run
+from cloudless.cli.options.confirmation import accepts_yes, yes_option
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NODE, VOLUME
 from cloudless.cli.options.volume_names import resolve_if_attended, resolve_volume, resolve_with_prompt
+from cloudless.cli.options.write_options import dry_run_option, if_revision_option, request_id_option, validate_dry_run
 from cloudless.errors import Denied, InvalidSpec, NotFound
 
 
 @click.group(cls=LazyGroup)
 def volume() -> None:
     """Manage persistent volumes. A persistent volume keeps its data when tasks are replaced."""
-
-
-def _write_options(command: Any) -> Any:
-    command = click.option(
-        "--if-revision", default=0, metavar="N", help="Apply the change only if the volume is still at revision N."
-    )(command)
-    return click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")(
-        command
-    )
 
 
 @volume.command("list", cls=Command)
@@ -119,7 +109,7 @@ volume.add_command(volume_undo.revert)
     help="Node to create the volume on. Default: the node with the namespace's other volumes, if any; "
     "otherwise, a node with Docker and enough free space.",
 )
-@click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
+@request_id_option
 def import_(name: str, source: str, node_id: str, request_id: str) -> None:
     """Create volume NAME from an archive or a directory, preserving file ownership and permissions.
 
@@ -193,7 +183,8 @@ def export(name: str, destination: str, volume_id: str, freeze_timeout: float, y
 @click.option(
     "--wait-timeout", default=3600.0, show_default=True, metavar="SECONDS", help="Maximum time to wait with --wait."
 )
-@_write_options
+@request_id_option
+@if_revision_option("volume")
 @dry_run_option
 def move(
     name: str,
@@ -265,8 +256,9 @@ def move(
     metavar="ID",
     help="ID of the volume copy to restore the data from.",
 )
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
-@_write_options
+@yes_option
+@request_id_option
+@if_revision_option("volume")
 def adopt(name: str, node_id: str, volume_id: str, yes: bool, if_revision: int, request_id: str) -> None:
     """Replace the data of volume NAME with one of its stored copies.
 
@@ -309,8 +301,9 @@ def adopt(name: str, node_id: str, volume_id: str, yes: bool, if_revision: int, 
 
 @volume.command("release", cls=Command)
 @click.argument("name", type=VOLUME)
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
-@_write_options
+@yes_option
+@request_id_option
+@if_revision_option("volume")
 def release(name: str, yes: bool, if_revision: int, request_id: str) -> None:
     """Detach volume NAME from a node that is permanently lost. The next task starts with an empty volume.
 
@@ -367,8 +360,9 @@ def release(name: str, yes: bool, if_revision: int, request_id: str) -> None:
     help="Delete the data immediately and permanently. You can also use this option to purge a volume that "
     "you deleted earlier.",
 )
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
-@_write_options
+@yes_option
+@request_id_option
+@if_revision_option("volume")
 @dry_run_option
 def delete(
     names: tuple[str, ...],
@@ -446,7 +440,7 @@ def delete(
 )
 @click.option("--node", "node_id", type=NODE, default="", metavar="NODE", help="Node to restore the volume on.")
 @click.option("--id", "volume_id", default="", metavar="ID", help="Restore the deleted volume with this ID.")
-@click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
+@request_id_option
 @accepts_yes
 def undelete(name: str, new_name: str, node_id: str, volume_id: str, request_id: str) -> None:
     """Restore the deleted volume NAME and its data. This is possible for 24 hours after the deletion.

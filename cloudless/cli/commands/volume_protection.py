@@ -6,16 +6,13 @@ from typing import Any
 
 import click
 
-from cloudless.cli.options.confirmation import accepts_yes
+from cloudless.cli.options.confirmation import accepts_yes, yes_option
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import VOLUME
-from cloudless.cli.options.volume_backups import request_id_option, wait_options
+from cloudless.cli.options.volume_backups import wait_options
 from cloudless.cli.options.volume_names import resolve_if_attended
-
-_if_revision_option = click.option(
-    "--if-revision", default=0, metavar="N", help="Apply the change only if the volume is still at revision N."
-)
+from cloudless.cli.options.write_options import if_revision_option, request_id_option
 
 
 @click.command(cls=Command)
@@ -44,7 +41,7 @@ _if_revision_option = click.option(
 )
 @click.option("--dry-run", is_flag=True, help="Show the downtime and the worst-case loss without changing anything.")
 @wait_options
-@_if_revision_option
+@if_revision_option("volume")
 @request_id_option
 @accepts_yes
 def protect(
@@ -86,8 +83,8 @@ def protect(
 
 @click.command(cls=Command)
 @click.argument("name", type=VOLUME)
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
-@_if_revision_option
+@yes_option
+@if_revision_option("volume")
 @request_id_option
 def unprotect(name: str, yes: bool, **write: Any) -> None:
     """Stop replicating volume NAME, and delete its standby and its snapshots.
@@ -122,7 +119,7 @@ def unprotect(name: str, yes: bool, **write: Any) -> None:
     help="Do not ask for confirmation. If no fence stops the old tasks, this also confirms that their host is off.",
 )
 @wait_options
-@_if_revision_option
+@if_revision_option("volume")
 @request_id_option
 def failover(name: str, yes: bool, wait: bool, wait_timeout: float, **write: Any) -> None:
     """Promote the standby of volume NAME after its node has failed.
@@ -148,7 +145,7 @@ def failover(name: str, yes: bool, wait: bool, wait_timeout: float, **write: Any
 
 @click.command(cls=Command)
 @click.argument("name", type=VOLUME)
-@_if_revision_option
+@if_revision_option("volume")
 @request_id_option
 @accepts_yes
 def acknowledge(name: str, **write: Any) -> None:

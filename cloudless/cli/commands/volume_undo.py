@@ -6,10 +6,12 @@ from typing import Any
 
 import click
 
+from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import VOLUME
-from cloudless.cli.options.volume_backups import request_id_option, wait_options
+from cloudless.cli.options.volume_backups import wait_options
 from cloudless.cli.options.volume_names import resolve_if_attended
+from cloudless.cli.options.write_options import if_revision_option, request_id_option
 
 
 @click.command(cls=Command)
@@ -35,11 +37,9 @@ def snapshots(name: str) -> None:
 @click.command(cls=Command)
 @click.argument("name", type=VOLUME)
 @click.argument("snapshot", type=int)
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 @wait_options
-@click.option(
-    "--if-revision", default=0, metavar="N", help="Apply the change only if the volume is still at revision N."
-)
+@if_revision_option("volume")
 @request_id_option
 def revert(name: str, snapshot: int, yes: bool, wait: bool, wait_timeout: float, **write: Any) -> None:
     """Return protected volume NAME to its state before a release.

@@ -13,6 +13,8 @@ import click
 from cloudless.cli.options.global_options import current
 from cloudless.errors import UserError
 
+yes_option = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+
 
 def accepts_yes(command: Any) -> Any:
     """Make a command accept and ignore `--yes`. The option is hidden from the help."""

@@ -13,9 +13,6 @@ import click
 
 _PIPE = re.compile(r"(?<!\|)\|(?!\|)")
 
-request_id_option = click.option(
-    "--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent."
-)
 save_key_option = click.option(
     "--save-key",
     type=click.Path(path_type=Path, dir_okay=False),

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import click
 
+from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import VOLUME
-from cloudless.cli.options.volume_backups import request_id_option, wait_options
+from cloudless.cli.options.volume_backups import wait_options
 from cloudless.cli.options.volume_names import resolve_if_attended
+from cloudless.cli.options.write_options import request_id_option
 
 
 @click.command(cls=Command)
@@ -16,7 +18,7 @@ from cloudless.cli.options.volume_names import resolve_if_attended
 @click.option("--all", "delete_all", is_flag=True, help="Delete all backups, including those of replaced data.")
 @click.option("--damaged", is_flag=True, help="Delete the backups that a check has found to be damaged.")
 @click.option("--target", default="", metavar="NAME", help="Delete only backups in this target.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 @wait_options
 @request_id_option
 def delete(

@@ -7,10 +7,12 @@ from typing import Any
 import click
 
 from cloudless.cli.commands.backup.selection import parse_selection, selection_options
+from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NODE, VOLUME
-from cloudless.cli.options.volume_backups import request_id_option, wait_options
+from cloudless.cli.options.volume_backups import wait_options
 from cloudless.cli.options.volume_names import resolve_if_attended
+from cloudless.cli.options.write_options import plan_only_option, request_id_option
 
 
 @click.command(cls=Command)
@@ -22,8 +24,8 @@ from cloudless.cli.options.volume_names import resolve_if_attended
 @click.option("--again", is_flag=True, help="Restore even if VOLUME was last restored from the same backup.")
 @click.option("--cancel", is_flag=True, help="Cancel a restore in progress, or dismiss a failed restore.")
 @click.option("--undo", is_flag=True, help="Return to the data from before the last restore, and restart the tasks.")
-@click.option("--dry-run", is_flag=True, help="Show the plan without changing anything.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@plan_only_option
+@yes_option
 @wait_options
 @request_id_option
 def restore(

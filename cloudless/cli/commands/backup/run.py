@@ -10,8 +10,9 @@ from cloudless.cli.commands.protect.selection import select_namespace
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import VOLUME
-from cloudless.cli.options.volume_backups import request_id_option, wait_options
+from cloudless.cli.options.volume_backups import wait_options
 from cloudless.cli.options.volume_names import is_attended, resolve_volume
+from cloudless.cli.options.write_options import request_id_option
 from cloudless.errors import BackupError, NotFound, UserError
 
 if TYPE_CHECKING:

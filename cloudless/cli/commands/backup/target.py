@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from cloudless.cli.lazy_commands import LazyGroup
-from cloudless.cli.options.confirmation import accepts_yes, describe_cluster
+from cloudless.cli.options.confirmation import accepts_yes, describe_cluster, yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.target_credentials import read_target_settings, target_options
 from cloudless.cli.options.unsupported_options import ignores_namespace, rejects_namespace
@@ -76,7 +76,7 @@ def list_() -> None:
 @target.command("delete", cls=Command)
 @click.argument("name")
 @click.option("--force", is_flag=True, help="Remove the target even if it contains backups.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 @rejects_namespace(_CLUSTER_WIDE)
 def delete(name: str, force: bool, yes: bool) -> None:
     """Remove target NAME from the cluster. The data in the target is not deleted."""

@@ -10,6 +10,7 @@ from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.unsupported_options import no_names
+from cloudless.cli.options.write_options import if_revision_option, request_id_option
 
 if TYPE_CHECKING:
     from cloudless.rpc.v1.cluster_pb2 import GetAutopilotResponse
@@ -87,10 +88,8 @@ def get() -> None:
 @click.option("--voters-max", type=int, metavar="N", help="Maximum number of voters, up to 7. Default: 7")
 @click.option("--even-voters/--odd-voters", default=None, help="Allow or forbid an even number of voters.")
 @click.option("--defaults", is_flag=True, help="Reset all settings that you do not specify to their defaults.")
-@click.option(
-    "--if-revision", default=0, metavar="N", help="Apply the change only if the settings are still at revision N."
-)
-@click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
+@if_revision_option("settings")
+@request_id_option
 @no_names
 def set_(if_revision: int, request_id: str, defaults: bool, **params: Any) -> None:
     """Change the autopilot settings. Settings that you do not specify keep their current value."""

@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.new_hosts import NewHostArguments, new_host_options
 from cloudless.cli.options.ssh_access import SshAccess, ssh_option_flag
@@ -13,7 +14,7 @@ from cloudless.cli.options.unsupported_options import cluster_wide, no_names, re
 
 
 @click.command("create", cls=Command)
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 @new_host_options
 @click.option(
     "--address",

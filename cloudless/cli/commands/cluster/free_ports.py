@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import click
 
+from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.unsupported_options import cluster_wide, no_names
 
 
 @click.command("free-ports", cls=Command)
 @click.option("--check", "--dry-run", is_flag=True, help="Only test whether all hosts can reach the new ports.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 @click.option(
     "--wait-timeout", default=300.0, show_default=True, metavar="SECONDS", help="Maximum time to wait for the move."
 )

@@ -6,11 +6,12 @@ from typing import TYPE_CHECKING
 
 import click
 
-from cloudless.cli.options.confirmation import describe_cluster
+from cloudless.cli.options.confirmation import describe_cluster, yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import COORDINATOR
 from cloudless.cli.options.unsupported_options import text_only
 from cloudless.cli.options.waiting import wait_timeout_option
+from cloudless.cli.options.write_options import request_id_option
 
 if TYPE_CHECKING:
     from cloudless.client.transport.sync_client import Client
@@ -85,7 +86,7 @@ def _show_variables(node_id: str, status: GetStatusResponse) -> None:
 
 @click.command("leave", cls=Command)
 @click.argument("coordinator_id", type=COORDINATOR)
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 @click.option(
     "--force",
     is_flag=True,
@@ -116,13 +117,13 @@ def leave(coordinator_id: str, yes: bool, force: bool) -> None:
 
 @click.command("remove", cls=Command)
 @click.argument("coordinator_id", type=COORDINATOR)
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 @click.option(
     "--force",
     is_flag=True,
     help="Skip the health check of the remaining coordinators. etcd still performs its own quorum check.",
 )
-@click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
+@request_id_option
 def remove(coordinator_id: str, yes: bool, force: bool, request_id: str) -> None:
     """Remove a coordinator's etcd member from the cluster.
 
@@ -173,7 +174,7 @@ def promote(coordinator_id: str) -> None:
 @click.option("--cancel", is_flag=True, help="Cancel the replacement and keep DEAD_ID as a member.")
 @click.option("--no-wait", is_flag=True, help="Return immediately. The replacement continues in the background.")
 @click.option("--wait-timeout", default=600.0, show_default=True, metavar="SECONDS", help="Maximum time to wait.")
-@click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
+@request_id_option
 def replace(dead_id: str, new_id: str, cancel: bool, no_wait: bool, wait_timeout: float, request_id: str) -> None:
     """Replace the dead coordinator DEAD_ID with NEW_ID.
 
@@ -211,7 +212,7 @@ def replace(dead_id: str, new_id: str, cancel: bool, no_wait: bool, wait_timeout
 @click.option(
     "--raft-address", required=True, metavar="HOST:PORT", help="New address of the coordinator's etcd member."
 )
-@click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
+@request_id_option
 def update_member(coordinator_id: str, raft_address: str, request_id: str) -> None:
     """Change the raft address of COORDINATOR_ID. Run this command before you restart the coordinator at the new
     address.

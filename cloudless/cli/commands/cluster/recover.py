@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.operating_system import require_linux
 from cloudless.cli.options.unsupported_options import cluster_wide, text_only
@@ -38,7 +39,7 @@ if TYPE_CHECKING:
     help="Address of a coordinator to query in addition to the known cluster members.",
 )
 @click.option("--identity-dir", type=click.Path(path_type=Path), envvar="CLOUDLESS_IDENTITY_DIR", show_envvar=True)
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 @click.option(
     "--insist",
     is_flag=True,

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import click
 
+from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.unsupported_options import cluster_wide, no_names
 
 
 @click.command("resume", cls=Command)
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 @cluster_wide
 @no_names
 def resume(yes: bool) -> None:

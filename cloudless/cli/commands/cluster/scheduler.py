@@ -10,6 +10,7 @@ from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.unsupported_options import cluster_wide, no_names
+from cloudless.cli.options.write_options import if_revision_option, request_id_option
 
 if TYPE_CHECKING:
     from cloudless.rpc.v1.cluster_pb2 import GetSchedulerResponse, SetSchedulerResponse
@@ -79,10 +80,8 @@ def get() -> None:
     "rebalanced. Default: 0 (rebalancing is disabled)",
 )
 @click.option("--defaults", is_flag=True, help="Reset all settings that you do not specify to their defaults.")
-@click.option(
-    "--if-revision", default=0, metavar="N", help="Apply the change only if the settings are still at revision N."
-)
-@click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
+@if_revision_option("settings")
+@request_id_option
 @cluster_wide
 @no_names
 def set_(if_revision: int, request_id: str, defaults: bool, **params: Any) -> None:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.options.client_options import Options
+from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.unsupported_options import no_names
 
@@ -38,7 +39,7 @@ EXIT_NOT_ALLOWED = 1
 @click.option(
     "--etcd", "etcd_version", default="", metavar="VERSION", help="Target version of etcd. Default: unchanged."
 )
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 @no_names
 def upgrade(check: bool, finish: bool, version: str, etcd_version: str, yes: bool) -> None:
     """Check whether an upgrade is safe (--check), or finish an upgrade (--finish).

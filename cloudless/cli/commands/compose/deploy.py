@@ -15,9 +15,9 @@ from cloudless.cli.commands.compose.options import (
     services_argument,
     stop_timeout_option,
     wait_option,
-    yes_option,
 )
 from cloudless.cli.commands.compose.secrets_option import secrets_option
+from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import current
 from cloudless.cli.options.help import ExpertOption
 

@@ -16,9 +16,9 @@ from cloudless.cli.commands.compose.options import (
     read_variables,
     same_project_option,
     wait_option,
-    yes_option,
 )
 from cloudless.cli.commands.compose.secrets_option import secrets_option
+from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import current
 
 _NO_INTERSPERSED_ARGS = {"allow_interspersed_args": False}

@@ -88,10 +88,6 @@ def same_project_option(command: Callable[..., Any]) -> Callable[..., Any]:
     return flag(command)
 
 
-def yes_option(command: Callable[..., Any]) -> Callable[..., Any]:
-    return click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")(command)
-
-
 def services_argument(command: Callable[..., Any]) -> Callable[..., Any]:
     return click.argument("services", nargs=-1, metavar="[SERVICE]…")(command)
 

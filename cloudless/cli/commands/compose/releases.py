@@ -13,8 +13,8 @@ from cloudless.cli.commands.compose.options import (
     open_selected_project,
     same_project_option,
     wait_option,
-    yes_option,
 )
+from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import current
 
 if TYPE_CHECKING:

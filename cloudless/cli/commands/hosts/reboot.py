@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import click
 
+from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NODE
 from cloudless.cli.options.ssh_access import SshAccess, ssh_access_options
 from cloudless.cli.options.unsupported_options import cluster_wide
+from cloudless.cli.options.write_options import plan_only_option
 
 
 @click.command("reboot", cls=Command)
 @click.argument("names", type=NODE, nargs=-1, metavar="[NODE]…")
 @click.option("--all", "all_hosts", is_flag=True, help="Reboot all hosts of the cluster.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
-@click.option("--dry-run", is_flag=True, help="Show the plan without changing anything.")
+@yes_option
+@plan_only_option
 @click.option(
     "--wait-timeout", default=900.0, show_default=True, metavar="SECONDS", help="Maximum time to wait for each step."
 )

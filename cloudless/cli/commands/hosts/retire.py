@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import click
 
+from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NODE
 from cloudless.cli.options.ssh_access import SshAccess, ssh_access_options
 from cloudless.cli.options.unsupported_options import cluster_wide
+from cloudless.cli.options.write_options import plan_only_option
 
 
 @click.command("retire", cls=Command)
@@ -18,8 +20,8 @@ from cloudless.cli.options.unsupported_options import cluster_wide
     is_flag=True,
     help="Continue without data that cannot be moved, such as host paths, or the backups and images on a dead host.",
 )
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
-@click.option("--dry-run", is_flag=True, help="Show the plan without changing anything.")
+@yes_option
+@plan_only_option
 @click.option(
     "--wait-timeout", default=3600.0, show_default=True, metavar="SECONDS", help="Maximum time to wait for each step."
 )

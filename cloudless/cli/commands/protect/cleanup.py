@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.commands.protect.selection import select_namespace
-from cloudless.cli.options.confirmation import confirm_plan
+from cloudless.cli.options.confirmation import confirm_plan, yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.unsupported_options import no_names
+from cloudless.cli.options.write_options import plan_only_option
 from cloudless.errors import Conflict
 
 if TYPE_CHECKING:
@@ -21,8 +22,8 @@ if TYPE_CHECKING:
 @click.command(cls=Command)
 @click.argument("project", required=False)
 @click.option("--keep-copies", is_flag=True, help="Only acknowledge the failovers, and delete nothing.")
-@click.option("--dry-run", is_flag=True, help="Show the plan without changing anything.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@plan_only_option
+@yes_option
 @no_names
 def cleanup(project: str | None, keep_copies: bool, dry_run: bool, yes: bool) -> None:
     """Clean up after the failovers of a project.

@@ -8,10 +8,11 @@ from typing import Any
 import click
 
 from cloudless.cli.commands.protect.selection import select_namespace
-from cloudless.cli.options.confirmation import confirm_plan
+from cloudless.cli.options.confirmation import confirm_plan, yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.target_credentials import read_target_settings, target_options
 from cloudless.cli.options.unsupported_options import is_given, no_names
+from cloudless.cli.options.write_options import plan_only_option
 
 _SETUP_OPTIONS = ("backup_to", "notify", "key_file", "exclude", "standbys", "dry_run")
 
@@ -38,8 +39,8 @@ _SETUP_OPTIONS = ("backup_to", "notify", "key_file", "exclude", "standbys", "dry
     help="Add standbys (the initial default), or skip them, which restarts nothing. The project remembers the choice.",
 )
 @click.option("--check", is_flag=True, help="Only show what the project survives now.")
-@click.option("--dry-run", is_flag=True, help="Show the plan without changing anything.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@plan_only_option
+@yes_option
 @target_options
 @click.option(
     "--wait-timeout", default=86400.0, metavar="SECONDS", help="Maximum time for each step. Default: one day."

@@ -9,13 +9,13 @@ import click
 
 from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.confirmation import accepts_yes
-from cloudless.cli.options.dry_run import dry_run_option, validate_dry_run
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.logs import build_request, log_options
 from cloudless.cli.options.manifests import manifest_options, new_defaults_option, read_manifest_arguments
 from cloudless.cli.options.name_completion import NODE, WORKLOAD
 from cloudless.cli.options.unsupported_options import no_names, text_only
 from cloudless.cli.options.waiting import wait_timeout_option
+from cloudless.cli.options.write_options import dry_run_option, if_revision_option, request_id_option, validate_dry_run
 
 if TYPE_CHECKING:
     from cloudless.client.operations.manifests.files import Manifests
@@ -61,10 +61,8 @@ def workload() -> None:
 @workload.command("apply", cls=Command)
 @manifest_options
 @click.option("--dry-run", is_flag=True, help="Validate the manifests and show the changes without applying them.")
-@click.option(
-    "--if-revision", default=0, metavar="N", help="Apply the change only if the workload is still at revision N."
-)
-@click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
+@if_revision_option("workload")
+@request_id_option
 @click.option(
     "--wait",
     is_flag=True,
@@ -195,10 +193,8 @@ def get(name: str) -> None:
 @click.argument("name", type=WORKLOAD)
 @click.argument("replicas_argument", required=False, type=click.IntRange(min=0), metavar="[REPLICAS]")
 @click.option("--replicas", type=click.IntRange(min=0), help="Number of replicas.")
-@click.option(
-    "--if-revision", default=0, metavar="N", help="Apply the change only if the workload is still at revision N."
-)
-@click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
+@if_revision_option("workload")
+@request_id_option
 @click.option("--wait", is_flag=True, help="Wait until the new tasks are ready and the surplus tasks have stopped.")
 @wait_timeout_option(_WAIT_TIMEOUT_S)
 def scale(
@@ -239,7 +235,7 @@ def scale(
     "--filename", "-f", "filenames", multiple=True, metavar="FILE|DIR|-", help="Delete the workloads in this manifest."
 )
 @click.option("--if-revision", default=0, metavar="N", help="Delete the workload only if it is still at revision N.")
-@click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
+@request_id_option
 @click.option("--wait", is_flag=True, help="Wait until the tasks have stopped and the workload is deleted.")
 @wait_timeout_option(_WAIT_TIMEOUT_S)
 @accepts_yes

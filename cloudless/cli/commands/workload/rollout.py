@@ -14,6 +14,7 @@ from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import GENERATION, WORKLOAD
 from cloudless.cli.options.unsupported_options import no_names
 from cloudless.cli.options.waiting import wait_timeout_option
+from cloudless.cli.options.write_options import request_id_option
 
 if TYPE_CHECKING:
     from cloudless.client.operations.workloads.rollouts import RolloutControl
@@ -78,12 +79,9 @@ def _show_rollout(name: str, response: GetRolloutResponse) -> None:
             click.echo(f"  {line}")
 
 
-_REQUEST_ID = click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
-
-
 @rollout.command("pause", cls=Command)
 @click.argument("name", type=WORKLOAD)
-@_REQUEST_ID
+@request_id_option
 def pause(name: str, request_id: str) -> None:
     """Pause the rollout of workload NAME. All replicas keep running."""
     _update_rollout(name, request_id, "pause", "paused")
@@ -91,7 +89,7 @@ def pause(name: str, request_id: str) -> None:
 
 @rollout.command("resume", cls=Command)
 @click.argument("name", type=WORKLOAD)
-@_REQUEST_ID
+@request_id_option
 def resume(name: str, request_id: str) -> None:
     """Resume the paused rollout of workload NAME."""
     _update_rollout(name, request_id, "resume", "resumed")
@@ -99,7 +97,7 @@ def resume(name: str, request_id: str) -> None:
 
 @rollout.command("promote", cls=Command)
 @click.argument("name", type=WORKLOAD)
-@_REQUEST_ID
+@request_id_option
 def promote(name: str, request_id: str) -> None:
     """Promote a CANARY or BLUE_GREEN rollout of workload NAME. The remaining tasks are then updated."""
     _update_rollout(name, request_id, "promote", "promoted")
@@ -114,7 +112,7 @@ def promote(name: str, request_id: str) -> None:
     metavar="GENERATION",
     help="Generation to roll back to. Use `workload history` to list generations.",
 )
-@_REQUEST_ID
+@request_id_option
 @click.option(
     "--wait", is_flag=True, help="Wait until the rollback is complete. The exit code is 10 if the rollback fails."
 )
@@ -136,7 +134,7 @@ def undo(name: str, generation: int | None, request_id: str, wait: bool, wait_ti
 @click.option(
     "--new-values", is_flag=True, help="Use the latest secrets and configuration files, even after a rollback."
 )
-@_REQUEST_ID
+@request_id_option
 @click.option(
     "--wait",
     is_flag=True,

@@ -9,6 +9,7 @@ import click
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import WORKLOAD
 from cloudless.cli.options.waiting import wait_timeout_option
+from cloudless.cli.options.write_options import request_id_option
 
 if TYPE_CHECKING:
     from cloudless.client.transport.sync_client import Client
@@ -20,7 +21,7 @@ _WAIT_TIMEOUT_S = 3_600.0
 @click.command("run", cls=Command)
 @click.argument("name", type=WORKLOAD)
 @click.argument("args", nargs=-1, metavar="[-- ARGS…]")
-@click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
+@request_id_option
 @click.option(
     "--wait", is_flag=True, help="Wait until the run has ended and print its output. The exit code is 10 if it fails."
 )
