@@ -124,7 +124,7 @@ class _Unit:
         enabled = "enabled" if self.enabled.exists() else "disabled"
         is_stale = self.loaded.exists() and self.file.exists() and self.loaded.read_text() != self.modified
         return (
-            f"ActiveState={active}\nSubState=x\nExecMainStatus=0\nNRestarts=0\nUnitFileState={enabled}\n"
+            f"ActiveState={active}\nExecMainStatus=0\nNRestarts=0\nUnitFileState={enabled}\n"
             f"NeedDaemonReload={'yes' if is_stale else 'no'}\nMainPID={self.pid if self.runs else 0}"
         )
 

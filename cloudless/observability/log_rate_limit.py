@@ -47,7 +47,6 @@ class LogRateLimiter:
 
     def __init__(self) -> None:
         self._windows: dict[Hashable, _Window] = {}
-        self.suppressed_total = 0
 
     def admit(self, place: Hashable, level: str, text: str, now_s: float, kind: str = "") -> bool:
         """Return whether the rate limit allows a log line. A rejected line is counted as suppressed.
@@ -61,7 +60,6 @@ class LogRateLimiter:
                 window.place = place
                 window.level = level
                 window.text = text
-                self.suppressed_total += 1
                 return False
             window.passed += 1
         return True

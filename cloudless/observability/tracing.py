@@ -24,11 +24,10 @@ _TRACEPARENT = re.compile(r"(?!ff)[0-9a-f]{2}-(?!0{32})([0-9a-f]{32})-(?!0{16})(
 
 
 class SpanKind(Enum):
-    """The kind of a span: internal work, an incoming call or an outgoing call."""
+    """The kind of a span: internal work or an incoming call."""
 
     INTERNAL = "internal"
     SERVER = "server"
-    CLIENT = "client"
 
 
 class Span:

@@ -91,7 +91,7 @@ def list_logins() -> None:
     With --namespace, only the logins that apply to workloads in that namespace are listed.
     """
     from cloudless.cli.output.formats import show_list
-    from cloudless.cli.output.registry_view import LOGINS
+    from cloudless.cli.output.secret_view import LOGINS
     from cloudless.client.operations.registries import list_registry_logins
 
     options = current()

@@ -127,7 +127,7 @@ def failover(name: str, yes: bool, wait: bool, wait_timeout: float, **write: Any
     The tasks start on the standby's node, without the writes that the standby had not received. If the old node
     returns, its data is kept as a copy. While the node is online, use `volume move`, which loses nothing.
     """
-    from cloudless.cli.interaction.failover_prompt import confirm_failover
+    from cloudless.cli.interaction.volume_prompts import confirm_failover
     from cloudless.cli.output.standby_views import describe_loss, show_outcome
     from cloudless.client.operations.volumes.volume_protection import plan_failover, start_failover, wait_failed_over
 

@@ -20,6 +20,7 @@ from cloudless.rpc.v1.workload_pb2 import Task
 if TYPE_CHECKING:
     from cloudless.core.compose.convert.conversion_report import SettingResult
     from cloudless.core.compose.convert.inputs_and_outputs import Conversion, SecretOrConfig
+    from cloudless.core.compose.plan.placement import ServicePlacement
 
 WAITING = "WAITING"
 """The displayed state of a replica that has no active task because it is waiting for its volume."""
@@ -159,3 +160,16 @@ def _build_row(service: str, task: Task, exposure: Exposure) -> TaskRow:
         restarts=task.observed.restarts,
         age=format_age(task.desired.created_at_ms, now_ms()),
     )
+
+
+def format_placements(placements: Mapping[str, ServicePlacement]) -> Iterator[str]:
+    """Yield the lines of a table. The reasons are not truncated to the width of the terminal."""
+    rows = [(service, ", ".join(placement.nodes) or "-", placement.reason) for service, placement in placements.items()]
+    rows = [("SERVICE", "NODE", "PLACEMENT"), *rows] if rows else []
+    widths = [max((len(row[column]) for row in rows), default=0) for column in (0, 1)]
+    for service, nodes, reason in rows:
+        yield f"{service:<{widths[0]}}  {nodes:<{widths[1]}}  {reason}"
+
+
+def to_placement_document(placement: ServicePlacement) -> dict[str, object]:
+    return {"placement": {"nodes": list(placement.nodes), "reason": placement.reason}}

@@ -9,9 +9,13 @@ from pathlib import Path
 from cloudless.cli.doctor.coordinator_facts import QUERY_TIMEOUT_S, gather_cluster
 from cloudless.cli.doctor.firewall import find_coordinator_firewall_commands
 from cloudless.cli.doctor.host_facts import find_addresses_to_join, gather_datadir, gather_host
-from cloudless.cli.doctor.loss_facts import add_loss_reports
+from cloudless.client.operations.cluster.what_if import predict_losses
+from cloudless.client.transport.sync_client import Client
 from cloudless.core.diagnosis import Facts
+from cloudless.core.diagnosis.facts import ClusterFacts
+from cloudless.errors import CloudlessError, Denied, MethodNotAllowed
 from cloudless.ports import Credentials
+from cloudless.rpc.v1.common_pb2 import CONSISTENCY_STALE, ReadOptions
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +51,7 @@ def collect_facts(
     if not (data_dir or preflight) or named:
         cluster = gather_cluster(coordinators, timeout_s, credentials, named=named)
     if cluster and not preflight:
-        cluster = add_loss_reports(cluster, min(QUERY_TIMEOUT_S, timeout_s), credentials)
+        cluster = _add_loss_reports(cluster, min(QUERY_TIMEOUT_S, timeout_s), credentials)
     datadir = gather_datadir(data_dir, environ) if data_dir else None
     host = gather_host(preflight, environ) if preflight or not data_dir else None
     if host and coordinator_settings and not preflight:
@@ -60,3 +64,17 @@ def collect_facts(
     if host:
         sources.append(f"the {preflight} prerequisites on this host" if preflight else "this host")
     return CollectedFacts(Facts(cluster=cluster, host=host, datadir=datadir), tuple(sources))
+
+
+def _add_loss_reports(cluster: ClusterFacts, timeout_s: float, credentials: Credentials | None) -> ClusterFacts:
+    """Add the what-if analysis of each node. Its result is obvious for a single node or without a quorum."""
+    serving = [c.address for c in cluster.coordinators if c.health and c.health != "unavailable"]
+    if not serving or len(cluster.agents) < 2:
+        return cluster
+    try:
+        with Client(serving, timeout_s, credentials) as client:
+            return replace(cluster, losses=predict_losses(client, read=ReadOptions(consistency=CONSISTENCY_STALE)))
+    except (MethodNotAllowed, Denied):
+        return cluster
+    except CloudlessError as error:
+        return replace(cluster, losses_error=error.message)

@@ -30,7 +30,6 @@ class ServiceState:
     """
 
     active: str = "inactive"
-    substate: str = "dead"
     exit_code: int = 0
     restarts: int = 0
     enabled: bool = False
@@ -95,12 +94,11 @@ class Systemd:
 
     def read_state(self, unit: str) -> ServiceState:
         """Return the current state of a service."""
-        names = "ActiveState,SubState,ExecMainStatus,NRestarts,UnitFileState,NeedDaemonReload,MainPID"
+        names = "ActiveState,ExecMainStatus,NRestarts,UnitFileState,NeedDaemonReload,MainPID"
         output = self._systemctl("show", "--property", names, unit, may_fail=True)
         properties = dict(line.partition("=")[::2] for line in output.splitlines())
         return ServiceState(
             properties.get("ActiveState", "inactive"),
-            properties.get("SubState", "dead"),
             _parse_int(properties.get("ExecMainStatus", "")),
             _parse_int(properties.get("NRestarts", "")),
             properties.get("UnitFileState") == "enabled",

@@ -12,11 +12,13 @@ import click
 
 from cloudless.cli.options.confirmation import describe_cluster
 from cloudless.cli.output.object_views import now_ms
+from cloudless.cli.output.standby_views import describe_loss
 from cloudless.client.operations.volumes.volume_lookup import inspect_volumes
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.text.quantities import format_size
 from cloudless.core.volumes.data_directory_selection import describe_data
 from cloudless.rpc.v1.volume_pb2 import GetVolumeResponse, PersistentVolume, VolumeDetails
+from cloudless.rpc.v1.volume_protection_pb2 import FailOverVolumeResponse
 
 _WITHOUT_DATA = {"RELEASED": "released", "RESTORE_FAILED": "not restored"}
 _UNDO = (
@@ -110,3 +112,16 @@ def _describe_volume(volume: PersistentVolume, details: VolumeDetails) -> str:
     if volume.state in _WITHOUT_DATA:
         return f"{volume.name} ({_WITHOUT_DATA[volume.state]}): no data"
     return f"{volume.name} ({describe_data(volume, now_ms())}): {size}" if volume.state else f"{volume.name}: {size}"
+
+
+def confirm_failover(client: Client, plan: FailOverVolumeResponse) -> bool:
+    """Ask whether to fail over, or raise Abort. Return whether the user also confirmed that the old host is off."""
+    question = f"Fail over to node {plan.to_node_id}?"
+    if plan.needs_confirmation:
+        question = (
+            f"The cluster cannot stop the tasks on node {plan.from_node_id}. If the host is still running, two "
+            f"servers will accept writes.\nIs node {plan.from_node_id} powered off, and do you want to fail over to "
+            f"node {plan.to_node_id}?"
+        )
+    confirm(build_prompt(client, plan.volumes, "\n".join([*describe_loss(plan), question])))
+    return plan.needs_confirmation

@@ -17,6 +17,7 @@ from cloudless.core.text.qualified_names import qualified
 from cloudless.core.text.quantities import format_size
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
 from cloudless.rpc.v1.objects_pb2 import BackupOperation, BackupPolicy, BackupRepository, VolumeSnapshot
+from cloudless.rpc.v1.volume_restore_pb2 import BackedUpFile
 
 COMMAND_LENGTH_MAX = 60
 READ_ONLY_VERIFICATION = "all data was read, but no node had space for a test restore, so no check ran"
@@ -240,4 +241,17 @@ TARGETS: Listing[pb.BackupTargetInfo] = Listing(
         Column("AGE", lambda target: format_age(target.created_at_ms, now_ms())),
         Column("ENDPOINT", lambda target: target.s3_endpoint or "-", wide=True),
     ],
+)
+
+
+BACKUP_FILES: Listing[BackedUpFile] = Listing(
+    kind="file",
+    name=lambda file: file.path,
+    columns=(
+        Column("TYPE", lambda file: file.type),
+        Column("SIZE", lambda file: format_size(file.size_bytes) if file.type == "file" else "-"),
+        Column("MODIFIED", lambda file: format_backup_time(file.modified_at_ms)),
+        Column("PATH", lambda file: f"{file.path} -> {file.link_target}" if file.link_target else file.path),
+    ),
+    plain=to_plain,
 )

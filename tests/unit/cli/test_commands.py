@@ -494,9 +494,7 @@ def test_a_preflight_does_not_hold_the_ports_of_the_service_that_runs_against_it
     monkeypatch.setattr(
         "cloudless.cli.install.service_paths.Layout", lambda: Layout(settings_dir=tmp_path, booted=tmp_path)
     )
-    monkeypatch.setattr(
-        Systemd, "read_state", lambda self, unit: ServiceState("active" if runs else "failed", "running")
-    )
+    monkeypatch.setattr(Systemd, "read_state", lambda self, unit: ServiceState("active" if runs else "failed"))
     monkeypatch.setenv("CLOUDLESS_CONFIG", str(tmp_path / "config"))
     (tmp_path / "agent.env").write_text("CLOUDLESS_NODE_ID=installed\n")
     said = CliRunner().invoke(cli, ["cluster", "doctor", "--preflight", "agent"])

@@ -24,8 +24,8 @@ def files(volume: str, path: str, at: str | None, id: str | None) -> None:
 
     PATH starts at the root of the volume, which is also the default.
     """
-    from cloudless.cli.output.backup_file_view import BACKUP_FILES
     from cloudless.cli.output.formats import show_list
+    from cloudless.cli.output.volume_backup_views import BACKUP_FILES
     from cloudless.client.operations.volume_backups.files import list_files
 
     options, selection = current(), _select_path(volume, path, at, id)

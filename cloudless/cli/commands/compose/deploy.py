@@ -175,7 +175,7 @@ def _show_results(
     client: Client, results: Mapping[str, ApplyResult], placements: Mapping[str, ServicePlacement]
 ) -> list[str]:
     """Print the deployed services, and return the addresses that were printed as text."""
-    from cloudless.cli.compose.placement_output import format_placements, to_document
+    from cloudless.cli.compose.output_formats import format_placements, to_placement_document
     from cloudless.cli.output.formats import show_plain
     from cloudless.cli.output.serialization import to_plain
     from cloudless.client.compose.status import read_addresses
@@ -183,7 +183,7 @@ def _show_results(
     options = current()
     if options.output in ("json", "yaml"):
         documents = [
-            {"service": service, **to_plain(result), **to_document(placements[service])}
+            {"service": service, **to_plain(result), **to_placement_document(placements[service])}
             for service, result in results.items()
         ]
         show_plain(options, documents)
@@ -236,7 +236,7 @@ def plan(**params: Any) -> None:
 def show_plan(params: Mapping[str, Any]) -> bool:
     """Print the plan, and return whether there are or may be changes."""
     from cloudless.cli.commands.workload.plan import show_plans
-    from cloudless.cli.compose.placement_output import format_placements, to_document
+    from cloudless.cli.compose.output_formats import format_placements, to_placement_document
     from cloudless.cli.compose.terminal_hooks import DockerTakeoverHook, TerminalHooks
     from cloudless.client.compose.conversion_notes import warn_about_services
     from cloudless.client.compose.deployment import Deployment
@@ -264,7 +264,9 @@ def show_plan(params: Mapping[str, Any]) -> bool:
         warn_about_services({workload_plan.name: workload_plan.warnings for workload_plan in workload_plans})
         for workload_plan in workload_plans:
             del workload_plan.warnings[:]
-    extra_keys = {manifests[service]["metadata"]["name"]: to_document(placements[service]) for service in manifests}
+    extra_keys = {
+        manifests[service]["metadata"]["name"]: to_placement_document(placements[service]) for service in manifests
+    }
     has_changes = show_plans(workload_plans, is_all=not steps, extra_keys=extra_keys)
     if port_conflict:
         raise port_conflict

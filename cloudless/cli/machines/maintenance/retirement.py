@@ -13,6 +13,8 @@ Every step is idempotent and is derived from the current state. A dead host skip
 
 from __future__ import annotations
 
+import json
+import shlex
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -23,7 +25,6 @@ from cloudless.cli.machines.maintenance import retirement_plan as checks
 from cloudless.cli.machines.maintenance.backup_transfer import copy_state_backups, move_backups
 from cloudless.cli.machines.maintenance.plan import HostPlan, explain_failure, format_names
 from cloudless.cli.machines.maintenance.retired_access import list_host_logins, replace_in_context
-from cloudless.cli.machines.maintenance.retirement_baseline import restrict_to_saved, save_baseline
 from cloudless.cli.machines.maintenance.unmanaged_data import list_data_owners
 from cloudless.cli.machines.preparation.firewall import remove_peer_rules
 from cloudless.cli.machines.remote_host import Machine
@@ -38,6 +39,9 @@ from cloudless.client.progress import report, warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.discovery.addresses import split_address
 from cloudless.errors import CloudlessError, Conflict, NotFound, Unavailable
+
+BASELINE_FILE = "/run/cloudless-retire"
+"""This file can be written even if the host's disk is full."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -167,7 +171,7 @@ class HostRetirement:
         node, defects = self._host.node, health.list_defects(self._client)
         self._baseline = health.build_baseline(defects)
         if (node and node.spec.cordoned) or any(volume.state == "MOVING" for volume in contents.volumes):
-            self._baseline = restrict_to_saved(machine, self._baseline)
+            self._baseline = _restrict_to_saved(machine, self._baseline)
         plan.warnings.extend(health.describe_tolerated(defects, self._baseline))
 
     def _plan_cleanup(self, plan: HostPlan, machine: Machine, contents: NodeContents) -> None:
@@ -186,7 +190,7 @@ class HostRetirement:
         if self._machine is None or not checks.is_agent_online(self._host):
             return self._move_backups()
         self._machine.ssh.open()
-        save_baseline(self._machine, self._baseline)
+        _save_baseline(self._machine, self._baseline)
         # These moves precede the cordon, so that a task can start again here if its move fails. The backups precede
         # the drain, which would start new repositories instead of continuing the existing ones.
         retirement.move_unprotected_volumes(client, name, timeout_s)
@@ -268,3 +272,18 @@ class HostRetirement:
                 remove_peer_rules(machine, address)
         except CloudlessError as error:
             warn(f"remove the cluster's firewall rules on host {self._host.name} yourself: {error.message}")
+
+
+def _save_baseline(machine: Machine, baseline: health.Baseline) -> None:
+    """Remember the earlier defects, so that a repeated run does not tolerate those that the retirement caused."""
+    machine.run_script(f"echo {shlex.quote(json.dumps(baseline))} >{BASELINE_FILE}", f"write {BASELINE_FILE}")
+
+
+def _restrict_to_saved(machine: Machine, current: health.Baseline) -> health.Baseline:
+    """Return the part of a baseline that an interrupted run also tolerated, or all of it if there was no such run."""
+    text = machine.run_script(f"[ ! -e {BASELINE_FILE} ] || cat {BASELINE_FILE}", f"read {BASELINE_FILE}")
+    try:
+        saved = json.loads(text.strip().rpartition("\n")[2])
+    except ValueError:
+        return current
+    return {subject: min(severity, saved[subject]) for subject, severity in current.items() if subject in saved}

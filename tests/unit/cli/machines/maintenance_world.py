@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import hashes
 
 from cloudless.adapters.pki.certificate import pin_of, to_pem
 from cloudless.adapters.pki.csr import new_key
-from cloudless.cli.machines.maintenance import host_boot, retirement, retirement_baseline
+from cloudless.cli.machines.maintenance import host_boot, retirement
 from cloudless.cli.machines.ssh import CommandResult, Ssh
 from cloudless.cli.main import cli
 from cloudless.client.connection import DEFAULT_COORDINATORS
@@ -184,7 +184,7 @@ class World:
             "BEGIN CERTIFICATE": to_pem([host.certificate]),
             "boot_id": str(host.reboots),
             "-mmin": host.record,
-            f"cat {retirement_baseline.BASELINE_FILE}": host.baseline,
+            f"cat {retirement.BASELINE_FILE}": host.baseline,
             "du -sk|df -Pk": "1 0 0 9999999",
             "sha256sum": "same" if self.copies_correctly else name,
             "^true$|sed -En|is-system-running": "",
@@ -221,7 +221,7 @@ class World:
             if host.on_reboot == "lose a task":
                 self.workloads[0]["summary"]["ready"] -= 1
             return "reboot"
-        if retirement_baseline.BASELINE_FILE in script:
+        if retirement.BASELINE_FILE in script:
             host.baseline = shlex.split(script)[1]
         if host_boot.RECORD_FILE in script:
             host.record = shlex.split(script)[1] if script.startswith("echo") else ""
