@@ -155,7 +155,8 @@ class Finalizer:
 
 def swallow():
     Finalizer()
-    time.sleep({timeout})
+    for _ in range(int({timeout} * 100)):  # A signal that arrives just before a sleep does not interrupt it.
+        time.sleep(0.01)
 
 class Finder:
     def find_spec(self, name, path, target=None):
