@@ -9,7 +9,7 @@ HEAVY_LIBRARIES = "acme apprise boto3 dns docker josepy opentelemetry rich".spli
 """Libraries of features that a host may never use."""
 UNWANTED = {
     "coordinator": ["cloudless.agent"],
-    "agent": ["cloudless.coordinator", "etcd3gw", "requests"],
+    "agent": ["cloudless.coordinator", "aiohttp", "etcd3gw", "requests"],
 }
 
 
@@ -20,10 +20,3 @@ def test_a_server_starts_without_heavy_libraries_or_the_other_server(role):
     loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
     assert f"cloudless.{role}.components" in loaded
     assert not {*HEAVY_LIBRARIES, *UNWANTED[role]}.intersection(loaded)
-
-
-@pytest.mark.parametrize("helper", ["name_server.program", "watchdog.program", "process.shim"])
-def test_a_helper_program_does_not_load_aiohttp(helper):
-    program = f"import sys, cloudless.adapters.{helper}; print(*sys.modules)"
-    loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
-    assert "aiohttp" not in loaded

@@ -6,10 +6,10 @@ import asyncio
 import json
 import os
 import socket
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 
 from cloudless.adapters.caddy.proxy_directory import ProxyDirectory
-from cloudless.adapters.host.http_client.single_request import open_request, read_body
+from cloudless.adapters.host.http_client import connect_unix, fetch
 from cloudless.core.network.proxy.caddy_config_snippets import ADMIN_SOCKET, Json
 from cloudless.core.network.proxy.config import NOTE_ID
 from cloudless.core.network.proxy.in_flight_requests import exclude_streams
@@ -54,18 +54,12 @@ async def _request(
     method: str,
     path: str,
     timeout_s: float,
-    body: bytes = b"",
+    body: bytes | None = None,
     on_sent: Callable[[], None] = lambda: None,
 ) -> bytes:
-    async def send_body() -> AsyncIterator[bytes]:
-        yield body
-        on_sent()  # The kernel has accepted the whole request.
-
-    headers = {"Host": "127.0.0.1", **({"Content-Length": str(len(body))} if body else {})}
     try:
-        request = open_request({"sock": _connect(home)}, method, path, headers, send_body() if body else None)
-        async with asyncio.timeout(timeout_s), request as response:
-            status, content = response.status, await read_body(response)
+        async with asyncio.timeout(timeout_s):
+            status, content = await fetch(_connect(home), method, path, {"Host": "127.0.0.1"}, body, on_sent)
     except ValueError as error:
         raise HostNotReady(f"Caddy rejected {method} {path}: {error}") from error
     except OSError as error:
@@ -85,8 +79,6 @@ def _connect(home: ProxyDirectory) -> socket.socket:
     """
     handle = os.open(home.path / ADMIN_SOCKET, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC)
     try:
-        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as connection:
-            connection.connect(f"/proc/self/fd/{handle}")
-            return connection.dup()
+        return connect_unix(f"/proc/self/fd/{handle}")
     finally:
         os.close(handle)

@@ -1,7 +1,7 @@
-"""Send a GET request to the Docker engine from the event loop, and decode the JSON response.
+"""Send a GET request to the Docker engine, and decode the JSON response.
 
 Each container start needs several such queries. The Docker library would spend several times as much CPU time on each
-query, and would need a thread.
+query, and could not be cancelled.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import json
 from typing import Any
 
 from cloudless.adapters.docker.engine_errors import EngineApiError, EngineUnavailableError
-from cloudless.adapters.host.http_client.single_request import InvalidResponseError, open_request, read_body
+from cloudless.adapters.host.http_client import InvalidResponseError, connect_unix, fetch
 
 
 async def query_json(host: str, target: str) -> Any:
@@ -34,8 +34,7 @@ async def query_json(host: str, target: str) -> Any:
 
 async def send_get(host: str, target: str) -> tuple[int, bytes]:
     """Return the status and the body of the response. Raises OSError or ValueError."""
-    async with open_request({"path": host.removeprefix("unix://")}, "GET", target, {"Host": "docker"}) as response:
-        return response.status, await read_body(response)
+    return await fetch(connect_unix(host.removeprefix("unix://")), "GET", target, {"Host": "docker"})
 
 
 def read_error_message(body: bytes) -> str:

@@ -10,7 +10,7 @@ import socket
 from http.client import HTTPException
 from typing import Any
 
-from cloudless.adapters.host.http_client.single_request import get_blocking
+from cloudless.adapters.host.http_client import get_blocking
 from cloudless.core.network.kernel.docker_firewall import DockerNetworkSettings
 
 TIMEOUT_S = 5.0

@@ -11,7 +11,7 @@ from contextlib import suppress
 from http.client import HTTPException, RemoteDisconnected
 
 from cloudless.adapters.docker.json_query import send_get
-from cloudless.adapters.host.http_client.single_request import get_blocking
+from cloudless.adapters.host.http_client import get_blocking
 
 _LINE_BYTES_MAX = 200
 _LOCAL_RESOURCE_ERRORS = (errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS)

@@ -14,7 +14,7 @@ import asyncio
 import ssl
 from urllib.parse import urlsplit
 
-from cloudless.adapters.host.http_client.single_request import open_request
+from cloudless.adapters.host.http_client import connect_tcp, fetch
 from cloudless.etcd.flags import TlsFiles
 
 
@@ -24,9 +24,9 @@ async def is_responsive(url: str, tls: TlsFiles | None, timeout_s: float) -> boo
     headers = {"Host": parts.netloc, "Content-Type": "application/json"}
     try:
         async with asyncio.timeout(timeout_s):
-            endpoint = {"host": parts.hostname, "port": parts.port, "ssl": _ssl_context(tls)}
-            async with open_request(endpoint, "POST", "/v3/maintenance/status", headers, b"{}") as response:
-                return response.status == 200
+            connected = await connect_tcp(parts.hostname or "", parts.port or 0, _ssl_context(tls))
+            status, _ = await fetch(connected, "POST", "/v3/maintenance/status", headers, b"{}")
+            return status == 200
     except (OSError, ValueError):
         return False
 

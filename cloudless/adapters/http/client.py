@@ -13,7 +13,7 @@ from types import TracebackType
 
 from yarl import URL
 
-from cloudless.adapters.host.http_client.aiohttp_loader import aiohttp
+from cloudless.adapters.http.aiohttp_loader import aiohttp
 from cloudless.adapters.http.messages import HttpResponse, StreamingResponse
 from cloudless.adapters.http.websocket import HEARTBEAT_S, TextSocket
 

@@ -19,8 +19,8 @@ from dataclasses import dataclass
 
 from loguru import logger
 
-from cloudless.adapters.host.http_client.aiohttp_loader import web
 from cloudless.adapters.host.server_sockets import listen_tcp
+from cloudless.adapters.http.aiohttp_loader import web
 
 HANDSHAKE_MAX_S = 10.0
 CONTENDED_HANDSHAKE_MAX_S = 1.0

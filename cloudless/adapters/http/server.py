@@ -17,7 +17,7 @@ import ssl
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping
 from typing import Any
 
-from cloudless.adapters.host.http_client.aiohttp_loader import HttpProcessingError, web
+from cloudless.adapters.http.aiohttp_loader import HttpProcessingError, web
 from cloudless.adapters.http.connection_acceptor import Acceptor
 from cloudless.adapters.http.decompression import decompress_body
 from cloudless.adapters.http.messages import (

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
-from cloudless.adapters.host.http_client.aiohttp_loader import aiohttp, web
+from cloudless.adapters.http.aiohttp_loader import aiohttp, web
 
 MESSAGE_BYTES_MAX = 128 * 1024
 """The limit for messages that a server receives."""

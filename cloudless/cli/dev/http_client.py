@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 
-from cloudless.adapters.host.http_client.single_request import open_request, read_body
+from cloudless.adapters.host.http_client import connect_tcp, fetch
 from cloudless.core.identity.identity_uri import ANY_COORDINATOR
 
 
@@ -21,9 +21,10 @@ async def get(
 
     Raises OSError, TimeoutError, or ValueError if the response is not HTTP.
     """
-    endpoint = {"host": host, "port": port, "ssl": tls, "server_hostname": server_name if tls else None}
-    async with asyncio.timeout(timeout_s), open_request(endpoint, "GET", path, {"Host": f"{host}:{port}"}) as response:
-        return response.status, (await read_body(response)).decode(errors="replace")
+    async with asyncio.timeout(timeout_s):
+        connected = await connect_tcp(host, port, tls, server_name)
+        status, body = await fetch(connected, "GET", path, {"Host": f"{host}:{port}"})
+    return status, body.decode(errors="replace")
 
 
 async def read_metric(host: str, port: int, name: str, tls: ssl.SSLContext | None = None) -> float | None:

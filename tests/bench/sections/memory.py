@@ -37,7 +37,7 @@ _LIBRARIES = (
     "asyncio, click, loguru, prometheus_client, grpc.aio, google.protobuf.descriptor_pb2, cryptography.x509, "
     "cryptography.hazmat.primitives.serialization"
 )
-_FLOORS = {"coordinator": f"{_LIBRARIES}, uvloop, etcd3gw, yaml, aiohttp.web", "agent": f"{_LIBRARIES}, aiohttp.web"}
+_FLOORS = {"coordinator": f"{_LIBRARIES}, uvloop, etcd3gw, yaml, aiohttp.web", "agent": _LIBRARIES}
 """What each cannot do without."""
 _ON_DEMAND = {"coordinator": ("that serves DNS", "dns.message"), "agent": ("that uses Docker", "docker")}
 """Libraries that are loaded at their first use, which does not come here."""

@@ -4,17 +4,19 @@ import asyncio
 import gzip
 import socket
 import tempfile
+import threading
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
 import pytest
 import uvloop
 
-from cloudless.adapters.docker.engine_errors import EngineApiError
+from cloudless.adapters.docker.engine_errors import EngineApiError, EngineUnavailableError
 from cloudless.adapters.docker.running_container import http_exchange
 from cloudless.adapters.docker.running_container.archives import extract_archive, read_archive
-from cloudless.adapters.host.http_client.single_request import InvalidResponseError, open_request, read_body
+from cloudless.adapters.host.http_client import InvalidResponseError, connect_tcp, connect_unix, fetch
 from cloudless.errors import Conflict
+from tests.waiting import until
 
 OK = b"HTTP/1.1 200 OK\r\n"
 CHUNKED = OK + b"Transfer-Encoding: chunked\r\n\r\n"
@@ -42,7 +44,7 @@ async def serve(response=b"", *, closes=True):
     path = f"{directory.name}/s"
     async with await asyncio.start_unix_server(respond, path):
         try:
-            yield SimpleNamespace(endpoint={"path": path}, host=f"unix://{path}", heads=heads)
+            yield SimpleNamespace(path=path, request_probe=lambda: None, host=f"unix://{path}", heads=heads)
         finally:
             for writer in writers:
                 writer.transport.abort()
@@ -60,106 +62,97 @@ def test_a_request_is_sent_as_given_and_its_response_is_not_interpreted(run, mon
 
     async def get():
         async with serve(b"HTTP/1.1 302 Found\r\nLocation: /b\r\nContent-Encoding: gzip\r\n\r\n" + body) as server:
-            async with open_request(server.endpoint, "GET", "/a/../%7e%2F?q=%2f+", HOST) as response:
-                assert (response.status, await read_body(response)) == (302, body)
-            assert server.heads == [b"GET /a/../%7e%2F?q=%2f+ HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n"]
+            assert await fetch(connect_unix(server.path), "GET", "/a/../%7e%2F?q=%2f+", HOST) == (302, body)
+            assert [head.split(b"\r\n")[0] for head in server.heads] == [b"GET /a/../%7e%2F?q=%2f+ HTTP/1.1"]
 
     run(get())
 
 
-@pytest.mark.parametrize(
-    ("response", "error"),
-    [
-        (b"", InvalidResponseError),
-        (b"SSH-2.0\r\n\r\n", InvalidResponseError),
-        (OK + b"Content-Length: 5\r\n\r\nhe", EOFError),
-        (CHUNKED + b"2\r\nhe\r\n", EOFError),
-    ],
-)
-def test_an_incomplete_or_malformed_response_fails_without_a_retry(run, response, error):
+def test_a_request_over_tcp_returns_the_response(run):
+    async def respond(reader, writer):
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(CHUNKED + b"2\r\nhe\r\n0\r\n\r\n")
+        writer.close()
+
+    async def get():
+        async with await asyncio.start_server(respond, "127.0.0.1", 0) as server:
+            return await fetch(await connect_tcp(*server.sockets[0].getsockname()), "GET", "/", HOST)
+
+    assert run(get()) == (200, b"he")
+
+
+@pytest.mark.parametrize("response", [b"", b"SSH-2.0\r\n\r\n"])
+def test_a_response_that_is_not_http_fails_without_a_retry(run, response):
     async def get():
         async with serve(response) as server:
-            with pytest.raises(error):
-                async with open_request(server.endpoint, "GET", "/", HOST) as received:
-                    await received.read()
+            with pytest.raises(InvalidResponseError):
+                await fetch(connect_unix(server.path), "GET", "/", HOST)
             assert len(server.heads) == 1
 
     run(get())
 
 
-@pytest.mark.parametrize("size_bytes", [10, 250_000, 4_000_000])
-def test_a_sent_chunk_arrives_although_the_connection_is_aborted(run, size_bytes):
-    async def receive(server):
-        request = b""
-        while data := await asyncio.get_running_loop().sock_recv(server, 1 << 16):
-            request += data
-        return request
+@pytest.mark.parametrize("response", [OK + b"Content-Length: 5\r\n\r\nhe", CHUNKED + b"2\r\nhe\r\n"])
+def test_an_incomplete_archive_is_an_error(run, response):
+    async def download(engine):
+        async with read_archive(engine, "c", "/") as chunks:
+            return [chunk async for chunk in chunks]
 
-    async def send():
-        aborts = []
+    async def copy():
+        async with serve(response) as engine:
+            with pytest.raises(EngineUnavailableError):
+                await download(engine)
 
-        async def generate():
-            yield bytes(size_bytes)
-            aborts[0]()
-
-        client, server = socket.socketpair()
-        with server:
-            server.setblocking(False)
-            receiving = asyncio.create_task(receive(server))
-            headers = {**HOST, "Content-Length": str(size_bytes)}
-            with pytest.raises((InvalidResponseError, OSError)):
-                async with open_request({"sock": client}, "POST", "/load", headers, generate(), aborts.append):
-                    pass
-            return await receiving
-
-    head, _, body = run(send()).partition(b"\r\n\r\n")
-    assert b"Content-Type" not in head
-    assert body == bytes(size_bytes)
+    run(copy())
 
 
-def test_a_body_is_not_resumed_after_a_failed_write(run):
-    resumed = []
-
+@pytest.mark.parametrize("size_bytes", [10, 4_000_000])
+def test_a_sent_request_arrives_although_it_is_cancelled(run, size_bytes):
     async def send():
         client, server = socket.socketpair()
+        sending = asyncio.create_task(fetch(client, "POST", "/", HOST, bytes(size_bytes), lambda: sending.cancel()))
+        with server, server.makefile("rb") as stream:
+            return await asyncio.to_thread(stream.read)
 
-        async def generate():
-            server.close()
-            yield b"{}"
-            resumed.append(True)
-
-        with pytest.raises((InvalidResponseError, OSError)):
-            async with open_request({"sock": client}, "POST", "/", HOST, generate()):
-                pass
-
-    run(send())
-    assert not resumed
+    assert run(send()).partition(b"\r\n\r\n")[2] == bytes(size_bytes)
 
 
-@pytest.mark.parametrize("error", [Conflict("no"), TimeoutError()])
-def test_the_error_of_a_body_propagates(run, error):
+def test_a_failed_write_does_not_count_as_sent(run):
+    sent = []
+    client, server = socket.socketpair()
+    server.close()
+    with pytest.raises(BrokenPipeError):
+        run(fetch(client, "POST", "/", HOST, b"{}", lambda: sent.append(True)))
+    assert not sent
+
+
+def test_the_error_of_an_archive_propagates(run):
     async def generate():
         yield b"a"
-        raise error
+        raise Conflict("the source has changed")
 
     async def send():
-        async with serve(closes=False) as server:
-            with pytest.raises(type(error)) as raised:
-                async with open_request(server.endpoint, "PUT", "/", HOST, generate()):
-                    pass
-            assert raised.value is error
+        async with serve(closes=False) as engine:
+            with pytest.raises(Conflict, match="the source has changed"):
+                await extract_archive(engine, "c", "/", generate(), as_container_user=False)
 
     run(send())
 
 
-def test_an_upload_to_a_frozen_server_can_be_cancelled(run):
+def test_cancelled_requests_to_a_frozen_server_leave_no_thread(run):
     async def send():
-        async with serve(closes=False) as server:
-            with pytest.raises(TimeoutError):
-                async with asyncio.timeout(0.1), open_request(server.endpoint, "PUT", "/", HOST, generate_endlessly()):
-                    pass
+        async with serve(closes=False) as engine:
+            requests = [fetch(connect_unix(engine.path), "GET", "/", HOST) for _ in range(50)]
+            requests.append(extract_archive(engine, "c", "/", generate_endlessly(), as_container_user=False))
+            tasks = [asyncio.create_task(request) for request in requests]
+            await until(lambda: len(engine.heads) == len(tasks))
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
+            assert all(task.cancelled() for task in tasks)
 
     run(send())
+    assert not [thread for thread in threading.enumerate() if thread.name.startswith("http_")]
 
 
 def test_docker_can_reject_an_archive_before_its_end(run):

@@ -1,6 +1,6 @@
 """Import aiohttp without loading the system's CA certificates. Always import aiohttp from this module.
 
-aiohttp loads these certificates twice at import time, which adds 0.2 s to every server start. They are only needed
+aiohttp loads these certificates twice at import time, which adds 0.2 s to every coordinator start. They are only needed
 for connections that specify no CA, and all TLS connections here specify the cluster's CA.
 """
 
@@ -14,7 +14,6 @@ os.environ.update(dict.fromkeys(_CA_VARIABLES, os.devnull))
 try:
     import aiohttp
     from aiohttp import web
-    from aiohttp.client_proto import ResponseHandler
     from aiohttp.http_exceptions import HttpProcessingError
 finally:
     for _name, _value in _saved_variables.items():
@@ -23,4 +22,4 @@ finally:
         else:
             os.environ[_name] = _value
 
-__all__ = ["HttpProcessingError", "ResponseHandler", "aiohttp", "web"]
+__all__ = ["HttpProcessingError", "aiohttp", "web"]
