@@ -152,5 +152,4 @@ class Kind(Enum):
     SILENCES = Declaration("silences", model.SilenceList, "notifications/silences", confidential=True)
 
 
-KIND_BY_CLASS = {kind.declaration.record_class: kind for kind in Kind}
 ENCRYPTED_KINDS = tuple(kind for kind in Kind if kind.declaration.encrypted)

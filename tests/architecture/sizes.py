@@ -22,7 +22,7 @@ _BEGINS = re.compile(r"( *)(?:async def|def|class|@)\b")
 def long_pieces() -> list[tuple[int, str]]:
     """Return the lines and the name of each long file and function, the longest first."""
     found = []
-    for path in python_files("cloudless", "etcd", "tests"):
+    for path in python_files("cloudless", "etcd", "generators", "tests"):
         lines = path.read_text(encoding="utf-8").splitlines()
         if len(lines) > (TEST_FILE_LINES if "tests" in path.parts else FILE_LINES):
             found.append((len(lines), name_of(path)))

@@ -17,11 +17,11 @@ from hypothesis import strategies as st
 
 from cloudless.core import model
 from cloudless.core.keys import Key, Kind
-from cloudless.core.record_kinds import KIND_BY_CLASS
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2 as pb
 
 RECORDS: tuple[type[Any], ...] = tuple(kind.declaration.record_class for kind in Kind)
+KIND_BY_CLASS = {kind.declaration.record_class: kind for kind in Kind}
 
 
 def key_of(record: Any) -> Key:

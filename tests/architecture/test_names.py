@@ -6,7 +6,7 @@ from collections import Counter
 
 from tests.architecture.tree import docstring_of, name_of, python_files
 
-EVERYTHING = python_files("cloudless", "etcd", "tests")
+EVERYTHING = python_files("cloudless", "etcd", "generators", "tests")
 VAGUE_NAMES = {"utils", "util", "helpers", "helper", "common", "manager", "managers", "base", "misc"}
 FOLDER_FILES_MAX = 30
 

@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from cloudless.core import keys, model
-from cloudless.core.identity.identity_uri import kind_of_record
 from cloudless.core.keys import Key, Kind
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2
@@ -36,7 +35,7 @@ KEY_OF: dict[type[Any], Callable[[Any], Key]] = {
     model.ConsoleSession: lambda r: Key(Kind.CONSOLE_SESSION, (r.id,)),
     model.OidcProvider: lambda r: Key(Kind.OIDC_PROVIDER, ()),
     model.OidcAccount: lambda r: Key(Kind.OIDC_ACCOUNT, (r.id,)),
-    model.IdentityRecord: lambda r: Key(Kind.IDENTITY, (kind_of_record(r).value, r.name)),
+    model.IdentityRecord: lambda r: Key(Kind.IDENTITY, (r.kind_name, r.name)),
     model.KeyRotationRecord: lambda r: Key(Kind.KEY_ROTATION, ()),
     model.AutopilotRecord: lambda r: Key(Kind.AUTOPILOT, ()),
     model.AutopilotStatus: lambda r: Key(Kind.AUTOPILOT_STATUS, ()),

@@ -18,9 +18,10 @@ from cloudless.adapters.grpc.identity_client import call_identity_service
 from cloudless.adapters.pki.csr import build_csr, key_to_pem, new_key
 from cloudless.adapters.pki.enrollment import enroll
 from cloudless.adapters.pki.identity_dir import IdentityDir
-from cloudless.client.operations.compose_plan import plan_compose_text
+from cloudless.client.transport.rpc_catalog import PLAN_COMPOSE
 from cloudless.core.identity.identity_uri import IdentityKind, server_name
 from cloudless.etcd.binary_lookup import EtcdBinary
+from cloudless.rpc.v1.compose_pb2 import PlanComposeRequest
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
 from tests.integration.http_caller import HttpCaller, context_of
@@ -118,7 +119,9 @@ def test_every_coordinator_plans_a_compose_file(trusted: LocalCluster, tmp_path:
         (service,) = caller(trusted, name).ask("POST", "/v1/compose/plan", body).json["services"]
         assert (service["service"], service["action"]) == ("web", "create")
         assert "image: web:1" in service["manifest"]
-    (problem,) = plan_compose_text(trusted.client(), "shop", text.replace("FILE", str(tmp_path / "host.env"))).problems
+    text = text.replace("FILE", str(tmp_path / "host.env"))
+    request = PlanComposeRequest(project="shop", namespace="shop", compose_file=text)
+    (problem,) = trusted.client().call(PLAN_COMPOSE, request).problems
     assert (problem.service, problem.field, problem.line) == ("web", "services.web.env_file[0]", 1)
 
 

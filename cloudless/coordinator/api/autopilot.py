@@ -10,8 +10,9 @@ from cloudless.coordinator.api.state_access import ClusterSetting, StateAccess
 from cloudless.coordinator.membership.members import Members
 from cloudless.core import keys
 from cloudless.core.membership.autopilot_settings import check_autopilot
-from cloudless.core.membership.membership_queries import autopilot_of, autopilot_status_of, replacements_of, revision_of
+from cloudless.core.membership.membership_queries import autopilot_of, autopilot_status_of, replacements_of
 from cloudless.core.model import AutopilotRecord
+from cloudless.core.state.cluster_view import revision_of
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2

@@ -12,7 +12,6 @@ from cloudless.adapters.pki.certificate import hash_key
 from cloudless.adapters.pki.csr import read_csr
 from cloudless.coordinator.api.enrollment import parse_role
 from cloudless.coordinator.api.handler_context import HandlerContext
-from cloudless.coordinator.api.secrets.secret_store_preconditions import require_level
 from cloudless.coordinator.api.state_access import WriteDecision, with_puts
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.core import feature_gates
@@ -20,6 +19,7 @@ from cloudless.core.identity.ca_rotation import list_authorities
 from cloudless.core.identity.ci_credentials import TTL_DEFAULT_S, plan_credential, validate_credential
 from cloudless.core.model import AuthorityPhase, AuthorityPurpose, IdentityRecord, Role
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import require_level
 from cloudless.errors import Conflict, InvalidSpec
 from cloudless.rpc.v1 import identity_pb2 as pb
 

@@ -10,14 +10,12 @@ from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, c
 from cloudless.core import feature_gates, keys
 from cloudless.core.identity.privileges import get_namespace_settings
 from cloudless.core.manifest import PRIORITY_MAX
-from cloudless.core.membership.membership_queries import revision_of
 from cloudless.core.model import NamespaceRecord
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.core.versions import has_reached
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.core.state.cluster_view import require_level, revision_of
+from cloudless.errors import InvalidSpec, Problem
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
@@ -59,7 +57,7 @@ class NamespaceHandlers:
             desired = replace(existing, **updates)
             if desired == existing:
                 return WriteDecision(None, {})
-            _require_level(view)
+            require_level(view, "namespace settings", feature_gates.NAMESPACE_PRIVILEGES)
             summary = ", ".join(f"{field}={value}" for field, value in updates.items())
             record = PutRecord(key, replace(desired, updated_at_ms=self._access.clock.wall_ms()))
             change = Change(
@@ -74,14 +72,6 @@ class NamespaceHandlers:
         count = sum(namespace == name for namespace, _ in view.workloads)
         header = self._access.header(written.revision)
         return pb.SetNamespaceResponse(header=header, namespace=_to_message(view, name, count))
-
-
-def _require_level(view: View) -> None:
-    if not has_reached(feature_level_of(view), feature_gates.NAMESPACE_PRIVILEGES):
-        raise Conflict(
-            f"namespace settings require feature level {feature_gates.NAMESPACE_PRIVILEGES}",
-            hint="run `cloudless cluster upgrade --finish` to complete the upgrade",
-        )
 
 
 def _to_message(view: View, name: str, workloads: int) -> pb.Namespace:

@@ -6,10 +6,10 @@ from typing import Any
 
 from cloudless.coordinator.api.state_access import ClusterSetting, StateAccess
 from cloudless.core import keys
-from cloudless.core.membership.membership_queries import revision_of
 from cloudless.core.model import SchedulerRecord
 from cloudless.core.scheduling import get_scheduler_settings, validate_scheduler_settings
 from cloudless.core.scheduling.settings import WEIGHTS
+from cloudless.core.state.cluster_view import revision_of
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2

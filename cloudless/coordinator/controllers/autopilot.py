@@ -38,13 +38,12 @@ from cloudless.core.membership.membership_queries import (
     count_peak_voters,
     joins_of,
     replacements_of,
-    revision_of,
 )
 from cloudless.core.model import AutopilotRecord, AutopilotStatus, AutopilotWait
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.reason_codes import to_stored_code
 from cloudless.core.state import Applied
-from cloudless.core.state.cluster_view import feature_level_of
+from cloudless.core.state.cluster_view import feature_level_of, revision_of
 from cloudless.core.versions import has_reached
 from cloudless.errors import CloudlessError, Fenced, LeaseLost
 from cloudless.ports import Clock

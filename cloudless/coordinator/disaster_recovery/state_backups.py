@@ -29,6 +29,7 @@ from cloudless.core.disaster_recovery import state_backups as schedule
 from cloudless.core.disaster_recovery.state_checks import record_check, record_failed_check
 from cloudless.core.model import BackupTargetRecord, StateBackupStatus
 from cloudless.core.plan import Change, PutRecord
+from cloudless.core.state.cluster_view import record_unchanged
 from cloudless.core.volume_backups import catalog
 from cloudless.core.volume_backups.checks import ALL_DATA, select_subset
 from cloudless.errors import BackupError, CloudlessError, CorruptBackup, NotFound, Unavailable
@@ -205,7 +206,7 @@ class StateBackups:
             updated = transition(status, self._clock.wall_ms(), *args)
             change = Change(
                 puts=(PutRecord(key, updated),),
-                preconditions=(catalog.record_unchanged(view, key),),
+                preconditions=(record_unchanged(view, key),),
                 reason=f"record the backup of the cluster state to target {target.name}",
             )
             if updated == status or not self._is_current(target):

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 from cloudless.core.name_patterns import NAME_PATTERN
 
 if TYPE_CHECKING:
-    from cloudless.core.model import IdentityRecord, Role
+    from cloudless.core.model import Role
 
 SUFFIX = "cloudless"
 ANY_COORDINATOR = f"coordinator.{SUFFIX}"
@@ -72,10 +72,6 @@ def kind_of(role: Role) -> IdentityKind:
     """Map a role to the type of identity that has the role: coordinator, agent or user."""
     # Match by name to avoid importing the model: every command imports this module, but few need the model.
     return IdentityKind.__members__.get(role.name, IdentityKind.PERSON)
-
-
-def kind_of_record(record: IdentityRecord) -> IdentityKind:
-    return IdentityKind(record.kind_name)
 
 
 def parse_identity_uri(uri: str) -> Identity | None:

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from cloudless.core.model import AutopilotRecord, AutopilotStatus, JoinRecord, ReplacementRecord, Role
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import find_record
-from cloudless.core.state.cluster_view import revision_of as revision_of
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,8 +15,7 @@ from cloudless.core.model import (
     VolumeSnapshot,
 )
 from cloudless.core.plan import Change, PutRecord
-from cloudless.core.state.cluster_view import View, find_record, list_records
-from cloudless.core.state.cluster_view import record_unchanged as record_unchanged
+from cloudless.core.state.cluster_view import View, find_record, list_records, record_unchanged
 from cloudless.core.volume_backups.storage_nodes import LOCATION_PREFIX, StorageNode, find_node
 from cloudless.core.volumes.restore_state import find_restore
 from cloudless.errors import NotFound

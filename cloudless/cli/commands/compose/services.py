@@ -37,7 +37,6 @@ def ps(services: tuple[str, ...], include_ended: bool, quiet: bool, only_names: 
     from cloudless.cli.output.problem_views import format_problems
     from cloudless.client.compose.status import list_problems, list_statuses, read_project, select_workloads
     from cloudless.client.operations.tasks.queries import TERMINAL_STATES
-    from cloudless.core.compose.compose_terms import to_compose_terms
 
     options = current()
     with options.client() as client:
@@ -54,6 +53,8 @@ def ps(services: tuple[str, ...], include_ended: bool, quiet: bool, only_names: 
     listed = [row for row in rows if row.task or options.output != "name"]
     show_list(options, ROWS, listed, empty=f"no services are running in namespace {deployed.namespace}")
     for line in format_problems(problems, wide=options.output == "wide"):
+        from cloudless.core.compose.compose_terms import to_compose_terms  # This loads all manifest fields.
+
         click.echo(to_compose_terms(line), err=True)
     if hidden := dict.fromkeys(row.service for row in all_rows if row not in rows):
         click.echo(f"use --all to show these stopped or exited services: {', '.join(hidden)}", err=True)

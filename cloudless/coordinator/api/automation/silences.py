@@ -6,7 +6,6 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.coordinator.api.handler_context import HandlerContext
-from cloudless.coordinator.api.secrets.secret_store_preconditions import require_level
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
 from cloudless.coordinator.identity.caller import current_actor, may_see
 from cloudless.core import feature_gates, keys
@@ -18,6 +17,7 @@ from cloudless.core.problem_groups.faults import key_of
 from cloudless.core.problem_groups.maintenance import MAINTENANCE_PREFIX, build_maintenance_silence
 from cloudless.core.problem_groups.silences import add_silence, build_silence, check_silence, read_silences
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import require_level
 from cloudless.errors import Denied, NotFound
 from cloudless.rpc.v1 import notification_pb2 as pb
 

@@ -24,7 +24,6 @@ from cloudless.coordinator.api.compose_plan.response import PROBLEMS_MAX, add_se
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.registry_images.resolver import with_resolved
 from cloudless.coordinator.api.releases.handlers import parse_namespace
-from cloudless.coordinator.api.secrets.secret_store_preconditions import require_level
 from cloudless.coordinator.api.state_access import WriteDecision, deadline_s
 from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.identity.caller import current_actor
@@ -46,6 +45,7 @@ from cloudless.core.keys import Kind
 from cloudless.core.orchestration import count_planned
 from cloudless.core.registry_images.selection import select_digests
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import require_level
 from cloudless.core.state.pending_view import with_pending_writes
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.errors import Conflict, InvalidSpec, Problem, TooLarge

@@ -14,12 +14,12 @@ from cloudless.core.compose.project_record import RECORD_CONFIG, ProjectRecord, 
 from cloudless.core.compose.self_contained.stored_source import StoredSource, decode_source
 from cloudless.core.compose_labels import NAME_ANNOTATION, SOURCE_CONFIG
 from cloudless.core.keys import Kind
-from cloudless.core.membership.membership_queries import revision_of
 from cloudless.core.model import ReleaseRecord, SecretVersion
 from cloudless.core.orchestration import SpecChange
 from cloudless.core.plan import Change, Precondition
 from cloudless.core.secrets import LIMITS, find_secret
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import revision_of
 from cloudless.core.state.releases import find_project, find_release
 from cloudless.core.tasks.registry_digests import with_digests
 from cloudless.errors import Conflict, TooLarge

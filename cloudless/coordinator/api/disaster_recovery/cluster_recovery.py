@@ -22,6 +22,7 @@ from cloudless.core.model import BackupRepository, BackupTargetRecord, ClusterRe
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.problems.catalog import join_names
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import record_unchanged
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups import catalog
 from cloudless.core.volume_backups.snapshot_list import merge_listing
@@ -93,7 +94,7 @@ class ClusterRecovery:
         target, key = with_credentials(issuer, named, credentials, pruning), keys.backup_target(stored.name)
         await self._repositories.open_path(target, STATE_REPOSITORY).list_snapshots()
         change = Change(puts=(PutRecord(key, target),), reason=f"update backup target {target.name} for the recovery")
-        await self._write(lambda view: replace(change, preconditions=(catalog.record_unchanged(view, key),)))
+        await self._write(lambda view: replace(change, preconditions=(record_unchanged(view, key),)))
         self._warnings.append(f"backup target {target.name} now uses {target.url} with the credentials of this command")
         return target
 

@@ -18,11 +18,12 @@ from cloudless.coordinator.api.state_access import WriteDecision
 from cloudless.coordinator.peers.one_shot_rpc import call_once
 from cloudless.core import feature_gates, keys
 from cloudless.core.discovery.common_ports import is_local, port_of
-from cloudless.core.membership.membership_queries import joins_of, revision_of
+from cloudless.core.membership.membership_queries import joins_of
 from cloudless.core.membership.port_move import list_blockers
 from cloudless.core.model import ClaimsMark, ClusterRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import revision_of
 from cloudless.core.versions import has_reached
 from cloudless.errors import CloudlessError, Conflict, Unavailable
 from cloudless.rpc.v1 import cluster_pb2 as pb

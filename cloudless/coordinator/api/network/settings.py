@@ -11,12 +11,10 @@ from typing import Any
 
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, check_revision, serialize_request
 from cloudless.core import feature_gates, keys
-from cloudless.core.membership.membership_queries import revision_of
 from cloudless.core.network.settings import is_proxy_node, network_of
 from cloudless.core.network.settings_validation import check_network, count_services
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import View, feature_level_of
-from cloudless.core.versions import has_reached
+from cloudless.core.state.cluster_view import View, require_level, revision_of
 from cloudless.errors import Conflict, InvalidSpec, Problem
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import network_pb2 as pb
@@ -44,9 +42,9 @@ class NetworkSettingsHandlers:
         )
 
     def _decide(self, view: View, request: pb.SetNetworkRequest) -> WriteDecision:
-        _require_level(view, feature_gates.SERVICE_NETWORK, "network settings")
+        require_level(view, "network settings", feature_gates.SERVICE_NETWORK)
         if request.trusted_proxies or request.proxy_protocol_from:
-            _require_level(view, feature_gates.LOAD_BALANCERS, "trusted proxies and the PROXY protocol")
+            require_level(view, "trusted proxies and the PROXY protocol", feature_gates.LOAD_BALANCERS)
         existing, revision, updates = network_of(view), revision_of(view, keys.NETWORK), _parse_updates(request)
         check_revision(revision, request.options, "the network configuration")
         desired = replace(existing, **updates)
@@ -64,12 +62,6 @@ class NetworkSettingsHandlers:
         puts = (PutRecord(keys.NETWORK, desired), self._access.event("NetworkSet", "cluster", changed))
         precondition = Precondition(keys.NETWORK, revision)
         return WriteDecision(Change(puts=puts, preconditions=(precondition,), reason=f"network: {changed}"), {})
-
-
-def _require_level(view: View, level: str, features: str) -> None:
-    if not has_reached(feature_level_of(view), level):
-        hint = "run `cloudless cluster upgrade --finish` to complete the upgrade"
-        raise Conflict(f"{features} require feature level {level}", hint=hint)
 
 
 def _parse_updates(request: Any) -> dict[str, Any]:

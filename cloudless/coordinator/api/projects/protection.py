@@ -8,7 +8,6 @@ from typing import Any
 
 from cloudless.coordinator.api.disaster_recovery.what_if import PLANS_PER_REPORT
 from cloudless.coordinator.api.handler_context import HandlerContext
-from cloudless.coordinator.api.secrets.secret_store_preconditions import require_level
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
 from cloudless.coordinator.identity.caller import allowed_namespaces, current_actor
 from cloudless.core import feature_gates, keys
@@ -22,6 +21,7 @@ from cloudless.core.project_protection.total_loss import find_project_target
 from cloudless.core.standbys.groups import list_namespace_groups
 from cloudless.core.standbys.protection_requests import compute_max_loss_s, estimate_downtime_s
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import record_unchanged, require_level
 from cloudless.core.text.schedules import describe_cron
 from cloudless.core.volume_backups import catalog
 from cloudless.core.volume_backups.requests import require_not_paused
@@ -82,7 +82,7 @@ class ProjectProtectionHandlers:
         record = replace(existing, protected_at_ms=now_ms, volume_protection=settings, excluded_volumes=excluded)
         key, reason = keys.namespace(namespace), f"protect project {namespace} with{'out' * bool(obstacle)} standbys"
         puts = (PutRecord(key, record), self._access.event("ProjectProtected", f"namespace/{namespace}", reason))
-        change = Change(puts=puts, preconditions=(catalog.record_unchanged(view, key),), reason=reason)
+        change = Change(puts=puts, preconditions=(record_unchanged(view, key),), reason=reason)
         standbys = {"obstacle": obstacle} if obstacle else _describe_standbys(view, namespace, excluded)
         return WriteDecision(change, _describe_backups(view, namespace) | standbys)
 

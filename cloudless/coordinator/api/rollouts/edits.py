@@ -13,7 +13,6 @@ from cloudless.coordinator.api.registry_images.resolver import with_resolved
 from cloudless.coordinator.api.rollouts.edit_plan import EditPlan
 from cloudless.coordinator.api.rollouts.edit_requests import parse_edit
 from cloudless.coordinator.api.rollouts.handlers import plan_image_update
-from cloudless.coordinator.api.secrets.secret_store_preconditions import require_level
 from cloudless.coordinator.api.state_access import check_revision, serialize_request
 from cloudless.coordinator.api.storage.data_loss_warnings import find_replacement_warnings
 from cloudless.coordinator.api.workload_admission import check_updates
@@ -29,7 +28,7 @@ from cloudless.core.orchestration import SpecChange, count_planned
 from cloudless.core.orchestration.rollout_operations import restart, undo
 from cloudless.core.secrets import renew_secrets, require_versions_exist
 from cloudless.core.state import View, Workload
-from cloudless.core.state.cluster_view import feature_level_of
+from cloudless.core.state.cluster_view import feature_level_of, require_level
 from cloudless.core.state.releases import is_compose_service
 from cloudless.core.tasks.image_name import find_image_name_error
 from cloudless.core.versions import has_reached

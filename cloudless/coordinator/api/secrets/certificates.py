@@ -29,11 +29,11 @@ from cloudless.core.network.certificates.certificate_catalog import (
     key_of,
     list_custom,
     list_issued,
-    unchanged,
 )
 from cloudless.core.network.certificates.status import CertificateStatus, list_certificate_statuses
 from cloudless.core.network.certificates.tls_hosts import CertificateSource
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import revision_of
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
 from cloudless.rpc.v1 import certificate_pb2 as pb
 
@@ -66,8 +66,8 @@ class CertificateHandlers:
         def decide(view: View) -> WriteDecision:
             require_encryption(view, "custom certificates", feature_gates.SERVICE_NETWORK)
             certificate_operations.require_current(certificate.chain, self._access.clock.wall_ms())
-            check_revision(unchanged(view, store_key).mod_revision, request.options, f"certificate {name}")
-            if request.create_only and unchanged(view, store_key).mod_revision:
+            check_revision(revision_of(view, store_key), request.options, f"certificate {name}")
+            if request.create_only and revision_of(view, store_key):
                 raise Conflict(f"certificate {name} already exists", hint="replace it, or choose another name")
             key = encrypt_private_key(self._issuer.get_cluster_key(), certificate.key_pem, store_key)
             record = OwnCertificate(namespace=namespace, name=name, chain=certificate.chain, key=key)
@@ -78,7 +78,7 @@ class CertificateHandlers:
             return WriteDecision(with_puts(change, event), {"changed": True})
 
         without_key = pb.SetCertificateRequest(namespace=namespace, name=name, chain=certificate.chain.pem)
-        replaces = unchanged(self._access.view, store_key).mod_revision > 0  # a full store must not block a renewal
+        replaces = revision_of(self._access.view, store_key) > 0  # a full store must not block a renewal
         written = await self._access.write(
             request.options, serialize_request(without_key), decide, context, allow_low_space=replaces
         )
@@ -166,7 +166,7 @@ def _list_certificates(view: View, now_ms: int) -> Iterator[pb.CertificateInfo]:
             if served
             else _to_unused_message(custom.namespace, custom.name, CertificateSource.OWN, custom.chain)
         )
-        info.revision = unchanged(view, key_of(custom)).mod_revision
+        info.revision = revision_of(view, key_of(custom))
         yield info
     for issued in list_issued(view):
         if issued.unused_since_ms and issued.chain is not None and issued.issuer != INTERNAL:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from cloudless.coordinator.api.secrets.secret_store_preconditions import require_level
 from cloudless.coordinator.api.secrets.secret_version_store import VersionedValues
 from cloudless.coordinator.api.state_access import StateAccess, serialize_request
 from cloudless.coordinator.identity.caller import is_viewer
@@ -16,6 +15,7 @@ from cloudless.core.keys import Kind
 from cloudless.core.manifest.redaction.credential_redaction import redact_file
 from cloudless.core.redaction import REDACTED
 from cloudless.core.secrets import LIMITS, StoredSecret, list_secrets, map_users
+from cloudless.core.state.cluster_view import require_level
 from cloudless.errors import NotFound
 from cloudless.rpc.v1 import secret_pb2 as pb
 

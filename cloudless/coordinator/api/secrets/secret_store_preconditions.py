@@ -5,18 +5,8 @@ needs a sufficient feature level and an encryption key.
 from __future__ import annotations
 
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.core.versions import has_reached
+from cloudless.core.state.cluster_view import require_level
 from cloudless.errors import Conflict
-
-
-def require_level(view: View, feature: str, level: str) -> None:
-    """Raise Conflict if the cluster has not reached the feature level that `feature` requires."""
-    if not has_reached(feature_level_of(view), level):
-        raise Conflict(
-            f"{feature} require feature level {level}",
-            hint="run `cloudless cluster upgrade --finish` to complete the upgrade",
-        )
 
 
 def require_encryption(view: View, feature: str, level: str) -> None:

@@ -14,7 +14,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
-from cloudless.coordinator.api.secrets.secret_store_preconditions import require_level
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, with_puts
 from cloudless.coordinator.api.storage.artifact_transfers import IDLE_TIMEOUT_S, ArtifactTransfers
 from cloudless.coordinator.api.storage.artifacts import parse_artifact_kind, to_artifact
@@ -42,6 +41,7 @@ from cloudless.core.artifacts.replica_placement import (
 )
 from cloudless.core.model import ArtifactHolder, ArtifactKind, ArtifactRecord, ArtifactVersion
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import require_level
 from cloudless.errors import CloudlessError, Conflict, Denied, InvalidSpec, Problem, TooLarge, Unauthenticated
 from cloudless.rpc.v1 import artifact_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions

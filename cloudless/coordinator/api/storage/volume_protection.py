@@ -6,7 +6,6 @@ from collections.abc import Callable
 from typing import Any
 
 from cloudless.coordinator.api.handler_context import HandlerContext
-from cloudless.coordinator.api.secrets.secret_store_preconditions import require_level
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request, with_puts
 from cloudless.coordinator.api.storage.standby_messages import add_standbys
 from cloudless.coordinator.api.storage.volumes import check_volume_revision, parse_volume_ref, to_volume_message
@@ -20,6 +19,7 @@ from cloudless.core.standbys.failover import FailoverPlan, plan_failover
 from cloudless.core.standbys.standby_choice import check_workloads
 from cloudless.core.standbys.switch_records import get_switch
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import require_level
 from cloudless.core.volumes.status import list_volumes
 from cloudless.errors import Conflict, InvalidSpec, Problem
 from cloudless.rpc.v1 import volume_protection_pb2 as pb

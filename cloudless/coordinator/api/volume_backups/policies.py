@@ -7,7 +7,6 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.coordinator.api.handler_context import HandlerContext
-from cloudless.coordinator.api.secrets.secret_store_preconditions import require_level
 from cloudless.coordinator.api.state_access import WriteDecision, deadline_s, serialize_request
 from cloudless.coordinator.api.volume_backups.covered_volumes import describe_covered
 from cloudless.coordinator.api.volume_backups.recovery_key import (
@@ -25,6 +24,7 @@ from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.standbys.switch_records import merge_changes
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import record_unchanged, require_level
 from cloudless.core.volume_backups import catalog, methods, placement
 from cloudless.core.volume_backups.commands import get_command_workload
 from cloudless.core.volume_backups.policies import COMMAND_FIELDS, KEEP_FIELDS, list_uncovered, validate_policy
@@ -139,7 +139,7 @@ class PolicyHandlers:
         reason = f"backups of {scope} are {'enabled' if policy.enabled else 'disabled'}"
         kind = "VolumeBackupsEnabled" if policy.enabled else "VolumeBackupsDisabled"
         puts = (PutRecord(key, policy), self._access.event(kind, subject, reason))
-        return Change(puts=puts, preconditions=(catalog.record_unchanged(view, key),), reason=reason)
+        return Change(puts=puts, preconditions=(record_unchanged(view, key),), reason=reason)
 
     def _list_covered(self, namespace: str, volume: str) -> list[placement.Assignment]:
         entries = placement.list_assignments(self._access.view, self._access.clock.wall_ms(), namespace, volume)

@@ -19,8 +19,9 @@ from cloudless.core import feature_gates, keys
 from cloudless.core.identity.key_rotation import key_rotation_unchanged
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import record_unchanged
 from cloudless.core.text.recovery_keys import explain_malformed_key, normalize_recovery_key
-from cloudless.core.volume_backups.catalog import find_recovery_key, record_unchanged
+from cloudless.core.volume_backups.catalog import find_recovery_key
 from cloudless.errors import InvalidSpec, Problem
 from cloudless.rpc.v1 import common_pb2
 from cloudless.rpc.v1 import volume_backup_pb2 as pb

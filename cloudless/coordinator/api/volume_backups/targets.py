@@ -27,6 +27,7 @@ from cloudless.core.model import BackupRepository, BackupTargetRecord
 from cloudless.core.name_patterns import PLAIN_NAME, PLAIN_NAME_DESCRIPTION
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import record_unchanged
 from cloudless.core.volume_backups import catalog
 from cloudless.core.volume_backups.checks import configure_checks
 from cloudless.core.volume_backups.requests import require_not_paused, require_not_restoring
@@ -62,7 +63,7 @@ class TargetHandlers:
             event = self._access.event("BackupTargetSet", "cluster", reason)
             change = Change(
                 puts=(PutRecord(key, with_credentials(self._issuer, record, credentials, pruning)), event),
-                preconditions=(catalog.record_unchanged(view, key), key_rotation_unchanged(view)),
+                preconditions=(record_unchanged(view, key), key_rotation_unchanged(view)),
                 reason=reason,
             )
             return WriteDecision(change, {})
@@ -141,7 +142,7 @@ class TargetHandlers:
             key, reason = keys.backup_target(target.name), f"backup target {target.name} was removed"
             reason += f", so the cluster can no longer restore the backups in {target.url}" if count else ""
             event = self._access.event("BackupTargetAbandoned" if count else "BackupTargetDeleted", "cluster", reason)
-            guards = (catalog.record_unchanged(view, key),)
+            guards = (record_unchanged(view, key),)
             return WriteDecision(Change(puts=(event,), deletes=(key,), preconditions=guards, reason=reason), {})
 
         written = await self._access.write(
@@ -157,7 +158,7 @@ class TargetHandlers:
             key = keys.state_backup(status.target)
             reason = f"delete the damaged cluster states and images from {status.target}"
             puts = (PutRecord(key, status), self._access.event("DamagedStatesDeleted", "cluster", reason))
-            change = Change(puts=puts, preconditions=(catalog.record_unchanged(view, key),), reason=reason)
+            change = Change(puts=puts, preconditions=(record_unchanged(view, key),), reason=reason)
             return WriteDecision(change, {"snapshot_count": len(status.deleting_ids)})
 
         written = await self._access.write(request.options, serialize_request(request), decide, context)

@@ -12,8 +12,6 @@ from cloudless.core.state.cluster_view import View, find_record, list_records, r
 INTERNAL = "internal"
 """Identifies the internal CA. An ACME CA is identified by its directory URL or by `account_id`."""
 
-unchanged = record_unchanged
-
 
 def find_issued(view: View, host: str) -> IssuedCertificate | None:
     return find_record(view, IssuedCertificate, host)

@@ -28,9 +28,7 @@ def test_the_document_is_valid() -> None:
 
 def test_the_document_in_docs_is_that_of_today() -> None:
     kept = (ROOT / "docs" / "reference" / "openapi.json").read_text(encoding="utf-8")
-    assert kept == build_document(ROUTES), (
-        "python -m cloudless.coordinator.httpapi.openapi > docs/reference/openapi.json"
-    )
+    assert kept == build_document(ROUTES), "scripts/proto"
 
 
 def test_every_operation_has_a_name_of_its_own() -> None:
