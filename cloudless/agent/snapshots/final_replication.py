@@ -20,6 +20,8 @@ CYCLES = 2
 
 async def wait_for_replication(store: SnapshotStore, volume_ids: Sequence[str], clock: Clock) -> None:
     """Wait until each volume has left the node or has a current standby. The caller must limit the wait."""
+    if not volume_ids:
+        return  # A pool that holds only standbys must not delay the shutdown, even if it hangs.
     for _ in range(CYCLES):
         outdated = await _list_cycle_snapshots(store, volume_ids)
         while await _is_pending(store, outdated):

@@ -3,6 +3,7 @@
 import asyncio
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -116,3 +117,9 @@ async def test_a_recorded_stop_does_not_apply_after_the_writer_has_resumed():
         assert "more than 60 s behind" in cluster.standby.failover_wait
         assert 105 < cluster.status.lag_s < 140  # The fence has stopped the task.
         assert cluster.standby.writer_stop is None
+
+
+async def test_a_shutdown_without_pooled_volumes_does_not_access_the_pool():
+    store = AsyncMock()
+    await wait_for_replication(store, [], clock=None)
+    assert store.mock_calls == []
