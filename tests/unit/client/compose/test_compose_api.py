@@ -130,7 +130,7 @@ def test_closing_the_connection_stops_a_build(fake, install_docker):
         if event.message == "started":
             connection.close()
 
-    install_docker("echo started; exec /bin/sleep 9999")
+    install_docker('[ "$2" = --help ] && exit; echo started; exec /bin/sleep 9999')
     write({"web": {"build": "."}})
     connection = cloudless.connect(coordinators=fake[0].address, timeout=NEVER_S, on_progress=close_during_build)
     with pytest.raises(UserError, match="closed during the operation"):
