@@ -108,11 +108,13 @@ def _capitalize(text: str) -> str:
 
 def _summarize_environment(result: Result) -> Iterator[str]:
     names = sorted({name for layout in SUMMARY for name in layout.sections})
-    sections = [section for key, section in result["sections"].items() if section_name(key) in names]
-    versions = " and ".join(sorted({section["versions"]["cloudless"] for section in sections}))
+    sections = {key: section for key, section in result["sections"].items() if section_name(key) in names}
+    versions = " and ".join(sorted({section["versions"]["cloudless"] for section in sections.values()}))
     yield from ("## Test environment", "")
-    for machine in dict.fromkeys(map(_describe_machine, sections)):
-        yield from _paragraph(machine)
+    by_machine = _group_by_machine(sections)
+    for machine, keys in by_machine.items():
+        listed = ", ".join(f"`{key}`" for key in keys)
+        yield from _paragraph(machine if len(by_machine) == 1 else f"{listed}: {machine}")
     yield from _paragraph(
         f"The figures are from cloudless {versions}. The [benchmark report](../results/benchmarks.md) has the version "
         "and date of each run, and results for large clusters. To repeat the measurements, check the "
@@ -124,9 +126,7 @@ def _summarize_environment(result: Result) -> Iterator[str]:
 def _environment(result: Result) -> Iterator[str]:
     """Describe when, where and on which version each section was measured."""
     yield from ("## Test environment", "")
-    by_machine: dict[str, list[str]] = {}
-    for key, section in result["sections"].items():
-        by_machine.setdefault(_describe_machine(section), []).append(key)
+    by_machine = _group_by_machine(result["sections"])
     for machine, keys in by_machine.items():
         yield from _paragraph(machine if len(by_machine) > 1 else _SAME_MACHINE)
         yield from _head("Benchmark", "Date (UTC)", "cloudless version", "Commit")
@@ -139,6 +139,13 @@ def _environment(result: Result) -> Iterator[str]:
             yield from _paragraph(f"The benchmark `{key}` also used {', '.join(tools)}.")
         if "failed" in section:
             yield from _paragraph(f"The benchmark `{key}` could not be measured: {section['failed']}")
+
+
+def _group_by_machine(sections: dict[str, Any]) -> dict[str, list[str]]:
+    by_machine: dict[str, list[str]] = {}
+    for key, section in sections.items():
+        by_machine.setdefault(_describe_machine(section), []).append(key)
+    return by_machine
 
 
 def _describe_machine(section: dict[str, Any]) -> str:
