@@ -223,7 +223,9 @@ async def walk(address: str, dialler: Dialer) -> dict[str, grpc.StatusCode]:
     async with dialler.open(address) as channel:
         for service in SERVICES.values():
             for method in service.methods:
-                while (code := await ended_with(channel, service.full_name, method)) is grpc.StatusCode.UNAVAILABLE:
+                while (
+                    code := await ended_with(channel, service.full_name, method, FOR_AGENTS)
+                ) is grpc.StatusCode.UNAVAILABLE:
                     await asyncio.sleep(AGAIN_S)
                 told[method.name] = code
     return told
