@@ -119,7 +119,7 @@ class Failover:
         self._probe = probe or FallbackProbe()
         self._probe_deadline_s = math.inf
         self._limits = limits
-        self._attempt_s = limits.attempt_s
+        self._timeout_extensions = 0
         self._has_timed_out = False
         self._started_s = now_s
         self._index = first % len(self._addresses)
@@ -147,7 +147,8 @@ class Failover:
     def attempt_timeout_s(self, now_s: float) -> float:
         """Return the timeout of the current RPC attempt, in seconds."""
         remaining_s = max(0.05, self._started_s + self._limits.timeout_s - now_s)
-        return min(self._attempt_s, remaining_s) if self._limits.repeatable else remaining_s
+        attempt_s = compute_backoff(self._timeout_extensions + 1, self._limits.attempt_s)
+        return min(attempt_s, remaining_s) if self._limits.repeatable else remaining_s
 
     def next_retry_delay(self, failure: Failure, now_s: float) -> float:
         """Switch to the next coordinator address and return the retry delay in seconds. Raise if the call must not be
@@ -219,7 +220,7 @@ class Failover:
 
     def _extend_attempt_timeout(self) -> None:
         if self._has_timed_out and self._answered is None:
-            self._attempt_s *= 2
+            self._timeout_extensions += 1
         self._has_timed_out = False
 
 

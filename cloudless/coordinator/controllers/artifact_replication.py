@@ -17,6 +17,7 @@ from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core.artifacts.replica_placement import plan_new_holder
 from cloudless.core.artifacts.replication import Copy, plan_replication
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import ArtifactHolder
 from cloudless.core.plan import Change
 from cloudless.errors import CloudlessError
@@ -87,7 +88,7 @@ class ArtifactKeeper:
                 continue
             holder, job.task = job.task.result(), None
             job.failures += holder is None
-            delay_s = min(RETRY_DELAY_MAX_S, 2.0 ** min(job.failures, 16))
+            delay_s = compute_backoff(job.failures + 1, 1.0, RETRY_DELAY_MAX_S)
             job.next_try_s = self._clock.monotonic_s() + delay_s
             if holder is not None and (copy := planned.get(key)) is not None:
                 change = plan_new_holder(self._replica.machine, copy.stored, copy.digest, holder)

@@ -15,6 +15,7 @@ from cloudless.coordinator.identity.secret_encryption import decrypt_destination
 from cloudless.coordinator.notifications.dependencies import NotifierDependencies
 from cloudless.coordinator.notifications.image_check import DailyImageCheck
 from cloudless.core import feature_gates, keys
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import NotificationDestination, NotificationStatus
 from cloudless.core.notifications.data_loss_events import queue_events
 from cloudless.core.notifications.destinations import (
@@ -53,12 +54,12 @@ class DeliveryLoop:
         self._stored = self._status = NotificationStatus()
         self._sender = SenderSelection(self._clock.monotonic_s())
         self._next_attempt_s = 0.0
-        self._retry_s = RETRY_MIN_S
+        self._failures = 0
 
     async def run(self) -> None:
         while (destination := self._find_destination()) is not None:
             if destination != self._destination:
-                self._destination, self._next_attempt_s, self._retry_s = destination, 0.0, RETRY_MIN_S
+                self._destination, self._next_attempt_s, self._failures = destination, 0.0, 0
             self._sender.update(self._dependencies.observe(), self._clock.monotonic_s())
             if is_paused(self._view):
                 self._planner = NotificationPlanner()
@@ -123,12 +124,13 @@ class DeliveryLoop:
         if message is not None:
             logger.info("sent a notification to destination {}: {}", self._name, message.title)
         self._status = replace(delivered, last_sent_at_ms=self._clock.wall_ms(), failing_since_ms=0, last_error="")
-        self._retry_s = RETRY_MIN_S
+        self._failures = 0
 
     def _record_failure(self, reason: str) -> None:
         logger.warning("cannot send to the notification destination {}: {}", self._name, reason)
-        self._next_attempt_s = self._clock.monotonic_s() + self._retry_s
-        self._retry_s = min(2 * self._retry_s, HEARTBEAT_PERIOD_S if self._destination.heartbeat else RETRY_MAX_S)
+        self._failures += 1
+        delay_max_s = HEARTBEAT_PERIOD_S if self._destination.heartbeat else RETRY_MAX_S
+        self._next_attempt_s = self._clock.monotonic_s() + compute_backoff(self._failures, RETRY_MIN_S, delay_max_s)
         if self._is_leader():  # another coordinator may have failed only because it is cut off from the network
             since_ms = self._status.failing_since_ms or self._clock.wall_ms()
             self._status = replace(self._status, failing_since_ms=since_ms, last_error=reason)

@@ -14,6 +14,8 @@ import threading
 import time
 from collections.abc import Callable
 
+from cloudless.core.backoff import compute_backoff
+
 POLL_PERIOD_S = 5.0
 STALLED_POLLS_MAX = 12
 DOUBLINGS_MAX = 6
@@ -34,7 +36,7 @@ class LoopWatchdog:
         self._loop = loop
         self._on_stall = on_stall
         self._poll_period_s = poll_period_s
-        self._stalled_polls_max = STALLED_POLLS_MAX << min(restarts_in_a_row, DOUBLINGS_MAX)
+        self._stalled_polls_max = compute_backoff(min(restarts_in_a_row, DOUBLINGS_MAX) + 1, STALLED_POLLS_MAX)
         self._ticks = 0
 
     def start(self) -> None:

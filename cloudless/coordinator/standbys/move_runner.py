@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.move_copy import MoveCopy, build_move_snapshot_id
 from cloudless.coordinator.state.job_runner import Job, describe_failure
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.plan import Change
 from cloudless.core.standbys.drain_moves import is_draining, plan_drain_move, record_drain_failure
 from cloudless.core.standbys.groups import VolumeGroup, list_group_tasks
@@ -93,7 +94,8 @@ class MoveRunner:
                 if move.node_id in drain.orders:  # All candidates have failed, so each of them gets another attempt.
                     drain.orders.clear()
                 drain.orders[move.node_id] = move.order
-                drain.delay_s = min(2 * drain.delay_s or DRAIN_RETRY_S, DRAIN_RETRY_MAX_S)
+                # The backoff continues from the previous delay, which an interruption may have replaced.
+                drain.delay_s = compute_backoff(2, drain.delay_s, DRAIN_RETRY_MAX_S) or DRAIN_RETRY_S
             if move.final_snapshot_id:
                 drain.interrupting_orders.add(move.order)
                 drain.delay_s = max(INTERRUPTION_RETRIES_S[: len(drain.interrupting_orders)])

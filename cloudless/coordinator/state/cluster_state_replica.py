@@ -25,6 +25,7 @@ from enum import Enum
 from loguru import logger
 
 from cloudless.core import keys
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.state import (
     Applied,
     Candidate,
@@ -166,13 +167,13 @@ class Replica:
         waiters.count += 1
         try:
             async with asyncio.timeout(timeout_s):
-                pause_s = self._settings.progress_pause_s
-                while not await _wait_for_event(waiters.arrived, pause_s):
+                attempt, first_s, max_s = 1, self._settings.progress_pause_s, self._settings.progress_pause_max_s
+                while not await _wait_for_event(waiters.arrived, compute_backoff(attempt, first_s, max_s)):
                     # The revision may belong to a write outside the watched prefix, so that only a progress
                     # notification delivers it. Repeat the request, because etcd ignores it while the member is behind,
                     # and it cannot be sent while the watch is still being opened.
                     await self.request_progress()
-                    pause_s = min(2 * pause_s, self._settings.progress_pause_max_s)
+                    attempt += 1
         except TimeoutError as error:
             raise Stale(
                 f"this coordinator is at revision {self.machine.revision} and has not reached the requested revision "

@@ -28,6 +28,7 @@ from cloudless.coordinator.state.adaptive_timeout import AdaptiveTimeout
 from cloudless.coordinator.state.batch_timer import BatchTimer
 from cloudless.coordinator.state.metric_counters import CommitCounters
 from cloudless.core import keys
+from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import RequestRecord
 from cloudless.core.plan import Change, PutRecord
 from cloudless.errors import (
@@ -327,7 +328,8 @@ class Committer:
         `commit` enforces the deadline of each change. Resending is safe, because each change has a precondition or a
         request ID that prevents it from being applied twice.
         """
-        timeout_s = self._attempt_timeout.timeout_s
+        timeout_s = first_timeout_s = self._attempt_timeout.timeout_s
+        slow_attempts = 0
         backoff_from_s = self._clock.monotonic_s() + self._settings.patience_s
         sent_s = self._clock.monotonic_s()
         while pending := [waiting for waiting in batch if not waiting.done.done()]:
@@ -343,7 +345,10 @@ class Committer:
                 # when the etcd leader failed is lost and would hang for seconds. Back off if etcd is just slow.
                 self.counters.unanswered_total += 1
                 if self._clock.monotonic_s() >= backoff_from_s:
-                    timeout_s = min(timeout_s * 2, self._settings.attempt_timeout_max_s)
+                    slow_attempts += 1
+                    timeout_s = compute_backoff(
+                        slow_attempts + 1, first_timeout_s, self._settings.attempt_timeout_max_s
+                    )
             except CloudlessError as error:
                 # This attempt was rejected, but an earlier attempt without a response may have succeeded.
                 _mark_uncertain(pending, was_uncertain)
