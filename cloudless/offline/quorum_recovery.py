@@ -21,7 +21,7 @@ import asyncio
 import secrets
 import shutil
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from cloudless.adapters.etcd_process.datadir import DataDir
@@ -62,15 +62,10 @@ class SurvivorInfo:
 
 @dataclass(frozen=True, slots=True)
 class RecoveryResult:
-    """The result of a recovery.
-
-    `aside` is the path of the archived old data. `committed_more` is the number of log entries that were not yet known
-    to be committed.
-    """
+    """The result of a recovery. `aside` is the path of the archived old data."""
 
     aside: Path | None
     revision: int
-    committed_more: int
 
 
 def inspect_survivor(datadir: DataDir) -> SurvivorInfo:
@@ -117,7 +112,7 @@ async def rebuild_from_survivor(
     require_free_space(datadir.path, 3 * info.data_bytes)
     work_dir = reset_rebuild_dir(datadir)
     try:
-        log, revision, snapshot = await _snapshot_full_log(datadir, work_dir, info.node_id, binary)
+        revision, snapshot = await _snapshot_full_log(datadir, work_dir, info.node_id, binary)
         rebuilt = RebuildPlan(
             node_id=info.node_id,
             peer_url=peer_url,
@@ -132,15 +127,13 @@ async def rebuild_from_survivor(
         if find_ready(datadir) is None:
             shutil.rmtree(work_dir, ignore_errors=True)
         raise
-    return RecoveryResult(finish(datadir, rebuilt), revision, max(0, log.index - log.commit))
+    return RecoveryResult(finish(datadir, rebuilt), revision)
 
 
-async def _snapshot_full_log(
-    datadir: DataDir, work_dir: Path, node_id: str, binary: EtcdBinary
-) -> tuple[LogEnd, int, Path]:
+async def _snapshot_full_log(datadir: DataDir, work_dir: Path, node_id: str, binary: EtcdBinary) -> tuple[int, Path]:
     """Take an etcd snapshot that includes every Raft log entry.
 
-    Return the end of the log, the store revision and the path of the snapshot.
+    Return the store revision and the path of the snapshot.
     """
     copy, snapshot = work_dir / "copy", work_dir / "snapshot"
     await asyncio.to_thread(shutil.copytree, datadir.etcd_dir, copy)
@@ -156,7 +149,7 @@ async def _snapshot_full_log(
                 await asyncio.to_thread(file.write, chunk)
     await asyncio.to_thread(check_appended_hash, snapshot)
     await asyncio.to_thread(shutil.rmtree, copy)
-    return replace(log, segment=datadir.etcd_dir), revision, snapshot
+    return revision, snapshot
 
 
 def _size_bytes(directory: Path) -> int:

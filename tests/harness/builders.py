@@ -27,9 +27,13 @@ from cloudless.core.model import (
     WorkloadRecord,
     WorkloadSpec,
 )
+from cloudless.core.network.map.service_map_builder import MapAssembly
+from cloudless.core.network.map.service_map_entries import COORDINATORS
+from cloudless.core.network.map.service_map_entry_builder import derive_entry, list_keys
+from cloudless.core.network.service_map import ServiceMap
 from cloudless.core.orchestration import change_spec
 from cloudless.core.plan import Change, PutRecord
-from cloudless.core.state import MalformedEntry, Removed, StateEvent, StateMachine, StoredEntry, fingerprint
+from cloudless.core.state import MalformedEntry, Removed, StateEvent, StateMachine, StoredEntry, View, fingerprint
 from cloudless.core.tasks.node_features import FEATURE_DESCRIPTIONS
 
 SMALL = Resources(cpu_millicores=100, memory_mb=64)
@@ -179,3 +183,13 @@ def build_placement(node_selector: Mapping[str, str] | None = None, **fields: ob
 
 
 DOCKER = ExecutorKind.DOCKER
+
+
+def build_map(view: View, domain: str = "cloudless", coordinators: Mapping[str, str] | None = None) -> ServiceMap:
+    """Build the complete service map from the cluster state. The result equals the map of an agent that has no local
+    tasks.
+    """
+    assembly = MapAssembly()
+    for key in (*list_keys(view), *(COORDINATORS + id for id in coordinators or ())):
+        assembly.apply_entry(derive_entry(view, key, domain, coordinators or {}))
+    return assembly.build(view.revision)

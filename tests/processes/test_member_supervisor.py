@@ -233,7 +233,7 @@ async def test_a_crash_loop_backs_off_to_its_cap_and_costs_little(binary: EtcdBi
         restarts = supervisor.state.restarts
 
         def three_more() -> bool:
-            waits.append(supervisor.state.next_start_in_s or 0.0)
+            waits.append(supervisor._next_start_at_s - asyncio.get_running_loop().time())
             return supervisor.state.restarts >= restarts + 3 and max(waits) > 0.2
 
         await until(three_more)

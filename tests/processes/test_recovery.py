@@ -110,7 +110,6 @@ async def test_an_entry_that_the_survivor_alone_still_has_is_kept(
     found = inspect_survivor(datadir)
     assert found.voters == NAMES
     done = await rebuild_from_survivor(datadir, found, peer_url, binary)
-    assert done.committed_more >= 1
     assert done.aside is not None
     assert last_index(done.aside) == end.index, "the old data are as they were"
     async with run_temporary_etcd(binary, datadir.etcd_dir, name=leader) as store:

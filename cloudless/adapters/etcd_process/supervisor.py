@@ -71,7 +71,6 @@ class MemberState:
     requested_restarts: int = 0
     last_exit: str = ""
     last_words: str = ""
-    next_start_in_s: float | None = None
 
 
 class Log(Protocol):
@@ -126,10 +125,7 @@ class MemberSupervisor:
 
     @property
     def state(self) -> MemberState:
-        if self._state.phase is not Phase.BACKOFF:
-            return self._state
-        remaining_s = max(0.0, self._next_start_at_s - asyncio.get_running_loop().time())
-        return replace(self._state, next_start_in_s=remaining_s)
+        return self._state
 
     async def start(self) -> None:
         """Start etcd, or adopt an etcd process that is already using the data directory.
@@ -236,7 +232,7 @@ class MemberSupervisor:
         async with self._process_lock:
             await self._stop_process(grace_s)
             if self._state.phase is not Phase.REMOVED:
-                self._state = replace(self._state, phase=Phase.STOPPED, pid=None, next_start_in_s=None)
+                self._state = replace(self._state, phase=Phase.STOPPED, pid=None)
             if self._process:
                 self._datadir.pidfile.unlink(missing_ok=True)
 
@@ -312,9 +308,7 @@ class MemberSupervisor:
             self._process.close()
         self._process = process
         self._version_recorded = False
-        self._state = replace(
-            self._state, phase=Phase.STARTING, pid=process.pid, adopted=process.adopted, next_start_in_s=None
-        )
+        self._state = replace(self._state, phase=Phase.STARTING, pid=process.pid, adopted=process.adopted)
 
     def _argv(self) -> list[str]:
         return build_argv(str(self._binary.path), self._binary.version, self._config)

@@ -97,10 +97,6 @@ class HttpServer:
         """
         return self._acceptor.port if self._acceptor is not None else self._port
 
-    @property
-    def connection_count(self) -> int:
-        return len(self._runner.server.connections) if self._runner.server is not None else 0
-
     async def start(self) -> None:
         """Start the HTTP server on its configured host and port. Raises PortInUse."""
         await self._runner.setup()

@@ -25,12 +25,11 @@ CHAIN_MAX = 8
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """The identity, key hash, validity period and serial number from a peer's certificate."""
+    """The identity, key hash and validity period from a peer's certificate."""
 
     identity: Identity
     key_hash: str
     validity: Validity
-    serial: str
 
 
 def read_certificates(pem: bytes | str, description: str = "the certificate") -> list[x509.Certificate]:
@@ -92,9 +91,7 @@ def read_peer(pem: bytes) -> Peer:
     The result is cached, because every call on a connection presents the same certificate.
     """
     certificate = read_certificates(pem)[0]
-    return Peer(
-        read_identity(certificate), pin_of(certificate), validity_of(certificate), f"{certificate.serial_number:x}"
-    )
+    return Peer(read_identity(certificate), pin_of(certificate), validity_of(certificate))
 
 
 def find_issuer(certificate: x509.Certificate, roots: Iterable[x509.Certificate]) -> x509.Certificate | None:

@@ -16,7 +16,6 @@ from pathlib import Path
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from cloudless.adapters.host.durable_files import remove_durably, write_durably
-from cloudless.adapters.pki.certificate import read_certificates
 from cloudless.adapters.pki.credentials import Credentials, build_credentials
 from cloudless.adapters.pki.csr import key_to_pem, new_key, read_key
 from cloudless.adapters.pki.private_files import make_private_directory, read_private
@@ -66,11 +65,6 @@ class IdentityDir:
         write_durably(self.roots_file, credentials.roots_pem)
         write_durably(self.identity_file, _ensure_newline(credentials.key_pem) + credentials.chain_pem)
         remove_durably(self._next_key_file)
-
-    def store_roots(self, roots_pem: bytes) -> None:
-        """Replace the trusted CAs. Raises BadCredentials if `roots_pem` is not a list of certificates."""
-        read_certificates(roots_pem, "the list of trusted CAs")
-        write_durably(self.roots_file, roots_pem)
 
     def clear(self) -> None:
         """Delete the stored credentials, the trusted CA certificates, and any private key from an unfinished

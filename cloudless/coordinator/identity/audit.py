@@ -42,7 +42,6 @@ class Auditor:
         self._queue: deque[EventRecord] = deque()
         self._last_queued_s: dict[tuple[str, str, str], float] = {}
         self._arrived = asyncio.Event()
-        self.refusals_total = 0
         self.dropped_total = 0
 
     def record_denial(self, subject: str, actor: str, method: str, reason: str) -> None:
@@ -50,7 +49,6 @@ class Auditor:
 
         `subject` is the caller's identity or address. `actor` is empty if the caller is unauthenticated.
         """
-        self.refusals_total += 1
         logger.warning(
             "access denied to method {} for caller {} (source {}): {}", method, actor or "unknown", subject, reason
         )

@@ -27,10 +27,6 @@ def count_timeouts(view: View, repository: BackupRepository) -> int:
     return repository.freeze_timeouts
 
 
-def is_suspended(view: View, repository: BackupRepository) -> bool:
-    return count_timeouts(view, repository) >= SUSPENSION_COUNT
-
-
 def record_timeout(
     repository: BackupRepository, before: BackupRepository, settings_hash: str, *, is_too_large: bool
 ) -> BackupRepository:

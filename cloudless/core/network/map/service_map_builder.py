@@ -7,13 +7,11 @@ reachable sends no traffic to a task that has not restarted, and reaches its oth
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from cloudless.core.network.map.replaced_tasks import list_stopped_on_dead_nodes, list_superseded
 from cloudless.core.network.map.service_map_entries import (
-    COORDINATORS,
     NODES,
     SERVICES,
     SETTINGS,
@@ -22,12 +20,8 @@ from cloudless.core.network.map.service_map_entries import (
     MapEntry,
     service_key,
 )
-from cloudless.core.network.map.service_map_entry_builder import derive_entry, list_keys
 from cloudless.core.network.map.task_ports import add_discovered, fit_ports, fit_route_ports
 from cloudless.core.network.service_map import MappedService, MappedTask, ServiceMap
-
-if TYPE_CHECKING:
-    from cloudless.core.state.cluster_view import View
 
 
 class MapAssembly:
@@ -219,16 +213,6 @@ class MapAssembly:
             if task.node_id in self._unresponsive and entry.key not in self._local
             else task
         )
-
-
-def build_map(view: View, domain: str = "cloudless", coordinators: Mapping[str, str] | None = None) -> ServiceMap:
-    """Build the complete service map from the cluster state. The result equals the map of an agent that has no local
-    tasks.
-    """
-    assembly = MapAssembly()
-    for key in (*list_keys(view), *(COORDINATORS + id for id in coordinators or ())):
-        assembly.apply_entry(derive_entry(view, key, domain, coordinators or {}))
-    return assembly.build(view.revision)
 
 
 def _is_promoted(task: MapEntry, service: MapEntry) -> bool:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from cloudless.core.model import ServiceAddress
-from cloudless.core.network.map.service_map_builder import build_map
 from cloudless.core.network.service_addresses import find_address
+from tests.harness.builders import build_map
 from tests.harness.sim.checkers.checker import Checker
 from tests.harness.sim.events import Stored
 

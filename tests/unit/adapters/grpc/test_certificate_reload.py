@@ -37,6 +37,6 @@ def test_a_changed_ca_bundle_is_loaded_although_the_certificate_is_the_same(tmp_
     ensure_coordinator_credentials(generate_key_material("ours", NOW_MS), "c1", other, NOW_MS)
     fetch = server._server_credentials(directory.load, ask_certificate=True)
 
-    directory.store_roots(directory.load().roots_pem + other.load().roots_pem)
+    directory.roots_file.write_bytes(directory.load().roots_pem + other.load().roots_pem)
     assert isinstance(fetch(), grpc.ServerCertificateConfiguration)
     assert fetch() is None

@@ -126,17 +126,6 @@ def test_a_certificate_of_another_key_is_refused(tmp_path: Path) -> None:
         build_credentials(made.chain_pem, key_to_pem(new_key()), made.roots_pem)
 
 
-def test_new_roots_are_kept_and_nonsense_is_not(tmp_path: Path) -> None:
-    directory = IdentityDir(tmp_path / "id")
-    made = build(directory)
-    directory.store(made)
-    both = made.roots_pem + generate_key_material(CLUSTER_ID, NOW_MS).roots_pem(AuthorityPurpose.CLUSTER).encode()
-    directory.store_roots(both)
-    assert directory.load() == replace(made, roots_pem=both)
-    with pytest.raises(BadCredentials):
-        directory.store_roots(b"nonsense")
-
-
 def test_a_crash_while_writing_leaves_the_old_content(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = tmp_path / "secret"
     write_durably(path, b"old")

@@ -7,9 +7,9 @@ from cloudless.core import keys
 from cloudless.core.model import NodeSpec
 from cloudless.core.network.certificates.certificate_catalog import INTERNAL
 from cloudless.core.network.certificates.tls_hosts import map_tls_hosts
-from cloudless.core.network.map.service_map_builder import build_map
 from cloudless.errors import CloudlessError, Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1 import network_pb2 as pb
+from tests.harness.builders import build_map
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.api.test_claims import apply, write
 from tests.unit.coordinator.api.test_network import WORKING, add_node, setter

@@ -142,7 +142,6 @@ async def test_the_same_denial_is_reported_once_a_minute() -> None:
             await CLOCK.sleep(audit.DEDUP_WINDOW_S + 1)
             auditor.record_denial("agent/a1", "agent/a1", "ClusterService/GetStatus", "not for agents")
             await eventually(lambda: len(cluster.replica.machine.events) == 2)
-        assert auditor.refusals_total == 101
 
 
 @virtually

@@ -132,7 +132,7 @@ async def test_a_stream_that_nobody_reads_is_ended(monkeypatch: pytest.MonkeyPat
         await reader.readuntil(b"\r\n\r\n")
         async with asyncio.timeout(DEADLINE_S):
             await ended.wait()
-            while served.server.connection_count > 0:  # broken off, though nothing was read
+            while served.server._runner.server.connections:  # broken off, though nothing was read
                 await asyncio.sleep(0.01)
         assert told < 1_000, "what nobody reads is not made"
         assert (await served.ask("GET", "/v1/nodes"))[0] == 200
@@ -146,7 +146,7 @@ async def test_who_does_not_read_its_answers_is_sent_away(monkeypatch: pytest.Mo
         writer.write(b"GET /openapi.json HTTP/1.1\r\nHost: localhost\r\n\r\n" * 100)
         await reader.readuntil(b"\r\n")
         async with asyncio.timeout(DEADLINE_S):
-            while served.server.connection_count > 0:
+            while served.server._runner.server.connections:
                 await asyncio.sleep(0.01)
         writer.close()
 

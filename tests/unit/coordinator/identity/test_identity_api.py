@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from cloudless.adapters.pki.certificate import read_peer
+from cloudless.adapters.pki.certificate import read_certificates, read_peer
 from cloudless.adapters.pki.cluster_key_store import generate_key_material
 from cloudless.adapters.pki.credentials import build_credentials
 from cloudless.adapters.pki.csr import build_csr, key_to_pem, new_key
@@ -199,7 +199,8 @@ async def test_a_certificate_is_renewed_without_a_write_and_without_a_quorum(tmp
         before, after = (read_peer(issued.chain_pem.encode()) for issued in (answer.issued, renewed.issued))
         assert after.identity == before.identity
         assert after.validity.not_after_ms - before.validity.not_after_ms >= DAY_MS // 2 - 2000
-        assert after.serial != before.serial
+        old, new = (read_certificates(issued.chain_pem)[0] for issued in (answer.issued, renewed.issued))
+        assert new.serial_number != old.serial_number
 
 
 @virtually

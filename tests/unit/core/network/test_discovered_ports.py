@@ -15,12 +15,11 @@ from cloudless.core.model import (
 )
 from cloudless.core.network.dns.record_table import build_table
 from cloudless.core.network.map.local_task_endpoints import find_drain_s
-from cloudless.core.network.map.service_map_builder import build_map
 from cloudless.core.network.service_addresses import plan_addresses
 from cloudless.core.tasks.discovered_ports import PORTS_MAX, build_discovered, plan_new_ports
 from cloudless.core.tasks.state_machine import step
 from cloudless.core.tasks.state_machine_types import Adopted, Discovered, Exited, LocalTask, Moment
-from tests.harness.builders import TestCluster, build_workload
+from tests.harness.builders import TestCluster, build_map, build_workload
 from tests.unit.service_records import HOST, desired, observed
 
 TCP, UDP = PortProtocol.TCP, PortProtocol.UDP

@@ -9,10 +9,10 @@ from cloudless.core.model import Desired, NodeStatus, Reachability, TaskState
 from cloudless.core.network.kernel.connection_resets import find_unreachable_targets, plan_resets
 from cloudless.core.network.kernel.forwarding_rules import Target
 from cloudless.core.network.kernel.host_network import Host
-from cloudless.core.network.map.service_map_builder import MapAssembly, build_map
+from cloudless.core.network.map.service_map_builder import MapAssembly
 from cloudless.core.network.map.service_map_entry_builder import derive_entry, list_affected_keys, list_keys
 from cloudless.core.network.service_map import MappedService, MappedTask, ServiceMap
-from tests.harness.builders import TestCluster, build_workload
+from tests.harness.builders import TestCluster, build_map, build_workload
 from tests.unit.service_records import PORTS, desired, observed
 
 

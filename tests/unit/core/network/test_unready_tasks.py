@@ -15,10 +15,10 @@ from cloudless.core.network.kernel.forwarding_rules import Target, plan_forwards
 from cloudless.core.network.kernel.host_network import Host
 from cloudless.core.network.map.compose_defaults import resolve_names
 from cloudless.core.network.map.local_task_endpoints import derive_local_entry
-from cloudless.core.network.map.service_map_builder import MapAssembly, build_map
+from cloudless.core.network.map.service_map_builder import MapAssembly
 from cloudless.core.network.map.service_map_entry_builder import derive_entry
 from cloudless.core.tasks.state_machine import INTERRUPTED
-from tests.harness.builders import TestCluster, build_task_template, build_workload
+from tests.harness.builders import TestCluster, build_map, build_task_template, build_workload
 from tests.mock_resolver import map_of, service
 from tests.unit.service_records import HOST, PORTS, desired, local, observed
 

@@ -22,13 +22,12 @@ from cloudless.core.model import (
 )
 from cloudless.core.network.dns.domains import upstream_name
 from cloudless.core.network.dns.record_table import build_table
-from cloudless.core.network.map.service_map_builder import build_map
 from cloudless.core.orchestration import explain_workload
 from cloudless.core.orchestration.rollout_operations import restart, undo
 from cloudless.core.orchestration.start_first.interruptions import predict_interruption
 from cloudless.core.orchestration.start_first.update_order import NO_CAPACITY
 from cloudless.core.scheduling import FreeCapacity
-from tests.harness.builders import build_workload
+from tests.harness.builders import build_map, build_workload
 from tests.unit.core.orchestration.rollouts import CAPACITY, REF, Stage
 from tests.unit.core.orchestration.test_prefetch import Update
 from tests.unit.core.orchestration.test_volumes import DATA
