@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
+from cloudless.core import feature_gates
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.diagnosis import CoordinatorFacts
 from cloudless.core.model import NodeInfo, NodeStatus, Reachability
@@ -43,7 +44,8 @@ def is_list_complete(coordinators: Iterable[CoordinatorFacts], statuses: Sequenc
     if any(problem.kind == RULE_FAILED for status in statuses for problem in status.cluster_problems):
         return False
     return not count_omitted_problems(statuses) and all(
-        coordinator.health in ("ok", "degraded") and has_reached(level_of(coordinator.version), "0.12")
+        coordinator.health in ("ok", "degraded")
+        and has_reached(level_of(coordinator.version), feature_gates.SELF_CHECKS)
         for coordinator in coordinators
         if not coordinator.error
     )
