@@ -10,6 +10,7 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from cloudless.coordinator.api.grpc_services import SERVICES
 from cloudless.coordinator.httpapi.health import MAX_STALENESS, PAGES
 from cloudless.coordinator.httpapi.problem_details import PROBLEM_JSON
 from cloudless.coordinator.httpapi.request_decoding import (
@@ -259,6 +260,4 @@ def _response(route: Route) -> Schema:
 
 
 if __name__ == "__main__":
-    from cloudless.coordinator.api.grpc_services import SERVICES
-
     print(build_document(build_routes(SERVICES)), end="")
