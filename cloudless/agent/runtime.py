@@ -1,7 +1,7 @@
 """Start the agent, run it until it receives a stop signal, and shut it down.
 
 By default, tasks keep running after the agent exits, unless the whole host is shutting down. The data directory is
-locked before anything is read from it. The components are built in `components`.
+locked before anything is read from it. The components are built in `components` and started in `startup`.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from cloudless.adapters.host.systemd_notify import extend_timeout, take_notify_s
 from cloudless.agent.components import Components
 from cloudless.agent.config import AgentLimits, choose_limits
 from cloudless.agent.credentials import obtain_credentials
+from cloudless.agent.startup import list_loops, start_components
 from cloudless.agent.state.data_dir_lock import lock_data_dir
 from cloudless.settings import AgentSettings
 
@@ -54,7 +55,7 @@ async def run_agent(settings: AgentSettings, limits: AgentLimits | None = None) 
         if stop.is_set():
             return
         agent = Components(settings, limits, credentials, stack)
-        await agent.open()
+        await start_components(agent)
         await _run_until(stop, agent, notify_socket, stop_tasks=settings.stop_tasks_on_exit)
         agent.runner.detach()
         await agent.network.close(tear_down=settings.stop_tasks_on_exit)
@@ -77,7 +78,7 @@ async def _run_until(stop: asyncio.Event, agent: Components, notify_socket: str,
 
     If the tasks must stop, the loops keep running until then, so that the cluster receives the final task status.
     """
-    work = [asyncio.create_task(loop) for loop in (*agent.loops(), stop.wait())]
+    work = [asyncio.create_task(loop) for loop in (*list_loops(agent), stop.wait())]
     try:
         done, _ = await asyncio.wait(work, return_when=asyncio.FIRST_COMPLETED)
         for task in done:

@@ -306,9 +306,9 @@ MUTATIONS: tuple[Mutation, ...] = (
         (
             Patch(
                 "cloudless.agent.tasks.runner:TaskRunner._apply_event",
-                "if after != before and not await self._journal.save(after) "
+                "if after != before and not await self.journal.save(after) "
                 "and any(isinstance(a, Start) for a in actions):",
-                "asyncio.get_running_loop().call_later(0.1, lambda: self._spawn(self._journal.save(after)))\n"
+                "asyncio.get_running_loop().call_later(0.1, lambda: self.background.spawn(self.journal.save(after)))\n"
                 "        if False:",
             ),
         ),
@@ -342,7 +342,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     ),
     Mutation(
         "tasks that are no longer listed run on",
-        (Patch("cloudless.agent.tasks.runner:TaskRunner.unassign", "if task_id in self._tasks:", "if False:"),),
+        (Patch("cloudless.agent.tasks.runner:TaskRunner.unassign", "if task_id in self.tasks:", "if False:"),),
         by=("Convergence",),
     ),
     Mutation(

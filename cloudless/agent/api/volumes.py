@@ -126,7 +126,7 @@ class AgentVolumes:
             raise Conflict(f"the directory of volume {volume_id} is missing: {path}")
         if self._images is not None:
             await self._images.require_complete(volume_id)
-        with self._runner.lock_volume_for_copy(volume_id), _locked(path):
+        with self._runner.volume_locks.lock_for_copy(volume_id), _locked(path):
             checksum = hashlib.sha256()
             async with aclosing(pack(path)) as archive:
                 async for chunk in archive:

@@ -53,7 +53,7 @@ class GroupCapture:
             for volume_id in sorted({snapshot.volume_id for snapshot in snapshots}):
                 await stack.enter_async_context(self._store.lock_volume(volume_id))
                 if final:
-                    stack.enter_context(self._runner.lock_volume_for_copy(volume_id))
+                    stack.enter_context(self._runner.volume_locks.lock_for_copy(volume_id))
             stored = {snapshot.name for snapshot in await self._store.list_snapshots()}
             if (existing := names & stored) != names:
                 await self._store.delete(existing)  # an interrupted capture took these at a different instant

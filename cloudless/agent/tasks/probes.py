@@ -25,8 +25,8 @@ from typing import Any, NamedTuple
 from loguru import logger
 
 from cloudless.adapters.http.probes import probe_http, probe_tcp
+from cloudless.agent.tasks.actions.start_limiter import StartLimiter
 from cloudless.agent.tasks.port_checks import PortFailure, check_port
-from cloudless.agent.tasks.start_limiter import StartLimiter
 from cloudless.core.model import ExecutorKind, Probe, ProbeKind
 from cloudless.core.tasks.probes import (
     ProbeAnswer,

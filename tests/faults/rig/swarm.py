@@ -26,6 +26,7 @@ from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.coordinators.session import EndKind
 from cloudless.agent.state.journal import Journal
+from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import Role
@@ -60,7 +61,9 @@ class SwarmAgent(FleetAgent):
 
     def _build_runner(self, settings: AgentSettings, reports: ReportBuffer) -> TaskRunner:
         executor, journal = FakeExecutor(), cast("Journal", ForgetfulJournal())
-        self.runner = TaskRunner(settings, AgentLimits(), {executor.name: executor}, journal, reports, SystemClock())
+        self.runner = TaskComponents(
+            settings, AgentLimits(), {executor.name: executor}, journal, reports, SystemClock()
+        ).runner
         return self.runner
 
     async def _enter(self) -> None:

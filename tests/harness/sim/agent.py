@@ -22,6 +22,7 @@ from cloudless.agent.network.component_interface import NetworkParts
 from cloudless.agent.network.service_network import ServiceNetwork
 from cloudless.agent.state.journal import AgentState, Journal, _from_entry, _to_entry, start_incarnation
 from cloudless.agent.state.volumes import VolumeMetadata
+from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.file_injection import TaskFiles
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.runner import TaskRunner
@@ -249,7 +250,7 @@ class AgentLife:
         self.volumes = self._build_volumes(random, reports.changed.set)
         network = ServiceNetwork(host.node_id, host.clock, reports.changed.set)
         await network.load(NetworkParts(kernel=self.kernel))
-        self.runner = runner = TaskRunner(
+        components = TaskComponents(
             settings,
             limits,
             {executor.name: executor},
@@ -261,6 +262,7 @@ class AgentLife:
             hooks=network,
             resolve=_resolve_ports,
         )
+        self.runner = runner = components.runner
         head, tasks = await journal.load()
         if store is not None:
             await store.load()
@@ -271,7 +273,7 @@ class AgentLife:
             await self.volumes.load(head.agent_id)
         gate = _ObservedGate(head, journal, host.node_id)
         gate.tell = world.tell
-        gate.delete_volumes = runner.volume_deleter.request
+        gate.delete_volumes = components.volume_deleter.request
         fences = self._install_fences(gate, runner)
         await runner.recover(tasks, incarnation=head.incarnation)
         info = replace(build_node_info(settings, (executor.name,), head.agent_id, self.features), boot_id=host.boot_id)

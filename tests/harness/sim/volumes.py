@@ -121,7 +121,7 @@ class SimTransfers:
         try:
             if agent.runner is None or not agent.runner.tasks_loaded:
                 raise TemporaryError("it cannot tell yet")
-            with agent.runner.lock_volume_for_copy(transfer.source_id):
+            with agent.runner.volume_locks.lock_for_copy(transfer.source_id):
                 self._tell(CopyBegan(copy.number, transfer.source_id, transfer.source_node))
                 copy.sending = True
                 while not copy.over and self._own.alive:

@@ -13,8 +13,8 @@ from cloudless.adapters.process import ProcessExecutor
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.journal import Journal
 from cloudless.agent.state.volumes import VolumeStore, volume_path
+from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.report_buffer import ReportBuffer
-from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.agent.volume_backups.capture import VolumeCapture
 from cloudless.agent.volume_backups.command_runner import CommandRequest, CommandRunner
 from cloudless.agent.volume_backups.crash_recovery import FREEZE_JOURNAL
@@ -38,9 +38,9 @@ class Node:
         self.journal = Journal(data_dir, threads_max=2)
         settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1", data_dir=data_dir)
         executors = {self.executor.name: self.executor}
-        self.runner = TaskRunner(
+        self.runner = TaskComponents(
             settings, AgentLimits(), executors, self.journal, ReportBuffer(), SystemClock(), volumes=self.volumes
-        )
+        ).runner
         self.capture = VolumeCapture(data_dir, 0, self.volumes, self.runner)
         self.data = volume_path(data_dir, "data")
 

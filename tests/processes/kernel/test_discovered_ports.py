@@ -12,8 +12,8 @@ from cloudless.agent.network.component_interface import NetworkParts
 from cloudless.agent.network.service_network import ServiceNetwork
 from cloudless.agent.state.journal import Journal
 from cloudless.agent.tasks import port_discovery
+from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.report_buffer import ReportBuffer
-from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import ContainerSettings, ExecutorKind, Probe, ProbeKind, TaskDesired, TaskSpec
 from cloudless.core.network.map.service_map_entry_builder import build_task_entry
 from cloudless.core.network.map.task_ports import add_discovered
@@ -53,7 +53,7 @@ class Agent:
         self.journal = Journal(node.data_dir, threads_max=1)
         self.docker = DockerExecutor(Engine(node.docker_host), "agent")
         given = (node.settings, AgentLimits(), {"docker": self.docker}, self.journal, self.reports, clock)
-        self.runner = TaskRunner(*given, hooks=self.network)
+        self.runner = TaskComponents(*given, hooks=self.network).runner
 
     async def _recover(self):
         rules = self.lan.a.rules

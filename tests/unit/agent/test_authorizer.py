@@ -18,8 +18,8 @@ from cloudless.agent.api.authorizer import CoordinatorAuthorizer
 from cloudless.agent.api.server import start_server
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.journal import Journal
+from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.report_buffer import ReportBuffer
-from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.identity.identity_uri import Identity, IdentityKind, server_name
 from cloudless.core.identity.trusted_coordinators import EnrolledCoordinators
 from cloudless.core.model import AuthorityPurpose, IdentityRecord, Role, TaskDesired, TaskState
@@ -58,7 +58,7 @@ async def agent(folder, door):
     machine, journal = FakeMachine(), Journal(folder, threads_max=1)
     settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1")
     executors = {"process": FakeExecutor(machine)}
-    runner = TaskRunner(settings, AgentLimits(), executors, journal, ReportBuffer(), SystemClock())
+    runner = TaskComponents(settings, AgentLimits(), executors, journal, ReportBuffer(), SystemClock()).runner
     await runner.recover((), incarnation=1)
     own = build(IdentityKind.AGENT, "n1")
     server, port = await start_server("127.0.0.1:0", "n1", runner, AgentLimits(), lambda: own, door)

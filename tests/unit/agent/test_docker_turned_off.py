@@ -13,6 +13,7 @@ import pytest
 from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.journal import Journal
+from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.docker_monitor import DockerMonitor
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.runner import TaskRunner
@@ -31,7 +32,9 @@ async def turned_off(
     """Start an agent that has `tasks` in its journal, with Docker disabled unless `use` enables it."""
     settings = AgentSettings(node_id="n1", docker=use, docker_host=host)
     journal = Journal(root, threads_max=1)
-    runner = TaskRunner(settings, AgentLimits(), {"process": FakeExecutor()}, journal, ReportBuffer(), SystemClock())
+    runner = TaskComponents(
+        settings, AgentLimits(), {"process": FakeExecutor()}, journal, ReportBuffer(), SystemClock()
+    ).runner
     supply = DockerMonitor(settings, "a1", runner, lambda: None)
     await runner.recover(tasks, incarnation=1, awaited=await supply.find_pending_executors(tasks))
     await supply.connect_at_startup()

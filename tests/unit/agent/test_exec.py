@@ -25,6 +25,7 @@ from cloudless.agent.api.exec import AgentExec
 from cloudless.agent.api.server import start_server
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.journal import Journal
+from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.coordinator.api.state_access import WriteDecision, WriteResult
@@ -131,7 +132,9 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
     machine, journal = FakeMachine(), Journal(tmp_path, threads_max=1)
     settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1")
     executor = FakeExecutor(machine)
-    runner = TaskRunner(settings, AgentLimits(), {"process": executor}, journal, ReportBuffer(), SystemClock())
+    runner = TaskComponents(
+        settings, AgentLimits(), {"process": executor}, journal, ReportBuffer(), SystemClock()
+    ).runner
     await runner.recover((), incarnation=1)
     agent, port = await start_server("127.0.0.1:0", "n1", runner, AgentLimits())
     cluster = TestCluster()
@@ -248,7 +251,9 @@ async def test_a_task_that_has_ended_has_nothing_beside_it(world: World) -> None
 
 async def test_an_agent_that_does_not_know_its_tasks_yet_denies_none(tmp_path: Path) -> None:
     journal = Journal(tmp_path, threads_max=1)
-    runner = TaskRunner(AgentSettings(node_id="n1"), AgentLimits(), {}, journal, ReportBuffer(), SystemClock())
+    runner = TaskComponents(
+        AgentSettings(node_id="n1"), AgentLimits(), {}, journal, ReportBuffer(), SystemClock()
+    ).runner
 
     async def ask() -> None:
         async def say() -> AsyncIterator[pb.ExecTaskRequest]:

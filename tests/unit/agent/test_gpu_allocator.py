@@ -7,8 +7,8 @@ from dataclasses import replace
 from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.journal import Journal
+from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.report_buffer import ReportBuffer
-from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import Desired, Resources, TaskState
 from cloudless.core.tasks.gpus import Gpu, GpuVendor
 from cloudless.settings import AgentSettings
@@ -41,9 +41,9 @@ async def living(root, machine, tasks=(), there=(FIRST, SECOND)):
     executor, journal, reports = Recording(machine), Journal(root, threads_max=2), ReportBuffer()
     settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1", data_dir=root)
     limits = AgentLimits(blocker_retry_s=0.05)
-    runner = TaskRunner(
+    runner = TaskComponents(
         settings, limits, {"process": executor}, journal, reports, SystemClock(), find_gpus=lambda: there
-    )
+    ).runner
     await runner.recover(tasks, incarnation=1)
     runner.told = lambda: {report.task_id: report.gpus for report in reports.all()}
     running = asyncio.create_task(runner.run())

@@ -12,8 +12,8 @@ from cloudless.agent.host_shutdown import LOAD_BALANCER_WAIT_S, REPLACEMENT_WAIT
 from cloudless.agent.network.component_interface import NetworkParts
 from cloudless.agent.network.proxy.request_tracker import RequestTracker
 from cloudless.agent.network.service_network import ServiceNetwork
+from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.report_buffer import ReportBuffer
-from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import Desired, ExecutorKind, RestartCondition, RestartPolicy, Route, TaskState
 from cloudless.core.network.map.service_map_entries import NODES, SETTINGS, MapEntry, service_key
 from cloudless.core.network.map.service_map_entry_builder import build_task_entry
@@ -83,7 +83,7 @@ class Agent:
         self.executor, self.reports = RecordingExecutor(machine), ReportBuffer()
         self.network = ServiceNetwork(HOST, CLOCK, lambda: None)
         self.start_blocker = ""
-        self.runner = TaskRunner(
+        self.runner = TaskComponents(
             AgentSettings(node_id="n1", advertise_address=f"{HOST}:1", data_dir=directory),
             AgentLimits(),
             {self.executor.name: self.executor},
@@ -93,7 +93,7 @@ class Agent:
             self._find_start_blocker,
             hooks=self.network,
             resolve=allocate_ports,
-        )
+        ).runner
         self.conditions, self.progress_s = [], []
 
     async def wait_for_standbys(self):

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.journal import _from_entry, _to_entry
+from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.report_buffer import ReportBuffer
-from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import Desired, ExecutorKind, ImagePullPolicy, PrefetchRequest, PrefetchStatus, TaskState
 from cloudless.errors import ImageMissing, TemporaryError
 from cloudless.settings import AgentSettings
@@ -42,7 +42,9 @@ class Node(FakeExecutor):
     async def boot(self):
         journal = [_from_entry(task.id, _to_entry(task)) for task in self.runner.tasks.values()] if self.runner else []
         settings, self.reports = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1"), ReportBuffer()
-        self.runner = TaskRunner(settings, AgentLimits(), {"docker": self}, Journal(), self.reports, VirtualClock())
+        self.runner = TaskComponents(
+            settings, AgentLimits(), {"docker": self}, Journal(), self.reports, VirtualClock()
+        ).runner
         await self.runner.recover(journal, incarnation=1)
 
     @property

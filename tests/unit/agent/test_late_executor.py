@@ -10,8 +10,8 @@ from pathlib import Path
 from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.journal import Journal
+from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.report_buffer import ReportBuffer
-from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import Desired, ExecutorKind, TaskDesired, TaskObserved, TaskSpec, TaskState
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.settings import AgentSettings
@@ -41,9 +41,9 @@ class World:
         self.journal = Journal(root, threads_max=2)
         settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1")
         process = FakeExecutor()
-        self.runner = TaskRunner(
+        self.runner = TaskComponents(
             settings, AgentLimits(), {process.name: process}, self.journal, self.reports, SystemClock()
-        )
+        ).runner
 
     def told(self, task_id: str) -> TaskObserved:
         return next(report for report in self.reports.all() if report.task_id == task_id)

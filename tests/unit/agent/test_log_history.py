@@ -15,8 +15,8 @@ from cloudless.agent.logs.archive import LogArchive
 from cloudless.agent.logs.archive_format import Owner
 from cloudless.agent.logs.retention import LogRetention
 from cloudless.agent.state.journal import Journal
+from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.report_buffer import ReportBuffer
-from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.coordinator.api.logs.handlers import LogHandlers
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
 from cloudless.core import keys
@@ -62,9 +62,9 @@ class Node:
         self.journal = Journal(self.directory, threads_max=1)
         settings = AgentSettings(node_id=self.id, advertise_address="127.0.0.1:1", data_dir=self.directory)
         executors = {"process": self.executor}
-        self.runner = TaskRunner(
+        self.runner = TaskComponents(
             settings, AgentLimits(), executors, self.journal, ReportBuffer(), SystemClock(), logs=self.retention
-        )
+        ).runner
         await self.retention.load()
         await self.runner.recover((await self.journal.load())[1], incarnation=1)
         self.retention.set_feature_level(level)

@@ -19,6 +19,7 @@ from cloudless.adapters.grpc.server import GrpcServer
 from cloudless.agent.api.server import AgentLogs, start_server
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.journal import Journal
+from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.coordinator.api.logs.handlers import QUEUE_LENGTH_MAX, LogHandlers
@@ -103,7 +104,7 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
     machine, journal = FakeMachine(), Journal(tmp_path, threads_max=1)
     executors = {"process": FakeExecutor(machine)}
     settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1")
-    runner = TaskRunner(settings, AgentLimits(), executors, journal, ReportBuffer(), SystemClock())
+    runner = TaskComponents(settings, AgentLimits(), executors, journal, ReportBuffer(), SystemClock()).runner
     await runner.recover((), incarnation=1)
     cluster = TestCluster()
     access = Access(cluster)
@@ -204,7 +205,9 @@ async def test_following_a_task_resumes_when_its_agent_returns(world: World) -> 
 
 async def test_an_agent_that_does_not_know_its_tasks_yet_denies_none(tmp_path: Path) -> None:
     journal = Journal(tmp_path, threads_max=1)
-    runner = TaskRunner(AgentSettings(node_id="n1"), AgentLimits(), {}, journal, ReportBuffer(), SystemClock())
+    runner = TaskComponents(
+        AgentSettings(node_id="n1"), AgentLimits(), {}, journal, ReportBuffer(), SystemClock()
+    ).runner
     logs, request = AgentLogs(runner, 1), ReadTaskLogsRequest(task_id="t1")
     with pytest.raises(AgentUnreachable):
         await anext(logs.ReadTaskLogs(request, None))

@@ -15,9 +15,9 @@ import pytest
 from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.journal import Journal
+from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.probes import STALL_THRESHOLD_S
 from cloudless.agent.tasks.report_buffer import ReportBuffer
-from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import (
     Port,
     Probe,
@@ -73,7 +73,9 @@ class World:
         self.journal = Journal(root, threads_max=2)
         settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1")
         executors = {self.executor.name: self.executor}
-        self.runner = TaskRunner(settings, AgentLimits(), executors, self.journal, self.reports, SystemClock())
+        self.runner = TaskComponents(
+            settings, AgentLimits(), executors, self.journal, self.reports, SystemClock()
+        ).runner
 
     def task(self, task_id: str = "t1") -> LocalTask:
         return self.runner.tasks[task_id]

@@ -10,9 +10,9 @@ from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.journal import Journal
 from cloudless.agent.state.secrets import SecretRef, SecretStore
+from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.file_injection import TaskFiles
 from cloudless.agent.tasks.report_buffer import ReportBuffer
-from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import ConfigFile, ExecutorKind, Port, SecretUse, TaskState
 from cloudless.core.tasks.crash_history import MESSAGE_LENGTH_MAX
 from cloudless.core.tasks.state_machine_types import Probed, ProbePurpose
@@ -182,7 +182,9 @@ async def test_a_task_waits_for_its_secret_and_its_files_go_with_the_attempt(tmp
     secrets = TaskFiles(SecretStore(tmp_path / "secrets", reports.changed.set), tmp_path)
     settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1", data_dir=tmp_path)
     journal = Journal(tmp_path, threads_max=2)
-    runner = TaskRunner(settings, AgentLimits(), {"process": executor}, journal, reports, SystemClock(), files=secrets)
+    runner = TaskComponents(
+        settings, AgentLimits(), {"process": executor}, journal, reports, SystemClock(), files=secrets
+    ).runner
     await runner.recover((), incarnation=1)
     task = build_task(secrets=USES[:1])
     runner.assign(task)
@@ -215,9 +217,9 @@ async def test_a_task_whose_journal_was_lost_keeps_its_files_while_it_runs(tmp_p
     tasks = [build_task(name, files=(ConfigFile(path="a"),)) for name in ("t1", "t2")]
 
     async def live(journal, *assigned):
-        runner = TaskRunner(
+        runner = TaskComponents(
             settings, AgentLimits(), {"process": executor}, journal, ReportBuffer(), SystemClock(), files=files
-        )
+        ).runner
         await runner.recover((), incarnation=1)
         for task in assigned:
             runner.assign(task)
@@ -244,7 +246,7 @@ async def test_a_task_whose_journal_was_lost_keeps_its_files_while_it_runs(tmp_p
 async def test_the_crash_history_contains_no_part_of_a_secret(tmp_path, failure, padding):
     executor, reports, journal = FakeExecutor(), ReportBuffer(), Journal(tmp_path, threads_max=2)
     settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1", data_dir=tmp_path)
-    runner = TaskRunner(settings, AgentLimits(), {"process": executor}, journal, reports, SystemClock())
+    runner = TaskComponents(settings, AgentLimits(), {"process": executor}, journal, reports, SystemClock()).runner
     await runner.recover((), incarnation=1)
     message = "." * padding + "lion-in-the-tank"
     executor.machine.refuse = [PermanentError(message)] if failure == "start" else []

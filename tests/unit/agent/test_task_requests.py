@@ -13,7 +13,7 @@ import pytest
 
 from cloudless.adapters.grpc.channel import INSECURE
 from cloudless.agent.api.exec import AgentExec
-from cloudless.agent.tasks.task_stopper import LIFETIME_S, StopTimeouts
+from cloudless.agent.tasks.actions.task_stopper import LIFETIME_S, StopTimeouts
 from cloudless.coordinator.api.task_streams.agent_requests import AgentRequestHandlers
 from cloudless.coordinator.api.task_streams.copy_files import CopyHandlers
 from cloudless.coordinator.api.task_streams.exec import ExecHandlers

@@ -10,9 +10,9 @@ from pathlib import Path
 
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.journal import Journal
+from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.lifecycle_hooks import TaskHooks
 from cloudless.agent.tasks.report_buffer import ReportBuffer
-from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import Instance, Port, TaskState
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.ports import ExecRequest, StartRequest
@@ -102,7 +102,9 @@ class NoDisk(Journal):
 async def test_starts_that_hang_keep_no_other_from_starting() -> None:
     settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1")
     executor, at_once = HeldUp(FakeMachine()), AgentLimits().starts_max
-    runner = TaskRunner(settings, AgentLimits(), {"docker": executor}, NoDisk(), ReportBuffer(), VirtualClock())
+    runner = TaskComponents(
+        settings, AgentLimits(), {"docker": executor}, NoDisk(), ReportBuffer(), VirtualClock()
+    ).runner
     await runner.recover((), incarnation=1)
     for number in range(at_once):
         runner.assign(build_task(f"t{number}"))
@@ -117,7 +119,7 @@ async def test_starts_that_hang_keep_no_other_from_starting() -> None:
 async def test_probes_whose_commands_never_start_do_not_block_other_probes() -> None:
     settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1")
     executors, at_once = {"process": Unheard(FakeMachine())}, AgentLimits().probe_starts_max
-    runner = TaskRunner(settings, AgentLimits(), executors, NoDisk(), ReportBuffer(), VirtualClock())
+    runner = TaskComponents(settings, AgentLimits(), executors, NoDisk(), ReportBuffer(), VirtualClock()).runner
     await runner.recover((), incarnation=1)
     for task_id in (*(f"t{number}" for number in range(2 * at_once)), "last"):
         runner.assign(build_probed(task_id, readiness_probe=exec_probe("exit", "0")))
@@ -129,7 +131,7 @@ async def test_probes_whose_commands_never_start_do_not_block_other_probes() -> 
 @virtually
 async def test_a_task_that_waits_for_its_executor_is_not_retried_and_reported_repeatedly() -> None:
     settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1")
-    runner = TaskRunner(settings, AgentLimits(), {}, NoDisk(), ReportBuffer(), VirtualClock())
+    runner = TaskComponents(settings, AgentLimits(), {}, NoDisk(), ReportBuffer(), VirtualClock()).runner
     await runner.recover((), incarnation=1, awaited={"docker"})
     runner.assign(build_task("t1"))
     await asyncio.sleep(3600)
@@ -150,7 +152,9 @@ async def test_a_reserved_port_is_not_chosen() -> None:
 
     settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1")
     executors, task = {"docker": HeldUp(FakeMachine())}, build_task("last")
-    runner = TaskRunner(settings, limits, executors, NoDisk(), ReportBuffer(), VirtualClock(), hooks=Reserving())
+    runner = TaskComponents(
+        settings, limits, executors, NoDisk(), ReportBuffer(), VirtualClock(), hooks=Reserving()
+    ).runner
     await runner.recover((), incarnation=1)
     runner.assign(replace(task, spec=replace(task.spec, ports=(Port(name="http"),))))
     await eventually(lambda: "cannot find a free host port" in runner.tasks["last"].message)

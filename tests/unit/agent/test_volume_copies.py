@@ -18,7 +18,7 @@ from cloudless.errors import Conflict, NotFound, TemporaryError, Unavailable
 from cloudless.rpc.v1 import agent_pb2 as pb
 from tests.harness.fake_executor import FakeMachine
 from tests.harness.virtual_time import VirtualClock
-from tests.unit.agent.test_volumes import build, build_runner
+from tests.unit.agent.test_volumes import build, build_components
 from tests.waiting import DEADLINE_S, until
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(check_copy_support()), reason=check_copy_support())]
@@ -32,7 +32,8 @@ class Node:
         path.mkdir(exist_ok=True)
         self.path = path
         self.volumes = VolumeStore(path, lambda: None)
-        self.runner = build_runner(FakeMachine(VirtualClock()), volumes=self.volumes)
+        components = build_components(FakeMachine(VirtualClock()), volumes=self.volumes)
+        self.runner, self.volume_deleter = components.runner, components.volume_deleter
         trash = VolumeTrash(path, self.volumes, reserve_mb, VirtualClock(), lambda: None)
         self.service = AgentVolumes(path, reserve_mb, self.volumes, self.runner, trash)
 
@@ -114,7 +115,7 @@ async def test_a_copy_that_is_cut_off_changed_or_unwanted_leaves_nothing(tmp_pat
     for parts in (cut(), parts_of(source, damaged)):
         with pytest.raises(TemporaryError):
             await target.receive(parts)
-    target.runner.volume_deleter.request(["copy"], purge=True)
+    target.volume_deleter.request(["copy"], purge=True)
     with pytest.raises(Conflict, match=r"the copy of volume .* was canceled"):
         await target.receive(parts_of(source))
     assert target.ids() == [] == target.directories()
@@ -142,7 +143,7 @@ async def test_a_copy_that_is_cancelled_as_it_is_taken_in_goes_again(tmp_path, m
 
     def cancelled(store, held, place):
         take_in(store, held, place)
-        target.runner.volume_deleter.request(["copy"], purge=True)
+        target.volume_deleter.request(["copy"], purge=True)
 
     monkeypatch.setattr(VolumeStore, "_install_copy", cancelled)
     with pytest.raises(Conflict, match=r"the copy of volume .* was canceled"):

@@ -6,8 +6,8 @@ import pytest
 
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.volumes import VolumeStore, volume_path
+from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.report_buffer import ReportBuffer
-from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.agent.tasks.volumes.locks import VolumeLocks
 from cloudless.core.model import Desired, TaskState, Volume
 from cloudless.core.tasks.state_machine_types import LocalTask
@@ -32,11 +32,15 @@ async def open_store(path, agent_id="a1"):
     return store, told
 
 
-def build_runner(machine, **parts):
+def build_components(machine, **parts):
     settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1")
-    return TaskRunner(
+    return TaskComponents(
         settings, AgentLimits(), {"process": FakeExecutor(machine)}, NoDisk(), ReportBuffer(), VirtualClock(), **parts
     )
+
+
+def build_runner(machine, **parts):
+    return build_components(machine, **parts).runner
 
 
 @virtually

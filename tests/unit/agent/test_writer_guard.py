@@ -9,8 +9,8 @@ import pytest
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.database_file_detection import Contents
 from cloudless.agent.state.journal import _from_entry, _to_entry
+from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.report_buffer import ReportBuffer
-from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.agent.tasks.volumes.write_reservations import RESERVATION_S
 from cloudless.core.model import Desired, RestartCondition, RestartPolicy, TaskState, Volume
 from cloudless.core.volumes.write_conflicts import Holder, find_holder
@@ -58,9 +58,9 @@ class Node:
         journal = [_from_entry(task.id, _to_entry(task)) for task in self.runner.tasks.values()] if self.runner else []
         settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1")
         executors = {"process": Executor(self.machine)}
-        self.runner = TaskRunner(
+        self.runner = TaskComponents(
             settings, AgentLimits(), executors, Journal(), ReportBuffer(), VirtualClock(), inspect_claim=self.inspect
-        )
+        ).runner
         await self.runner.recover(reversed(journal), incarnation=1)
         self.loop = asyncio.create_task(self.runner.run())
 

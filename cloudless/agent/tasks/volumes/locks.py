@@ -9,7 +9,7 @@ with `overlapVolumes`, the new task holds the lock together with the task that i
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 
 from cloudless.core.model import TaskDesired, TaskState
@@ -29,8 +29,9 @@ WAITING_FOR_COPY = "waiting for the task's volume to be copied to another node"
 class VolumeLocks:
     """Tracks which task holds the lock on each exclusive volume. The runner updates `tasks`."""
 
-    def __init__(self, tasks: Mapping[str, LocalTask]) -> None:
+    def __init__(self, tasks: Mapping[str, LocalTask], list_orphans: Callable[[], list[str]] = list) -> None:
         self._tasks = tasks
+        self._list_orphans = list_orphans
         self._holders: dict[str, set[str]] = {}
         self._active_copies: Counter[str] = Counter()
 
@@ -76,8 +77,10 @@ class VolumeLocks:
     def lock_for_copy(self, volume_id: str) -> Iterator[None]:
         """Block tasks from using a volume while it is copied.
 
-        Raises TemporaryError if a task that uses the volume is still running or may start.
+        Raises TemporaryError if a task that uses the volume is still running or may start, or if there is an orphan.
         """
+        if orphans := self._list_orphans():
+            raise TemporaryError(f"orphaned task {orphans[0]} has not stopped yet and may be using the volume")
         self._require_ended(volume_id)
         self._active_copies[volume_id] += 1  # a counter, because an abandoned earlier copy may still hold the lock
         try:

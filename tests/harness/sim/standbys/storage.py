@@ -45,7 +45,7 @@ class SimStandbyStorage:
     async def convert(self, disk: Disk, volume_id: str, *, final: bool) -> None:
         async def convert(agent: Any) -> None:
             if not agent.volumes.get(volume_id).pooled and final:
-                with agent.runner.lock_volume_for_copy(volume_id):
+                with agent.runner.volume_locks.lock_for_copy(volume_id):
                     agent.volumes.move_into_pool(volume_id)
 
         await self._call(disk, convert, f"converts {volume_id}, final={final}")
@@ -58,7 +58,7 @@ class SimStandbyStorage:
                     if not agent.volumes.get(snapshot.volume_id).pooled:
                         raise Conflict(f"volume {snapshot.volume_id} is not in the pool")
                     if final:
-                        locks.enter_context(agent.runner.lock_volume_for_copy(snapshot.volume_id))
+                        locks.enter_context(agent.runner.volume_locks.lock_for_copy(snapshot.volume_id))
                 for snapshot in snapshots:
                     content = agent.pool.directories[snapshot.volume_id].read(now_s)
                     agent.pool.captures.setdefault((snapshot.volume_id, snapshot.id), Capture(snapshot, content, now_s))

@@ -17,6 +17,7 @@ from functools import partial
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.registry_logins import RegistryLogins
 from cloudless.agent.state.volumes import VolumeStore
+from cloudless.agent.tasks.actions.start_limiter import StartLimiter
 from cloudless.agent.tasks.duplicate_database_check import WriterGuard
 from cloudless.agent.tasks.executor_registry import Executors
 from cloudless.agent.tasks.executor_request_builder import build_request, get_probe_address
@@ -29,7 +30,6 @@ from cloudless.agent.tasks.mount_sources import TaskMounts
 from cloudless.agent.tasks.port_allocator import ResolvePorts
 from cloudless.agent.tasks.probes import ProbeTarget
 from cloudless.agent.tasks.sidecars import Sidecars
-from cloudless.agent.tasks.start_limiter import StartLimiter
 from cloudless.agent.tasks.telemetry import record_outcome, start_span
 from cloudless.agent.tasks.volumes.locks import WAITING_FOR_COPY, VolumeLocks, describe_wait
 from cloudless.core.model import Port, TaskState

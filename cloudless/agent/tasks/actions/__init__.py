@@ -1,0 +1,1 @@
+"""Execute the actions of the task state machine: start, stop, report and remove a task."""
