@@ -1,19 +1,14 @@
-"""Wire up the components of a coordinator. They start after the local etcd member has become a voter.
+"""Construct the components of a coordinator, after the local etcd member has become a voter.
 
-`_list_tasks` lists the background tasks of every coordinator, and `_list_controllers` lists the controllers of the
-leader. A task or controller that fails is restarted after a delay, unless the error is an intentional shutdown. The
-failure of a task in `CRITICAL_TASKS` stops all tasks. A controller that loses the store or the term ends the term.
-
-`api.handler_table` lists the RPC handlers. `runtime` covers shutdown and everything that happens before
-the etcd member becomes a voter.
+`background_tasks` runs the components, and `api.handler_table` lists the RPC handlers. `runtime` covers shutdown and
+everything that happens before the etcd member becomes a voter.
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any
 
 from cloudless import __version__
 from cloudless.adapters.clock_and_ids import RandomIds, SystemClock
@@ -25,11 +20,9 @@ from cloudless.coordinator.agents.resource_usage import UsageCollector
 from cloudless.coordinator.agents.secrets import DecryptSecret
 from cloudless.coordinator.agents.sessions import Sessions, SessionSettings
 from cloudless.coordinator.agents.volume_purge_events import PurgeEvents
-from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.handler_table import HandlerTable
 from cloudless.coordinator.api.logs.recent_output import read_recent_output
-from cloudless.coordinator.api.registry_images.adopter import DigestAdopter
 from cloudless.coordinator.api.registry_images.node_images import NodeImages
 from cloudless.coordinator.api.registry_images.resolver import ImageResolver
 from cloudless.coordinator.api.state_access import StateAccess
@@ -37,57 +30,30 @@ from cloudless.coordinator.api.storage.artifact_transfers import ArtifactTransfe
 from cloudless.coordinator.api.storage.node_storage import NodeStorage
 from cloudless.coordinator.api.storage.standby_storage import AgentStandbyStorage
 from cloudless.coordinator.api.storage.volume_transfers import VolumeTransfers
-from cloudless.coordinator.api.volume_backups.restore_downloads import RestoreDownloads
-from cloudless.coordinator.api.volume_backups.volume_profiles import fetch_profiles
 from cloudless.coordinator.bootstrap.startup_mode import Formation
-from cloudless.coordinator.controllers.artifact_replication import ArtifactKeeper
 from cloudless.coordinator.controllers.autopilot import Autopilot
-from cloudless.coordinator.controllers.backups import BackupController
-from cloudless.coordinator.controllers.certificate_authorities import CertificateController
-from cloudless.coordinator.controllers.certificates.certificate_store import CertificateDependencies
-from cloudless.coordinator.controllers.certificates.controller import RouteCertificateController
-from cloudless.coordinator.controllers.cluster_initializer import ClusterRecordController
-from cloudless.coordinator.controllers.compaction import MaintenanceController
-from cloudless.coordinator.controllers.compose_projects import ComposeProjectController
-from cloudless.coordinator.controllers.console_hosts import ConsoleHostController
-from cloudless.coordinator.controllers.controller import Controller, run_controllers
-from cloudless.coordinator.controllers.event_recorder import EventRecorder
-from cloudless.coordinator.controllers.garbage_collector import GarbageCollector
-from cloudless.coordinator.controllers.image_digests import ImageDigestController
-from cloudless.coordinator.controllers.node_liveness import LivenessController
-from cloudless.coordinator.controllers.node_reliability import ReliabilityController
-from cloudless.coordinator.controllers.run_schedules import RunScheduleController
-from cloudless.coordinator.controllers.service_addresses import AddressController
 from cloudless.coordinator.controllers.standbys import StandbyController
-from cloudless.coordinator.controllers.volume_backups import VolumeBackupController
-from cloudless.coordinator.controllers.volume_mover import VolumeMover
-from cloudless.coordinator.controllers.volume_protection import ProtectionController
-from cloudless.coordinator.controllers.volume_restorer import VolumeRestorer
 from cloudless.coordinator.controllers.workload_scheduler import WorkloadScheduler
 from cloudless.coordinator.disaster_recovery.state_backups import StateBackups
 from cloudless.coordinator.disaster_recovery.state_uploader import StateUploader
 from cloudless.coordinator.election.failover_trace import FailoverTrace
-from cloudless.coordinator.election.leadership import Leadership, LeadershipSettings
+from cloudless.coordinator.election.leadership import Lead, Leadership, LeadershipSettings
 from cloudless.coordinator.identity.audit import Auditor
 from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.coordinator.identity.cluster_keys import ClusterKeySync, fetch_over_grpc
-from cloudless.coordinator.identity.credentials import CoordinatorCredentials, renew_connection
+from cloudless.coordinator.identity.credentials import CoordinatorCredentials
 from cloudless.coordinator.identity.last_use_recorder import LastUseRecorder
 from cloudless.coordinator.identity.secret_encryption import decrypt_value
 from cloudless.coordinator.maintenance.backups import BackupCreator
 from cloudless.coordinator.maintenance.compaction import StoreMaintenance
-from cloudless.coordinator.maintenance.leaderless_compaction import maintain_without_leader
 from cloudless.coordinator.maintenance.quota import QuotaMonitor
 from cloudless.coordinator.membership.address_book import AddressBook
-from cloudless.coordinator.membership.feature_level import watch_feature_level
-from cloudless.coordinator.membership.local_member import keep_member_running, log_responsiveness
 from cloudless.coordinator.membership.member_restart import MemberRestarter
 from cloudless.coordinator.membership.members import Members
 from cloudless.coordinator.membership.raft_progress_log import ProgressRecorder
 from cloudless.coordinator.membership.registration import build_coordinator_record, register
 from cloudless.coordinator.membership.self_removal import Departure
 from cloudless.coordinator.notifications.dependencies import NotifierDependencies
-from cloudless.coordinator.notifications.notifier import run_notifier
 from cloudless.coordinator.peers.heartbeat_connections import Peers
 from cloudless.coordinator.peers.heartbeat_stream import grpc_dial
 from cloudless.coordinator.peers.one_shot_rpc import query_bootstrap_status
@@ -98,39 +64,29 @@ from cloudless.coordinator.problems.monitor import ProblemMonitor
 from cloudless.coordinator.problems.observations import observe_cluster
 from cloudless.coordinator.problems.proxy_port_check import ProxyPortCheck
 from cloudless.coordinator.problems.route_dns_check import RouteDnsCheck
-from cloudless.coordinator.problems.self_check import SelfCheck
 from cloudless.coordinator.recovery.process_restart import SHUTDOWN_TIMEOUT_S, read_restarts, schedule_restart
 from cloudless.coordinator.recovery.replica_watchdog import ReplicaWatchdog
-from cloudless.coordinator.recovery.task_supervision import run_tasks
-from cloudless.coordinator.standbys.fence_updater import FenceUpdater
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.expiry_leases import RecordLeases
 from cloudless.coordinator.state.failure_backoff import FailureBackoff
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.idempotency_record_buffer import UnrecordedRequests
 from cloudless.coordinator.state.metric_counters import TaskCounters, build_commit_counters
-from cloudless.coordinator.volume_backups.agent_calls import BackupAgents
-from cloudless.coordinator.volume_backups.job_context import BackupDependencies
-from cloudless.coordinator.volume_backups.reconciler import VolumeBackupReconciler
 from cloudless.coordinator.volume_backups.repositories import Repositories
 from cloudless.coordinator.workers.manifest_cache import ReadManifests
 from cloudless.coordinator.workers.planner_thread import RequestPlanner, plan_in_background
-from cloudless.core.discovery.common_ports import UNCOMMON_PEER_PORT, port_of
-from cloudless.core.versions import level_of
 from cloudless.etcd.timing_profiles import PROFILES
 from cloudless.observability.metrics_registry import ProcessMetrics
 from cloudless.rpc.v1 import maintenance_pb2 as pb
 from cloudless.settings import CoordinatorSettings
 
-CRITICAL_TASKS = frozenset({"replica", "committer", "leadership", "member-supervision"})
-"""Background tasks that cannot be restarted while the coordinator is running."""
 Inspect = Callable[[], Awaitable[pb.InspectCoordinatorResponse]]
 
 
 class Components:
     """All components of a coordinator whose etcd member is a voter.
 
-    `inspect` returns this coordinator's diagnostic report.
+    `inspect` returns this coordinator's diagnostic report. `run_term` runs while this coordinator is the leader.
     """
 
     def __init__(
@@ -141,6 +97,7 @@ class Components:
         metrics: ProcessMetrics,
         inspect: Inspect,
         read_manifests: ReadManifests,
+        run_term: Callable[[Components, int, Committer], Awaitable[None]],
     ) -> None:
         assert formation.supervisor is not None
         self.settings = settings
@@ -154,7 +111,7 @@ class Components:
         )
         self._build_state(metrics)
         self._build_sessions()
-        self._build_election_and_links(formation, metrics)
+        self._build_election_and_links(formation, metrics, partial(run_term, self))
         self._build_etcd_management(formation, inspect)
         self._build_identity()
         self._build_problem_detection()
@@ -181,169 +138,8 @@ class Components:
         self.transfers = VolumeTransfers(self.replica.machine, own.dialler)
         self.artifact_transfers = ArtifactTransfers(self.replica.machine, own.dialler, self._fetch_etcd_cluster_id)
         self._build_volume_backups()
-        self._node_images = NodeImages(own.dialler, partial(decrypt_value, self.issuer))
+        self.node_images = NodeImages(own.dialler, partial(decrypt_value, self.issuer))
         self.handlers = self._build_handlers(read_manifests)
-
-    # --- background tasks and controllers ---
-
-    async def run(self) -> None:
-        """Run the coordinator's background tasks until a critical task fails or this coroutine is canceled."""
-        try:
-            await run_tasks(self._list_tasks(), CRITICAL_TASKS, self.backoff.add, self.clock)
-        finally:  # These operations outlive the leader's term.
-            await self.handlers.backup_steps.close()
-            await self.state_backups.close()
-
-    def _list_tasks(self) -> dict[str, Callable[[], Coroutine[Any, Any, None]]]:
-        """Return the background tasks that run for the lifetime of this coordinator, keyed by name."""
-        own, clock = self.credentials, self.clock
-        tasks: dict[str, Callable[[], Coroutine[Any, Any, None]]] = {
-            # reading and writing the cluster state
-            "replica": self.replica.run,
-            "committer": self.committer.run,
-            "leases": partial(self.leases.run, clock),
-            "unrecorded-requests": self.unrecorded.run,
-            "stuck-copy": self.replica_watchdog.run,
-            # peers and leader election; `_run_controllers` runs while this coordinator is the leader
-            "members": self.members.run,
-            "peers": self.peers.run,
-            "leadership": self.leadership.run,
-            "directory": self.directory.run,
-            "feature-level": partial(watch_feature_level, self.replica, __version__),
-            "progress-notes": partial(self.progress_log.run, clock),
-            # cluster problems
-            "notifications": partial(run_notifier, self._notifier_dependencies),
-            "problems": self.problems.run,
-            "backup-presence": self.backup_presence.run,
-            "self-check": self._build_self_check().run,
-            "proxy-port-check": self._port_check.run,
-            "route-dns-check": self._dns_check.run,
-            "cause-check": self._cause_check.run,
-            # agents
-            "sessions": self.sessions.run,
-            "service-map": self.sessions.maps.run,
-            # the local etcd member
-            "member-supervision": partial(keep_member_running, self.supervisor, self.settings.node_id),
-            "member-probe": partial(log_responsiveness, self.supervisor, self.members, clock),
-            "quota": self.quota.run,
-            "maintenance": self.maintenance.run,
-            "maintenance-without-leader": partial(
-                maintain_without_leader,
-                self.maintenance,
-                self.quota,
-                self.members,
-                lambda: bool(self.leadership.leader()),
-                clock,
-            ),
-            # identity and authorization
-            "issuer": self.issuer.run,
-            "auditor": self.auditor.run,
-            "credential-use": self.last_use_recorder.run,
-        }
-        if own.api:
-            restart = self.member_restart.request_restart
-            tasks |= {
-                "own-credentials": partial(
-                    own.run, self.issuer.get_holdings, self.replica.machine, self.committer, restart
-                ),
-                "etcd-credentials": partial(renew_connection, self.store.renew, clock),
-                "member-restart": self.member_restart.run,
-                "cluster-keys": self.key_keeper.run,
-            }
-        return tasks
-
-    async def _run_controllers(self, term: int, committer: Committer) -> None:
-        """Run all controllers for the duration of one leadership term."""
-
-        def on_started() -> None:
-            self._failover.record_phase("running")
-            self._failover.emit(term, self.settings.node_id)
-
-        await run_controllers(self._list_controllers(), term, committer, self.backoff, self.clock, on_started)
-
-    def _list_controllers(self) -> tuple[Controller, ...]:
-        """Return the controllers that only the leader runs.
-
-        The controllers that are constructed here start each term with empty in-memory state.
-        """
-        own_id, replica, events = self.settings.node_id, self.replica, self.leases.events
-        clock, ids = self.clock, self.ids
-        cluster_record = ClusterRecordController(
-            own_id,
-            replica,
-            clock,
-            ids,
-            find_cluster_id=lambda: self.issuer.cluster_id,
-            level=level_of(__version__),
-            common_ports_freed=port_of(self.settings.raft_address) == UNCOMMON_PEER_PORT,
-        )
-        authorities = CertificateController(
-            own_id, replica, self.issuer, events, clock, ids, voters=self.members.voters
-        )
-        liveness = LivenessController(
-            replica,
-            self.heartbeats,
-            clock,
-            timeout_s=self.settings.node_timeout_s,
-            period_s=self.settings.heartbeat_period_s,
-        )
-        recorder = EventRecorder(own_id, replica, events, clock, ids)
-        ledger = CertificateDependencies(
-            own_id=own_id,
-            replica=replica,
-            issuer=self.issuer,
-            sealing=bool(self.credentials.api),
-            events=events,
-            clock=clock,
-            ids=ids,
-        )
-        return (
-            cluster_record,
-            *((authorities,) if self.credentials.api else ()),  # a cluster without TLS has no certificate authorities
-            liveness,
-            self.workload_scheduler,
-            GarbageCollector(replica, clock, self.backoff),
-            ReliabilityController(replica, clock),
-            self.autopilot,
-            MaintenanceController(self.maintenance, self.quota, clock),
-            recorder,
-            AddressController(replica, clock, recorder.record),
-            BackupController(own_id, self.backups, replica, events, clock, ids, self.problems.is_last_backup_missing),
-            RouteCertificateController(ledger, self.backoff, self.map_progress.wait_applied),
-            ConsoleHostController(replica, self.members, self.credentials.dialler),
-            VolumeBackupController(replica, self._build_backup_reconciler),
-            VolumeBackupController(replica, self._build_volume_restorer),
-            VolumeBackupController(replica, lambda: self.state_backups),
-            RunScheduleController(replica, clock),
-            self.standbys,
-            FenceUpdater(replica, clock),
-            ComposeProjectController(replica, clock, ids),
-            ImageDigestController(
-                replica, clock, lambda committer: DigestAdopter(replica, committer, self._node_images, clock)
-            ),
-            ProtectionController(replica, clock, recorder.record),
-            VolumeMover(replica, self.transfers, clock),
-            ArtifactKeeper(replica, self.artifact_transfers, clock),
-        )
-
-    def _build_volume_restorer(self) -> Controller:
-        downloads = RestoreDownloads(self.replica.machine, self.backup_repositories, self.credentials.dialler)
-        return VolumeRestorer(self.replica, downloads, self.clock)
-
-    def _build_backup_reconciler(self) -> Controller:
-        dependencies = BackupDependencies(
-            replica=self.replica,
-            repositories=self.backup_repositories,
-            coordinator_steps=self.handlers.backup_steps,
-            agents=BackupAgents(partial(connect_to_node_agent, self.replica.machine, dialler=self.credentials.dialler)),
-            clock=self.clock,
-            ids=self.ids,
-            fetch_profiles=partial(fetch_profiles, self.replica.machine, self.credentials.dialler),
-            save_state=self.state_backups.save,
-        )
-        return VolumeBackupReconciler(dependencies)
-
-    # --- construction ---
 
     def _build_state(self, metrics: ProcessMetrics) -> None:
         self.store = EtcdStore(self.settings.etcd_client_address, self.credentials.etcd_client)
@@ -354,18 +150,18 @@ class Components:
         self.task_counters = TaskCounters()
         self.replica.listen(self.task_counters.on_applied)
 
-    def _build_election_and_links(self, formation: Formation, metrics: ProcessMetrics) -> None:
-        self._failover = FailoverTrace()
+    def _build_election_and_links(self, formation: Formation, metrics: ProcessMetrics, lead: Lead) -> None:
+        self.failover = FailoverTrace()
         self.leadership = Leadership(
             self.settings.node_id,
             self.store,
             self.replica,
             self.clock,
-            self._run_controllers,
+            lead,
             on_lease=self._register,
             settings=LeadershipSettings(lease_ttl_s=max(4, 2 * PROFILES[self.settings.profile].lease_ttl_min_s)),
             counters=build_commit_counters(metrics, "leader"),
-            failover=self._failover,
+            failover=self.failover,
         )
         self.peers = Peers(
             self.settings.node_id,
@@ -379,7 +175,7 @@ class Components:
             health_problem=lambda: describe_health_problem(self.supervisor.state, self.replica.staleness_s),
             count_unplaced=lambda: self.workload_scheduler.unplaced_total if self.leadership.leading_term else 0,
             dial=grpc_dial(self.credentials.dialler),
-            on_suspicion=self._failover.record_suspicion,
+            on_suspicion=self.failover.record_suspicion,
             unrecorded=self.unrecorded,
             maps=self.map_progress,
             missing_backup=lambda: self.backup_presence.missing,
@@ -443,13 +239,13 @@ class Components:
             self.settings.data_dir,
             is_leader=lambda: bool(self.leadership.leading_term),
         )
-        self._port_check = ProxyPortCheck(
+        self.port_check = ProxyPortCheck(
             own_id=self.settings.node_id,
             clock=self.clock,
             get_view=lambda: self.replica.machine,
             is_linked=self.peers.linked,
         )
-        self._dns_check = RouteDnsCheck(clock=self.clock, get_view=lambda: self.replica.machine)
+        self.dns_check = RouteDnsCheck(clock=self.clock, get_view=lambda: self.replica.machine)
         observe = partial(observe_cluster, self.replica, self.members, self.peers, self.quota)
         self._usage = UsageCollector(
             self.settings.node_id,
@@ -458,14 +254,14 @@ class Components:
             self.sessions.request_usage,
             self.credentials.dialler,
         )
-        self._cause_check = CauseCheck(
+        self.cause_check = CauseCheck(
             self.clock,
             lambda: self.replica.machine,
             lambda *request: read_recent_output(self.replica.machine, self.credentials.dialler, *request),
             self._usage.collect,
         )
-        self.problems = ProblemMonitor(self.replica, self.clock, observe, self._cause_check)
-        self._notifier_dependencies = NotifierDependencies(
+        self.problems = ProblemMonitor(self.replica, self.clock, observe, self.cause_check)
+        self.notifier_dependencies = NotifierDependencies(
             self.settings.node_id,
             self.replica,
             self.committer,
@@ -474,19 +270,6 @@ class Components:
             observe,
             self.clock,
             check_images=lambda: self.handlers.tag_checker.check(),
-        )
-
-    def _build_self_check(self) -> SelfCheck:
-        return SelfCheck(
-            own_id=self.settings.node_id,
-            data_dir=self.settings.data_dir,
-            clock=self.clock,
-            exchange=self.peers.problems,
-            quota=self.quota,
-            backoff=self.backoff,
-            get_member=lambda: self.supervisor.state,
-            find_certificate=lambda: self.credentials.validity,
-            list_access_problems=lambda: self._port_check.problems + self._dns_check.problems,
         )
 
     def _build_sessions(self) -> None:
@@ -559,10 +342,10 @@ class Components:
             planner=RequestPlanner(),
             artifact_transfers=self.artifact_transfers,
             backup_repositories=self.backup_repositories,
-            image_resolver=ImageResolver(access, self._node_images),
+            image_resolver=ImageResolver(access, self.node_images),
         )
         return HandlerTable(
-            context,
+            context=context,
             admin=self.admin,
             auditor=self.auditor,
             backups=self.backups,

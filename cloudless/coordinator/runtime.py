@@ -6,7 +6,7 @@ coordinator then serves requests and runs for leader.
 Shutdown resigns the leadership, redirects agents to other coordinators, transfers the etcd leadership, finishes running
 RPCs and stops the etcd member.
 
-If a background task fails and is not restarted (see `components`), the whole coordinator stops with that error.
+If a background task fails and is not restarted (see `background_tasks`), the whole coordinator stops with that error.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from cloudless.adapters.grpc.server import GrpcServer
 from cloudless.adapters.http.server import HttpServer
 from cloudless.coordinator.api.grpc_services import SERVICES
 from cloudless.coordinator.api.sign_in.browser import BrowserSignIn
+from cloudless.coordinator.background_tasks import run_background_tasks, run_term
 from cloudless.coordinator.bootstrap.startup_mode import Formation
 from cloudless.coordinator.components import Components
 from cloudless.coordinator.diagnostic_report import Inspector
@@ -107,6 +108,7 @@ class Coordinator:
                 self._metrics,
                 inspect=self._inspector.inspect,
                 read_manifests=self._manifests.read,
+                run_term=run_term,
             )
             self._inspector.components = components
             stack.push_async_callback(components.store.close)
@@ -299,7 +301,7 @@ class Coordinator:
 
     async def _serve(self, components: Components, stop: asyncio.Event) -> None:
         assert self._server is not None
-        running = asyncio.create_task(components.run(), name="coordinator")
+        running = asyncio.create_task(run_background_tasks(components), name="coordinator")
         mover = PortMover(
             self._ports, components.replica, components.members, self._credentials.dialler, components.clock
         )

@@ -7,6 +7,7 @@ service in `HandlerTable`. `runtime` itself serves the few RPCs that must work b
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -96,56 +97,61 @@ from cloudless.coordinator.membership.address_book import AddressBook
 from cloudless.coordinator.membership.self_removal import Departure
 from cloudless.coordinator.peers.heartbeat_connections import Peers
 
+Services = dict[str, tuple[object, ...]]
 
+
+@dataclass(kw_only=True)
 class HandlerTable:
     """The handler objects of each gRPC service, keyed by the service's `component` option."""
 
-    def __init__(
-        self,
-        context: HandlerContext,
-        *,
-        admin: EtcdAdmin,
-        auditor: Auditor,
-        backups: BackupCreator,
-        decrypt_secret: DecryptSecret | None,
-        departure: Departure,
-        directory: AddressBook,
-        heartbeats: HeartbeatTable,
-        leadership: Leadership,
-        maintenance: StoreMaintenance,
-        node_storage: NodeStorage,
-        peers: Peers,
-        quota: QuotaMonitor,
-        sessions: Sessions,
-        transfers: VolumeTransfers,
-        usage: UsageCollector,
-    ) -> None:
-        access, dialer, issuer, members = context.access, context.dialer, context.issuer, context.members
-        problems, make_plan, resolver = context.problems, context.planner.make, context.image_resolver
-        member_handlers = MemberHandlers(access, members, departure)
-        domain = context.settings.dns_domain
-        workloads = WorkloadHandlers(access, context.read_manifests, make_plan, domain, problems, resolver)
-        images, repository_steps = ImageUpdateHandlers(context), RepositoryStepHandlers(context)
+    context: HandlerContext
+    admin: EtcdAdmin
+    auditor: Auditor
+    backups: BackupCreator
+    decrypt_secret: DecryptSecret | None
+    departure: Departure
+    directory: AddressBook
+    heartbeats: HeartbeatTable
+    leadership: Leadership
+    maintenance: StoreMaintenance
+    node_storage: NodeStorage
+    peers: Peers
+    quota: QuotaMonitor
+    sessions: Sessions
+    transfers: VolumeTransfers
+    usage: UsageCollector
+
+    def __post_init__(self) -> None:
+        images, repository_steps = ImageUpdateHandlers(self.context), RepositoryStepHandlers(self.context)
         self.tag_checker = images.checker
         self.backup_steps = repository_steps.steps
-        self.browser_sign_in = BrowserSignIn(context)
-        self.services: dict[str, tuple[object, ...]] = {
-            "artifacts": (
-                ArtifactHandlers(access, context.artifact_transfers),
-                ArtifactPushHandler(access, context.artifact_transfers),
-            ),
-            "backups": (BackupHandlers(access, backups),),
-            "certificates": (CertificateHandlers(access, issuer),),
+        self.browser_sign_in = BrowserSignIn(self.context)
+        self.services = {
+            **self._build_cluster_services(),
+            **self._build_identity_services(),
+            **self._build_workload_services(images),
+            **self._build_storage_services(repository_steps),
+        }
+
+    def get(self, service: str, method: str) -> Callable[..., Any]:
+        """Return the handler of an RPC."""
+        return next(getattr(handlers, method) for handlers in self.services[service] if hasattr(handlers, method))
+
+    def _build_cluster_services(self) -> Services:
+        context, access, members = self.context, self.context.access, self.context.members
+        member_handlers = MemberHandlers(access, members, self.departure)
+        return {
+            "backups": (BackupHandlers(access, self.backups),),
             "cluster": (
                 ClusterHandlers(
                     access,
-                    leadership,
+                    self.leadership,
                     members,
-                    peers,
+                    self.peers,
                     access.clock,
                     version=__version__,
-                    quota=quota,
-                    problems=problems,
+                    quota=self.quota,
+                    problems=context.problems,
                 ),
                 member_handlers,
                 AutopilotHandlers(access, members, member_handlers),
@@ -154,50 +160,79 @@ class HandlerTable:
                 UpgradeHandlers(access, members),
                 FreePortsHandler(context),
             ),
+            "console-address": (ConsoleAddressHandlers(context),),
+            "events": (EventHandlers(access),),
+            "maintenance": (MaintenanceHandlers(access, self.maintenance, self.admin, self.quota, context.dialer),),
+            "names": (EndpointHandlers(access),),
+            "network": (
+                NetworkSettingsHandlers(access),
+                IngressHandlers(access, partial(probe_port_via_agent, context.dialer), self.decrypt_secret),
+            ),
+            "nodes": (NodeHandlers(access, self.heartbeats.find_heartbeat_age_s, context.problems),),
+            "notifications": (NotificationHandlers(context), SilenceHandlers(context)),
+            "peers": (self.peers,),
+            "recovery": (RecoveryHandlers(context),),
+            "sessions": (self.sessions,),
+            "usage": (UsageHandlers(access, self.usage), UsageHistoryHandler(context)),
+            "what_if": (WhatIfHandler(context),),
+        }
+
+    def _build_identity_services(self) -> Services:
+        context, access, issuer = self.context, self.context.access, self.context.issuer
+        return {
+            "certificates": (CertificateHandlers(access, issuer),),
+            "identity": (
+                EnrollmentHandlers(access, issuer, self.auditor, self.directory.addresses),
+                IdentityAdmin(access, issuer),
+                ClusterKeyHandlers(access, issuer, context.members),
+                CiCredentialHandlers(context),
+            ),
+            "registries": (RegistryLoginHandlers(access, issuer),),
+            "secrets": (SecretHandlers(access, issuer),),
+            "sign_in": (SessionHandlers(context), UserHandlers(context), ProviderHandlers(context)),
+        }
+
+    def _build_workload_services(self, images: ImageUpdateHandlers) -> Services:
+        context, access = self.context, self.context.access
+        make_plan, resolver, domain = context.planner.make, context.image_resolver, context.settings.dns_domain
+        workloads = WorkloadHandlers(access, context.read_manifests, make_plan, domain, context.problems, resolver)
+        return {
             "compose": (
                 ComposePlanHandler(context, workloads),
                 ComposeDeployHandler(context, workloads),
                 ComposeRemovalHandler(context),
             ),
             "configs": (ConfigHandlers(access),),
-            "console-address": (ConsoleAddressHandlers(context),),
             "edits": (EditHandlers(context),),
-            "events": (EventHandlers(access),),
-            "identity": (
-                EnrollmentHandlers(access, issuer, auditor, directory.addresses),
-                IdentityAdmin(access, issuer),
-                ClusterKeyHandlers(access, issuer, members),
-                CiCredentialHandlers(context),
-            ),
             "images": (images,),
-            "maintenance": (MaintenanceHandlers(access, maintenance, admin, quota, dialer),),
-            "names": (EndpointHandlers(access),),
-            "network": (
-                NetworkSettingsHandlers(access),
-                IngressHandlers(access, partial(probe_port_via_agent, dialer), decrypt_secret),
-            ),
-            "node_storage": (node_storage, RelocationHandler(context)),
-            "nodes": (NodeHandlers(access, heartbeats.find_heartbeat_age_s, problems),),
-            "notifications": (NotificationHandlers(context), SilenceHandlers(context)),
-            "peers": (peers,),
             "project-protection": (ProjectProtectionHandlers(context),),
             "projects": (ProjectHandler(context),),
-            "recovery": (RecoveryHandlers(context),),
-            "registries": (RegistryLoginHandlers(access, issuer),),
             "releases": (ReleaseHandlers(context),),
-            "repository_steps": (repository_steps,),
             "runs": (RunHandlers(context),),
-            "secrets": (SecretHandlers(access, issuer),),
-            "sessions": (sessions,),
-            "sign_in": (SessionHandlers(context), UserHandlers(context), ProviderHandlers(context)),
             "tasks": (
                 TaskHandlers(access),
-                ExecHandlers(access, dialer),
+                ExecHandlers(access, context.dialer),
                 PortForwardHandlers(context),
                 CopyHandlers(context),
                 AgentRequestHandlers(context),
             ),
-            "usage": (UsageHandlers(access, usage), UsageHistoryHandler(context)),
+            "workloads": (
+                workloads,
+                RolloutHandlers(access, make_plan, resolver),
+                LogHandlers(access, context.dialer),
+                ImageHandlers(context),
+            ),
+        }
+
+    def _build_storage_services(self, repository_steps: RepositoryStepHandlers) -> Services:
+        context, access = self.context, self.context.access
+        return {
+            "artifacts": (
+                ArtifactHandlers(access, context.artifact_transfers),
+                ArtifactPushHandler(access, context.artifact_transfers),
+            ),
+            "node_storage": (self.node_storage, RelocationHandler(context)),
+            "repository_steps": (repository_steps,),
             "volume-backups": (
                 TargetHandlers(context),
                 RecoveryKeyHandlers(context),
@@ -208,19 +243,8 @@ class HandlerTable:
             "volume-restores": (RestoreHandlers(context), BackupFileHandlers(context), ExportHandler(context)),
             "volume-undo": (UndoHandlers(context),),
             "volumes": (
-                VolumeHandlers(access, transfers),
-                VolumeImportHandler(access, transfers),
-                VolumeUndeleteHandler(access, transfers),
-            ),
-            "what_if": (WhatIfHandler(context),),
-            "workloads": (
-                workloads,
-                RolloutHandlers(access, make_plan, resolver),
-                LogHandlers(access, dialer),
-                ImageHandlers(context),
+                VolumeHandlers(access, self.transfers),
+                VolumeImportHandler(access, self.transfers),
+                VolumeUndeleteHandler(access, self.transfers),
             ),
         }
-
-    def get(self, service: str, method: str) -> Callable[..., Any]:
-        """Return the handler of an RPC."""
-        return next(getattr(handlers, method) for handlers in self.services[service] if hasattr(handlers, method))

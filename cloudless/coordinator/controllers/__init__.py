@@ -4,5 +4,5 @@ Each controller reads the cluster state, calls a planner in `cloudless.core` and
 package may import the lower layers of the coordinator, but never `api`.
 
 Start reading at `controller`, then `node_liveness`, which is a simple example. `workload_scheduler` places tasks.
-`components` lists all controllers that run during a term.
+`background_tasks` lists all controllers that run during a term.
 """
