@@ -3,7 +3,6 @@
 import { ApiError } from "./api.js";
 import { fill, h, say } from "./dom.js";
 import { tone as toneOf } from "./format.js";
-import { dataTable } from "./ui/components.js";
 import { redraw } from "./ui/live.js";
 
 const AGAIN_MS = 500;
@@ -97,11 +96,6 @@ export class Loaded {
     this._body.dataset.full = "1";
     redraw(this._body, ...made.childNodes);
   }
-}
-
-// Return a table whose rows are arrays of cells.
-export function plainTable(titles, rows, name) {
-  return dataTable({ name, rows, columns: titles.map((title, index) => ({ title, cell: (row) => row[index] })) });
 }
 
 export function none(text) {

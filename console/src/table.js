@@ -1,40 +1,54 @@
-// A virtualized table that creates DOM elements only for the visible rows. The filter and sort order are stored in the
-// URL. `/` focuses the filter, the arrow keys move between rows, and Enter opens a row. Rows are updated in place to
-// preserve the focus.
+// The console's table. A column is {title, cell(item), kind}, where the optional `kind` is a CSS class such as "number"
+// or "controls". `keyOf(item)` identifies a row, and defaults to the text of the row's first cell.
 //
-// A column is {key, title, text(item), sort(item), tone(item), href(item), kind}. The last four fields are optional:
-// `sort` returns a sort key to use instead of the text, `tone` returns the state for a status indicator, `href`
-// returns a link target, and `kind` is a CSS class.
+// If `rows` is an array, the table is drawn once. Its cells and `empty` can be elements, and its rows become cards on
+// narrow screens.
+//
+// If `rows` is a function, the table is virtualized: it creates only the visible rows, and updates them in place to
+// preserve the focus. The filter and sort order are stored in the URL. `/` focuses the filter, the arrow keys move
+// between rows, and Enter opens a row. Such a table requires `keyOf`, `isLoaded` and a call to `end`. Its cells are
+// text, and each column has a `key` for the URL. Three more column fields are optional: `sort(item)` returns a sort key
+// to use instead of the text, `tone(item)` the state for a status indicator, and `href(item)` a link target.
 
 import { fill, h, say } from "./dom.js";
 import { tone as toneOf } from "./format.js";
 import { keep } from "./router.js";
-import { button, tableBox, tableRow } from "./ui/components.js";
+import { button, emptyState } from "./ui/components.js";
 
 const ROW_PX = 29;
 const SPARE = 8;
 const REST = 3;
 const AGES_MS = 5000;
+const EMPTY = "There is nothing to show yet.";
 
 export class Table {
-  constructor({ name, columns, items, idOf, empty, isLoaded, values = {}, sort = columns[0].key }) {
-    Object.assign(this, { _columns: columns, _items: items, _idOf: idOf, _name: name, _empty: empty, _standard: sort });
+  constructor({ name, columns, rows, keyOf, empty = EMPTY, isLoaded, values = {}, sort = columns[0].key }) {
+    Object.assign(this, { _columns: columns, _items: rows, _keyOf: keyOf, _empty: empty, _standard: sort });
+    this._virtual = typeof rows === "function";
     this._isLoaded = isLoaded;
     this._shown = [];
     this._rows = new Map();
     this._active = null;
     this._timer = 0;
     this._build(name);
-    this.take(values);
-    this._ages = setInterval(() => this._draw(), AGES_MS);
-    this._size = new ResizeObserver(() => this._draw());
-    this._size.observe(this._box);
+    if (this._virtual) {
+      this._addControls(name);
+      this.take(values);
+      this._ages = setInterval(() => this._draw(), AGES_MS);
+      this._size = new ResizeObserver(() => this._draw());
+      this._size.observe(this._box);
+    } else if (rows.length) {
+      place(this._body, this._renderRows(rows));
+      this.element = this._box;
+    } else {
+      this.element = empty instanceof Node ? empty : emptyState(empty);
+    }
   }
 
   end() {
     clearInterval(this._ages);
     clearTimeout(this._timer);
-    this._size.disconnect();
+    this._size?.disconnect();
   }
 
   // Apply the filter and sort order from the URL.
@@ -53,18 +67,24 @@ export class Table {
   }
 
   _build(name) {
+    const headers = this._columns.map(({ key, title, kind }) => h("th", { scope: "col", class: kind }, this._virtual
+      ? button(title, () => this._turn(key))
+      : h("span", { class: kind === "controls" ? "unseen" : null }, title)));
+    this._body = h("tbody");
+    this._table = h("table", { class: this._virtual ? "list" : "data", "aria-label": name },
+      h("thead", {}, h("tr", {}, headers)), this._body);
+    this._box = h("div", { class: "databox" }, this._table);
+  }
+
+  _addControls(name) {
     const search = () => { this._query = this._filter.value.trim(); this._remember(); this._compute(); };
     this._filter = h("input", {
       type: "search", class: "filter", placeholder: "Filter", "aria-label": `Filter ${name}`, spellcheck: "false",
       autocomplete: "off", on: { input: search },
     });
     this._count = h("span", { class: "dim count" });
-    const heading = (column) => button(column.title, () => this._turn(column.key));
-    this._box = tableBox({ name, columns: this._columns, heading, layout: "list" });
     this._box.classList.add("listbox");
     this._box.addEventListener("scroll", () => this._draw());
-    this._table = this._box.firstChild;
-    this._body = this._table.tBodies[0];
     this._body.addEventListener("keydown", (event) => this._key(event));
     this._body.addEventListener("focusin", (event) => this._focused(event));
     this._none = h("p", { class: "none", hidden: true });
@@ -100,7 +120,7 @@ export class Table {
     const all = this._items();
     const fits = matcher(this._query, this._columns);
     const found = fits ? all.filter(fits) : all;
-    this._shown = sorted(found, this._columns, this._sort, this._idOf);
+    this._shown = sorted(found, this._columns, this._sort, this._keyOf);
     say(this._count, found.length === all.length ? `${all.length}` : `${found.length} of ${all.length}`);
     for (const [index, column] of this._columns.entries()) {
       const by = this._sort.replace(/^-/, "") === column.key;
@@ -120,17 +140,9 @@ export class Table {
     const first = Math.max(0, Math.floor(this._box.scrollTop / ROW_PX) - SPARE);
     const last = Math.min(this._shown.length, first + Math.ceil((this._box.clientHeight || 800) / ROW_PX) + 2 * SPARE);
     const held = document.activeElement?.closest?.("tr");
-    const rows = new Map();
-    const wanted = [];
-    for (let at = first; at < last; at += 1) {
-      const item = this._shown[at];
-      const id = this._idOf(item);
-      const row = this._rows.get(id) ?? this._row(id);
-      this._show(row, item, at);
-      rows.set(id, row);
-      wanted.push(row.element);
-    }
-    this._rows = rows;
+    const wanted = this._renderRows(this._shown.slice(first, last));
+    wanted.forEach((element, index) => element.setAttribute("aria-rowindex", first + index + 2));
+    const rows = this._rows;
     this._above.firstChild.style.height = `${first * ROW_PX}px`;
     this._below.firstChild.style.height = `${(this._shown.length - last) * ROW_PX}px`;
     place(this._body, [this._above, ...wanted, this._below]);
@@ -140,19 +152,38 @@ export class Table {
     for (const [id, row] of rows) if (row.link) row.link.tabIndex = id === this._active ? 0 : -1;
   }
 
+  // Return a row element for each item. Rows of the previous call are reused if their keys match.
+  _renderRows(items) {
+    const previous = this._rows;
+    this._rows = new Map();
+    return items.map((item) => {
+      const id = this._keyOf?.(item);
+      const row = previous.get(id) ?? this._row(id);
+      this._show(row, item);
+      row.element.dataset.key ??= id ?? row.cells[0].textContent;
+      this._rows.set(id, row);
+      return row.element;
+    });
+  }
+
   _row(id) {
-    const element = tableRow(this._columns);
+    const element = h("tr", {}, this._columns.map(({ title, kind, href }) =>
+      h(href ? "th" : "td", { class: kind, scope: href && "row", "data-label": title })));
     return { id, element, cells: [...element.cells], texts: [], link: null };
   }
 
-  _show(row, item, at) {
-    row.element.setAttribute("aria-rowindex", at + 2);
+  _show(row, item) {
     this._columns.forEach((column, index) => {
-      const text = String(column.text(item) ?? "");
+      const cell = row.cells[index];
+      const content = column.cell(item);
+      if (!this._virtual) {
+        fill(cell, h("div", {}, content));
+        return;
+      }
+      const text = String(content ?? "");
       const shade = column.tone ? toneOf(column.tone(item)) : "";
       if (row.texts[index] === text + shade) return;
       row.texts[index] = text + shade;
-      const cell = row.cells[index];
       cell.title = text.length > 24 ? text : "";
       if (column.href) {
         row.link ??= cell.appendChild(h("a", {}));
@@ -178,16 +209,22 @@ export class Table {
     const step = { ArrowDown: 1, ArrowUp: -1, PageDown: 15, PageUp: -15, Home: -Infinity, End: Infinity }[event.key];
     if (!step || event.altKey || event.ctrlKey || event.metaKey) return;
     event.preventDefault();
-    const from = this._shown.findIndex((item) => this._idOf(item) === this._active);
+    const from = this._shown.findIndex((item) => this._keyOf(item) === this._active);
     const to = Math.max(0, Math.min(this._shown.length - 1, from + step));
     const top = to * ROW_PX;
     if (top < this._box.scrollTop) this._box.scrollTop = top;
     const view = this._box.clientHeight - 2 * ROW_PX;
     if (top > this._box.scrollTop + view) this._box.scrollTop = top - view;
-    this._active = this._idOf(this._shown[to]);
+    this._active = this._keyOf(this._shown[to]);
     this._draw();
     this._rows.get(this._active)?.link?.focus({ preventScroll: true });
   }
+}
+
+// Return the element of a table whose rows are arrays of cells.
+export function plainTable(titles, rows, name) {
+  const columns = titles.map((title, index) => ({ title, cell: (row) => row[index] }));
+  return new Table({ name, rows, columns }).element;
 }
 
 // Arrange the children of `parent` in the given order. Only misplaced elements are moved, because an element loses the
@@ -213,16 +250,16 @@ function matcher(query, columns) {
     const column = columns.find((one) => one.key === key);
     const looked = column ? [column] : columns;
     const part = column ? rest : no ? text.slice(1) : text;
-    return (item) => no !== looked.some((one) => String(one.text(item) ?? "").toLowerCase().includes(part));
+    return (item) => no !== looked.some((one) => String(one.cell(item) ?? "").toLowerCase().includes(part));
   });
   return (item) => tests.every((test) => test(item));
 }
 
 // Sort items by a column. Ties are broken by ID, so the order changes only when a sort key changes.
-function sorted(items, columns, sort, idOf) {
+function sorted(items, columns, sort, keyOf) {
   const column = columns.find((one) => one.key === sort.replace(/^-/, "")) ?? columns[0];
   const back = sort.startsWith("-") ? -1 : 1;
-  const keyed = items.map((item) => [sortKey(column.sort ? column.sort(item) : column.text(item)), item, idOf(item)]);
+  const keyed = items.map((item) => [sortKey(column.sort ? column.sort(item) : column.cell(item)), item, keyOf(item)]);
   keyed.sort(([a, , x], [b, , y]) => (a < b ? -back : a > b ? back : x < y ? -1 : x > y ? 1 : 0));
   return keyed.map(([, item]) => item);
 }

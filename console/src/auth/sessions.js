@@ -3,7 +3,8 @@
 import { get } from "../api.js";
 import { h } from "../dom.js";
 import { moment } from "../format.js";
-import { badge, button, dataTable, panel, timeAgo } from "../ui/components.js";
+import { Table } from "../table.js";
+import { badge, button, panel, timeAgo } from "../ui/components.js";
 import { live } from "../ui/live.js";
 import { askForLink, askToSend, detail } from "./forms.js";
 
@@ -45,7 +46,9 @@ export function sessionsTab({ access }) {
   const list = live(
     (signal) => get("/v1/console/sessions", {}, { signal }),
     ({ sessions = [] }) =>
-      dataTable({ name: "Sessions", columns, rows: sessions, keyOf: ({ id }) => id, empty: "There are no sessions." }),
+      new Table({
+        name: "Sessions", columns, rows: sessions, keyOf: ({ id }) => id, empty: "There are no sessions.",
+      }).element,
   );
   const title = "Sign in on another device";
   const text = ["Create a one-time link for yourself, and open it on the other device."];

@@ -2,7 +2,8 @@
 
 import { get } from "../api.js";
 import { h } from "../dom.js";
-import { button, buttonRow, dataTable, notice, panel, timeAgo } from "../ui/components.js";
+import { Table } from "../table.js";
+import { button, buttonRow, notice, panel, timeAgo } from "../ui/components.js";
 import { live } from "../ui/live.js";
 import { detail } from "./forms.js";
 import * as dialogs from "./user_dialogs.js";
@@ -48,7 +49,7 @@ export function usersTab({ store }) {
       { title: "Added", cell: ({ record }) => timeAgo(record.enrolledAtMs) },
       { title: "Actions", kind: "controls", cell: buildActions },
     ];
-    return dataTable({ name: "Users", columns, rows: users, empty: "The cluster has no users." });
+    return new Table({ name: "Users", columns, rows: users, empty: "The cluster has no users." }).element;
   }
 
   function renderAccounts(title, rows) {
@@ -66,7 +67,7 @@ export function usersTab({ store }) {
       { title: "Account ID", cell: (account) => h("code", { class: "account-detail" }, account.id) },
       { title: "Actions", kind: "controls", cell: buildActions },
     ];
-    return panel({ title }, dataTable({ name: title, columns, rows, keyOf: (account) => account.id }));
+    return panel({ title }, new Table({ name: title, columns, rows, keyOf: (account) => account.id }).element);
   }
 
   return { title: "Users", element: list.element, end: list.end };

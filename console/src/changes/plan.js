@@ -2,7 +2,8 @@
 
 import { h } from "../dom.js";
 import { count } from "../format.js";
-import { badge, dataTable, notice } from "../ui/components.js";
+import { Table } from "../table.js";
+import { badge, notice } from "../ui/components.js";
 import { useStyles } from "../ui/lazy.js";
 import { withHiddenPasswords } from "../ui/passwords.js";
 
@@ -60,7 +61,7 @@ function fieldTable(title, rows, isNew) {
     ...(isNew ? [] : [{ title: "Current", cell: (row) => fieldValue(row.before, "before", row.path) }]),
     { title: "New", cell: (row) => fieldValue(row.after, "after", row.path) },
   ];
-  const table = dataTable({ name: `Planned settings of ${title}`, columns, rows });
+  const table = new Table({ name: `Planned settings of ${title}`, columns, rows }).element;
   return isNew ? h("details", {}, h("summary", {}, count(rows.length, "setting")), table) : table;
 }
 

@@ -7,7 +7,8 @@ import { moment } from "../format.js";
 import { sentence, stack, warnings } from "../operations/elements.js";
 import { concurrentEdit, createWriter, rejection } from "../operations/requests.js";
 import { prepare } from "../operations/steps.js";
-import { badge, button, buttonRow, dataTable, notice } from "../ui/components.js";
+import { Table } from "../table.js";
+import { badge, button, buttonRow, notice } from "../ui/components.js";
 import { field } from "../ui/fields.js";
 import { redraw } from "../ui/live.js";
 import { followDrain, readNode } from "./progress.js";
@@ -92,8 +93,12 @@ function describePreview(preview) {
       && notice("odd", "The drain will not finish, because some tasks cannot move. These tasks stay on the node."),
     volumes.some((volume) => volume.outcome === "moves")
       && notice("odd", "Snapshots do not move with a volume, so you can no longer revert to them. Backups are kept."),
-    dataTable({ name: "Tasks", columns: [taskColumn, ...outcomeColumns], rows: tasks, empty: "No task is affected." }),
-    volumes.length > 0 && dataTable({ name: "Volumes", columns: [volumeColumn, ...outcomeColumns], rows: volumes }),
+    new Table({
+      name: "Tasks", columns: [taskColumn, ...outcomeColumns], rows: tasks, empty: "No task is affected.",
+    }).element,
+    volumes.length > 0 && new Table({
+      name: "Volumes", columns: [volumeColumn, ...outcomeColumns], rows: volumes,
+    }).element,
   ];
 }
 

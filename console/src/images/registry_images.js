@@ -4,7 +4,8 @@ import { get } from "../api.js";
 import { openLazily } from "../changes/lazy_dialog.js";
 import { h } from "../dom.js";
 import { detail, sentence } from "../operations/elements.js";
-import { badge, button, dataTable, panel, timeAgo } from "../ui/components.js";
+import { Table } from "../table.js";
+import { badge, button, panel, timeAgo } from "../ui/components.js";
 import { live } from "../ui/live.js";
 
 /**
@@ -64,7 +65,7 @@ export function registryImageSection(context, namespace) {
       { title: "Actions", kind: "controls", cell: (image) => mayUpdate && updateButton(context, image, list.refresh) },
     ];
     const actions = [mayUpdate && button("Check now", checkNow)];
-    return isCheckable && panel({ title: TITLE, actions }, dataTable({ name: TITLE, columns, rows }));
+    return isCheckable && panel({ title: TITLE, actions }, new Table({ name: TITLE, columns, rows }).element);
   }
 
   return list;

@@ -8,7 +8,8 @@ import { detail } from "../operations/elements.js";
 import { createWriter, operationOf } from "../operations/requests.js";
 import { prepare } from "../operations/steps.js";
 import { liveStatus } from "../operations/status_view.js";
-import { badge, button, dataTable, notice, panel } from "../ui/components.js";
+import { Table } from "../table.js";
+import { badge, button, notice, panel } from "../ui/components.js";
 import { pendingKeyNotice } from "../volumes/recovery_key.js";
 import { openTarget, SET_TARGET } from "./target_dialog.js";
 
@@ -30,7 +31,7 @@ export function backupTargetsTab(context) {
   const load = (signal) => get("/v1/backup-targets", {}, { signal });
   const list = liveStatus(load, ({ targets, recoveryKeyPending }) => [
     recoveryKeyPending && pendingKeyNotice(context),
-    dataTable({ name: title, columns, rows: targets, empty }),
+    new Table({ name: title, columns, rows: targets, empty }).element,
   ]);
   const description = "A target stores encrypted backups. Enable backups on the Volumes tab of each project.";
   const actions = [canEdit && button("Add target", () => openTarget(context, null, list.refresh), { kind: "primary" })];

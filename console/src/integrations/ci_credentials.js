@@ -7,7 +7,8 @@ import { moment, word } from "../format.js";
 import { detail, stack } from "../operations/elements.js";
 import { createWriter, rejection } from "../operations/requests.js";
 import { prepare, secretField } from "../operations/steps.js";
-import { badge, button, dataTable, panel, timeAgo } from "../ui/components.js";
+import { Table } from "../table.js";
+import { badge, button, panel, timeAgo } from "../ui/components.js";
 import { live } from "../ui/live.js";
 import { parseAddresses, readApiAddresses, splitList } from "./addresses.js";
 import { formatCredential, generateKey } from "./credential_encoding.js";
@@ -27,9 +28,9 @@ export function credentialPanel({ access }) {
     { title: "Actions", kind: "controls", cell: (record) => !Number(record.revokedAtMs) && revokeButton(record) },
   ];
   const title = "CI credentials";
-  const list = live((signal) => get("/v1/identities", { kind: "ci" }, { signal }), ({ identities }) => dataTable({
+  const list = live((signal) => get("/v1/identities", { kind: "ci" }, { signal }), ({ identities }) => new Table({
     name: title, columns, rows: identities.map(({ record }) => record), empty: "There are no CI credentials.",
-  }));
+  }).element);
   const create = button("Create credential", () => openCreate(list.refresh), { kind: "primary" });
   const actions = [access.may("POST /v1/ci-credentials") && create];
   const description = "A CI credential lets a pipeline deploy to selected projects.";

@@ -5,7 +5,8 @@ import { ask, showInfo } from "../dialog.js";
 import { detail, sentence } from "../operations/elements.js";
 import { callMethod, createWriter } from "../operations/requests.js";
 import { prepare } from "../operations/steps.js";
-import { badge, button, dataTable, notice, panel, timeAgo } from "../ui/components.js";
+import { Table } from "../table.js";
+import { badge, button, notice, panel, timeAgo } from "../ui/components.js";
 import { live } from "../ui/live.js";
 import { requireNewName } from "./existing_names.js";
 
@@ -26,7 +27,7 @@ export function notificationsTab() {
     { title: "Actions", kind: "controls", cell: buildButtons },
   ];
   const empty = "There are no destinations, so nobody is notified of problems.";
-  const list = live(listDestinations, (rows) => dataTable({ name: "Destinations", columns, rows, empty }));
+  const list = live(listDestinations, (rows) => new Table({ name: "Destinations", columns, rows, empty }).element);
   const title = "Notifications";
   const description = "The cluster sends the problems of all projects to email, chat or a webhook.";
   const actions = [button("Add destination", () => openDestination(null, list.refresh), { kind: "primary" })];

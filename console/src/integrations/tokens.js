@@ -7,7 +7,8 @@ import { moment, word } from "../format.js";
 import { detail, stack } from "../operations/elements.js";
 import { createWriter } from "../operations/requests.js";
 import { prepare, secretField } from "../operations/steps.js";
-import { button, dataTable, panel } from "../ui/components.js";
+import { Table } from "../table.js";
+import { button, panel } from "../ui/components.js";
 import { live } from "../ui/live.js";
 import { readApiAddresses, splitList } from "./addresses.js";
 import { credentialPanel } from "./ci_credentials.js";
@@ -50,7 +51,9 @@ function tokenPanel({ access }) {
   ];
   const title = "Join tokens";
   const list = live((signal) => get("/v1/tokens", {}, { signal }),
-    ({ tokens }) => dataTable({ name: title, columns, rows: tokens, empty: "There are no usable join tokens." }));
+    ({ tokens }) => new Table({
+      name: title, columns, rows: tokens, empty: "There are no usable join tokens.",
+    }).element);
   const actions = [access.may("POST /v1/tokens") && button("Create token", () => openCreate(list.refresh))];
   const description = "A join token lets a new host join the cluster, or a user sign in with the command line.";
   return { element: panel({ title, description, actions }, list.element), end: list.end };

@@ -5,7 +5,8 @@ import { h } from "../dom.js";
 import { duration, moment, word } from "../format.js";
 import { detail, factList, link, sentence } from "../operations/elements.js";
 import { liveStatus } from "../operations/status_view.js";
-import { badge, button, buttonRow, dataTable, emptyState, errorState, panel } from "../ui/components.js";
+import { Table } from "../table.js";
+import { badge, button, buttonRow, emptyState, errorState, panel } from "../ui/components.js";
 import { logLink, openRun, readRuns, RUN_OPERATION } from "./run_dialog.js";
 
 // Each job on a page costs one request per poll.
@@ -75,9 +76,11 @@ function jobPanel(context, { record: { namespace, name, spec, runnable }, runs, 
 function runTables(name, runs) {
   const older = runs.slice(RUNS_SHOWN);
   return [
-    dataTable({ name: `Runs of ${name}`, columns: COLUMNS, rows: runs.slice(0, RUNS_SHOWN), empty: "No runs yet." }),
+    new Table({
+      name: `Runs of ${name}`, columns: COLUMNS, rows: runs.slice(0, RUNS_SHOWN), empty: "No runs yet.",
+    }).element,
     older.length > 0 && h("details", {}, h("summary", {}, "Older runs"),
-      dataTable({ name: `Older runs of ${name}`, columns: COLUMNS, rows: older })),
+      new Table({ name: `Older runs of ${name}`, columns: COLUMNS, rows: older }).element),
   ];
 }
 

@@ -4,7 +4,8 @@ import { get } from "../api.js";
 import { fill, h } from "../dom.js";
 import { moment, tone, word } from "../format.js";
 import { withCode } from "../problems/list.js";
-import { dataTable, errorState, panel } from "../ui/components.js";
+import { Table } from "../table.js";
+import { errorState, panel } from "../ui/components.js";
 import { redraw } from "../ui/live.js";
 import { poll } from "../ui/poll.js";
 import { hrefOf } from "../views/events.js";
@@ -26,7 +27,9 @@ export function eventsTab(context, { namespace }, values) {
     name: "events", values,
     textOf: (event) => [severityOf(event), event.kind, event.subject, event.message, event.actor].join(" "),
     render: (rows) =>
-      dataTable({ name: "Events", columns: COLUMNS, rows, keyOf: (event) => event.id, empty: "No recent events." }),
+      new Table({
+        name: "Events", columns: COLUMNS, rows, keyOf: (event) => event.id, empty: "No recent events.",
+      }).element,
   });
   const query = { namespace, limit: EVENTS_MAX, consistency: "CONSISTENCY_STALE" };
   const poller = poll((signal) => get("/v1/events", query, { signal }), {

@@ -4,7 +4,8 @@ import { get } from "../api.js";
 import { h } from "../dom.js";
 import { bytes } from "../format.js";
 import { registryImageSection } from "../images/registry_images.js";
-import { badge, dataTable, panel, timeAgo } from "../ui/components.js";
+import { Table } from "../table.js";
+import { badge, panel, timeAgo } from "../ui/components.js";
 import { live } from "../ui/live.js";
 
 const INTERVAL_MS = 10_000;
@@ -27,7 +28,9 @@ export function imageSection(namespace, context) {
 function pushedImageSection(namespace) {
   const query = { namespace, kind: "ARTIFACT_KIND_IMAGE", consistency: "CONSISTENCY_STALE" };
   const render = ({ artifacts: rows = [] }) =>
-    rows.length > 0 && panel({ title: "Pushed images" }, dataTable({ name: "Pushed images", columns: COLUMNS, rows }));
+    rows.length > 0 && panel({ title: "Pushed images" }, new Table({
+      name: "Pushed images", columns: COLUMNS, rows,
+    }).element);
   return live((signal) => get("/v1/artifacts", query, { signal }), render, { everyMs: INTERVAL_MS });
 }
 

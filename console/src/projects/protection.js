@@ -3,7 +3,8 @@
 import { get } from "../api.js";
 import { h } from "../dom.js";
 import { sentence } from "../operations/elements.js";
-import { badge, dataTable, panel } from "../ui/components.js";
+import { Table } from "../table.js";
+import { badge, panel } from "../ui/components.js";
 import { live } from "../ui/live.js";
 
 /** @typedef {{title: string, survives: string, details: string[]}} Failure */
@@ -34,7 +35,7 @@ export function protectionTab(context, { namespace }) {
 function renderSummary({ failures, unprotected }) {
   const title = "What this project survives";
   return [
-    panel({ title }, dataTable({ name: title, columns: COLUMNS, rows: failures })),
+    panel({ title }, new Table({ name: title, columns: COLUMNS, rows: failures }).element),
     panel({ title: "Not protected" }, h("ul", {}, unprotected.map((risk) => h("li", {}, sentence(risk))))),
   ];
 }

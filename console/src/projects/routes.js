@@ -8,7 +8,8 @@ import { Page } from "../facts.js";
 import { moment, word } from "../format.js";
 import { withCode } from "../problems/list.js";
 import { to } from "../router.js";
-import { badge, button, dataTable, panel } from "../ui/components.js";
+import { Table } from "../table.js";
+import { badge, button, panel } from "../ui/components.js";
 import { live } from "../ui/live.js";
 import { urlLink } from "./summary.js";
 
@@ -55,7 +56,7 @@ function routeTable(context, rows) {
     diagnose(route), !route.redirect && edit(route, "Change port", "openRoutePort"),
     edit(route, "Remove", "openRouteRemoval"),
   ];
-  return dataTable({
+  return new Table({
     name: "Routes", rows, empty: "This project has no routes. A route makes a service reachable at a host name.",
     columns: [
       { title: "URL", cell: (route) => urlLink(route.url) },
@@ -65,7 +66,7 @@ function routeTable(context, rows) {
       { title: "Basic auth", cell: (route) => (route.basicAuth ? `Secret ${route.basicAuth}` : "No") },
       { title: "Actions", kind: "controls", cell: actions },
     ],
-  });
+  }).element;
 }
 
 function certificateTable(context, rows) {
@@ -79,7 +80,7 @@ function certificateTable(context, rows) {
     const text = Number(certificate.revision) ? "Replace" : "Upload";
     return dialogButton(context, UPLOAD, text, UPLOAD_DIALOG, certificate, `${text} certificate ${certificate.name}`);
   };
-  return dataTable({
+  return new Table({
     name: "Certificates", rows, empty: "This project has no certificates.",
     columns: [
       { title: "Hosts", cell: ({ hosts, name }) => hosts.join(", ") || name },
@@ -89,7 +90,7 @@ function certificateTable(context, rows) {
       { title: "Next renewal", cell: ({ nextTryMs }) => moment(Number(nextTryMs)) },
       { title: "Actions", kind: "controls", cell: (certificate) => [renew(certificate), upload(certificate)] },
     ],
-  });
+  }).element;
 }
 
 function explain(text, hint) {
@@ -117,7 +118,9 @@ function showDiagnosis({ url }) {
     { title: "Details", cell: (check) => explain(check.text, check.hint) },
   ];
   const checks = live((signal) => get("/v1/ingress/explain", { url }, { signal }),
-    (response) => dataTable({ name: "Checks", columns, rows: response.checks }), { everyMs: DIAGNOSIS_INTERVAL_MS });
+    (response) => new Table({
+      name: "Checks", columns, rows: response.checks,
+    }).element, { everyMs: DIAGNOSIS_INTERVAL_MS });
   const dialog = openDialog({ title: `Diagnosis of ${url}`, wide: true, onClose: checks.end },
     h("p", { class: "dim" }, "These checks run inside the cluster. They do not cover DNS or external firewalls."),
     checks.element, h("div", { class: "buttons" }, button("Close", () => dialog.close())));

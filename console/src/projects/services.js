@@ -7,7 +7,8 @@ import { count } from "../format.js";
 import { logsHref } from "../problems/fixes.js";
 import { ProblemList } from "../problems/list.js";
 import { to } from "../router.js";
-import { badge, button, buttonRow, dataTable, emptyState, linkButton, panel } from "../ui/components.js";
+import { Table } from "../table.js";
+import { badge, button, buttonRow, emptyState, linkButton, panel } from "../ui/components.js";
 import { redraw } from "../ui/live.js";
 import { VOLUME_ACTIONS } from "../volumes/actions.js";
 import { FilteredList } from "./filtered_list.js";
@@ -53,7 +54,7 @@ function summaryCard(context, project) {
 function serviceTable(context, namespace, rows) {
   const deploy = context.access.may(DEPLOY_OPERATION, namespace)
     && linkButton("Deploy a Compose file", to("projects", namespace, "deploy"));
-  return dataTable({
+  return new Table({
     name: "Services", rows, empty: emptyState("This project has no services.", deploy),
     columns: [
       { title: "Service", cell: ({ name }) => h("a", { href: to("workloads", namespace, name) }, h("b", {}, name)) },
@@ -63,7 +64,7 @@ function serviceTable(context, namespace, rows) {
       { title: "URLs", cell: (service) => urlList(namespace, service.routes) },
       { title: "Actions", kind: "controls", cell: ({ name }) => serviceActions(context, namespace, name) },
     ],
-  });
+  }).element;
 }
 
 function serviceActions({ store, access, announce }, namespace, name) {

@@ -3,7 +3,8 @@
 import { get } from "../api.js";
 import { h } from "../dom.js";
 import { moment } from "../format.js";
-import { badge, button, buttonRow, dataTable, notice, panel } from "../ui/components.js";
+import { Table } from "../table.js";
+import { badge, button, buttonRow, notice, panel } from "../ui/components.js";
 import { useStyles } from "../ui/lazy.js";
 import { live } from "../ui/live.js";
 import { ADDRESS_PATH, ISSUERS, askAddress, askRenewal, askUnpublish, showRootCertificate } from "./dialogs.js";
@@ -43,12 +44,12 @@ export function addressTab({ access }) {
         action("Unpublish…", askUnpublish, "danger")),
       h("h3", {}, "Coordinator hosts"),
       h("p", { class: "dim" }, "Point the DNS records of the host name at these hosts. This page does not check DNS."),
-      dataTable({
+      new Table({
         name: "Coordinator hosts",
         columns: SERVER_COLUMNS,
         rows: status.servers ?? [],
         empty: "No coordinator host runs an agent.",
-      }),
+      }).element,
     ];
   }
 

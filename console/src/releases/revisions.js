@@ -3,7 +3,8 @@
 import { get } from "../api.js";
 import { isComposeService, pathOf } from "../changes/workloads.js";
 import { fill, h } from "../dom.js";
-import { button, dataTable, panel, timeAgo } from "../ui/components.js";
+import { Table } from "../table.js";
+import { button, panel, timeAgo } from "../ui/components.js";
 import { field } from "../ui/fields.js";
 import { live } from "../ui/live.js";
 import { openUndo } from "./rollback.js";
@@ -56,7 +57,7 @@ function revisionList(context, target) {
   }
   return live(
     (signal) => get(`${pathOf(target)}/revisions`, {}, { signal }),
-    ({ revisions }) => dataTable({ name: `Revisions of ${target.name}`, columns, rows: revisions }),
+    ({ revisions }) => new Table({ name: `Revisions of ${target.name}`, columns, rows: revisions }).element,
     { everyMs: POLL_MS },
   );
 }

@@ -4,7 +4,8 @@ import { get } from "../api.js";
 import { byActor } from "../changes/plan.js";
 import { h } from "../dom.js";
 import { word } from "../format.js";
-import { badge, button, dataTable, panel, timeAgo } from "../ui/components.js";
+import { Table } from "../table.js";
+import { badge, button, panel, timeAgo } from "../ui/components.js";
 import { live } from "../ui/live.js";
 import { revisionsPanel } from "./revisions.js";
 import { openRollback } from "./rollback.js";
@@ -44,7 +45,7 @@ function releaseTable(context, namespace, releases) {
     columns.push({ title: "Actions", kind: "controls", cell: restoreButton });
   }
   const empty = "No Compose file has been deployed in this project.";
-  return dataTable({ name: "Releases", columns, rows: releases, keyOf: (release) => release.number, empty });
+  return new Table({ name: "Releases", columns, rows: releases, keyOf: (release) => release.number, empty }).element;
 }
 
 function describeStatus({ status, reason }) {

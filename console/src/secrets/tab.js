@@ -4,7 +4,8 @@ import { get } from "../api.js";
 import { byActor } from "../changes/plan.js";
 import { h } from "../dom.js";
 import { to } from "../router.js";
-import { button, dataTable, panel, timeAgo } from "../ui/components.js";
+import { Table } from "../table.js";
+import { button, panel, timeAgo } from "../ui/components.js";
 import { live } from "../ui/live.js";
 import { openDeleteSecret, openSetSecret } from "./dialogs.js";
 
@@ -25,7 +26,9 @@ export function secretsTab(context, { namespace }) {
   ];
   const list = live(
     (signal) => get("/v1/secrets", { namespace }, { signal }),
-    ({ secrets = [] }) => dataTable({ name: "Secrets", columns, rows: secrets, empty: "This project has no secrets." }),
+    ({ secrets = [] }) => new Table({
+      name: "Secrets", columns, rows: secrets, empty: "This project has no secrets.",
+    }).element,
   );
   const header = {
     title: "Secrets",

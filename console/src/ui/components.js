@@ -54,32 +54,6 @@ export function timeAgo(timeMs) {
   return h("time", { title: moment(timeMs) }, text);
 }
 
-// Return a table whose rows become cards on narrow screens. A column is {title, cell(row), kind}, where the optional
-// `kind` is "number" or "controls". `keyOf(row)` identifies a row, and defaults to the text of the row's first cell.
-export function dataTable({ name, columns, rows, keyOf, empty = "There is nothing to show yet." }) {
-  if (!rows.length) return empty instanceof Node ? empty : emptyState(empty);
-  const buildRow = (row) => {
-    const element = tableRow(columns, ({ cell }) => h("div", {}, cell(row)));
-    element.dataset.key = keyOf?.(row) ?? element.firstChild.textContent;
-    return element;
-  };
-  const heading = ({ title, kind }) => h("span", { class: kind === "controls" ? "unseen" : null }, title);
-  return tableBox({ name, columns, heading, layout: "data" }, rows.map(buildRow));
-}
-
-// Return a table in a scrolling box. `layout` is "data" for rows that wrap, or "list" for rows of a fixed height.
-export function tableBox({ name, columns, heading, layout }, rows) {
-  const headers = columns.map((column) => h("th", { scope: "col", class: column.kind }, heading(column)));
-  return h("div", { class: "databox" }, h("table", { class: layout, "aria-label": name },
-    h("thead", {}, h("tr", {}, headers)), h("tbody", {}, rows)));
-}
-
-// Return a row whose cells contain `content(column)`. A column with `href` is the row's header.
-export function tableRow(columns, content) {
-  return h("tr", {}, columns.map((column) => h(column.href ? "th" : "td",
-    { class: column.kind, scope: column.href && "row", "data-label": column.title }, content?.(column))));
-}
-
 // Return a row of links to sibling pages. A tab is {id, title}.
 export function tabBar(label, tabs, currentId, hrefOf) {
   const links = tabs.map((tab) =>

@@ -1,10 +1,10 @@
 // The event list, and the section that shows the events of a single object.
 
 import { h } from "../dom.js";
-import { Loaded, Page, none, plainTable, mark } from "../facts.js";
+import { Loaded, Page, none, mark } from "../facts.js";
 import { clock, moment, word } from "../format.js";
 import { to } from "../router.js";
-import { Table } from "../table.js";
+import { Table, plainTable } from "../table.js";
 
 const OF_ONE_MAX = 12;
 const PLACES = {
@@ -19,15 +19,15 @@ export function events({ store, access }, parts, values) {
   const severity = (event) => word(event.severity, "SEVERITY_") || "info";
   const table = new Table({
     isLoaded: () => store.listed,
-    name: "Events", values, sort: "-time", items: () => store.events, idOf: (event) => event.id,
+    name: "Events", values, sort: "-time", rows: () => store.events, keyOf: (event) => event.id,
     empty: access.watches ? "No events yet." : "No events in your namespaces yet.",
     columns: [
-      { key: "time", title: "Time", text: (event) => moment(event.atMs), sort: (event) => Number(event.atMs) },
-      { key: "severity", title: "Severity", text: severity, tone: severity },
-      { key: "what", title: "Kind", text: (event) => event.kind },
-      { key: "subject", title: "Subject", text: (event) => event.subject, href: hrefOf },
-      { key: "message", title: "Message", kind: "wide", text: (event) => event.message ?? "" },
-      { key: "by", title: "Actor", text: (event) => event.actor || event.source || "" },
+      { key: "time", title: "Time", cell: (event) => moment(event.atMs), sort: (event) => Number(event.atMs) },
+      { key: "severity", title: "Severity", cell: severity, tone: severity },
+      { key: "what", title: "Kind", cell: (event) => event.kind },
+      { key: "subject", title: "Subject", cell: (event) => event.subject, href: hrefOf },
+      { key: "message", title: "Message", kind: "wide", cell: (event) => event.message ?? "" },
+      { key: "by", title: "Actor", cell: (event) => event.actor || event.source || "" },
     ],
   });
   const page = new Page("Events", h("h1", {}, "Events"), table.element);

@@ -3,25 +3,25 @@
 import { ActionBar, MEMBER } from "../actions.js";
 import { coordinatorsOf } from "../coordinators.js";
 import { h } from "../dom.js";
-import { Facts, Loaded, Page, heading, none, plainTable, section } from "../facts.js";
+import { Facts, Loaded, Page, heading, none, section } from "../facts.js";
 import { age, bytes, moment } from "../format.js";
 import { to } from "../router.js";
-import { Table } from "../table.js";
+import { Table, plainTable } from "../table.js";
 import { eventsOf } from "./events.js";
 
 export function members({ store }, parts, values) {
   const table = new Table({
     isLoaded: () => store.listed,
-    name: "Coordinators", values, items: () => coordinatorsOf(store), idOf: (one) => one.name, empty: "No coordinators yet.",
+    name: "Coordinators", values, rows: () => coordinatorsOf(store), keyOf: (one) => one.name, empty: "No coordinators yet.",
     columns: [
-      { key: "name", title: "Name", text: (one) => one.name, href: (one) => to("members", one.name) },
-      { key: "state", title: "State", text: (one) => one.state, tone: (one) => one.state },
-      { key: "role", title: "Role", text: (one) => (one.leads ? `leader, term ${store.link.term}` : one.role) },
-      { key: "behind", title: "Raft lag", kind: "number", text: (one) => (one.lag === null ? "" : one.lag), sort: (one) => one.lag ?? -1 },
-      { key: "version", title: "Version", text: (one) => one.record?.version ?? "" },
-      { key: "api", title: "API", text: (one) => one.record?.apiAddress ?? "", kind: "id" },
-      { key: "up", title: "Uptime", text: (one) => age(one.record?.startedAtMs), sort: (one) => -Number(one.record?.startedAtMs ?? 0) },
-      { key: "note", title: "Note", text: (one) => one.note, kind: "wide" },
+      { key: "name", title: "Name", cell: (one) => one.name, href: (one) => to("members", one.name) },
+      { key: "state", title: "State", cell: (one) => one.state, tone: (one) => one.state },
+      { key: "role", title: "Role", cell: (one) => (one.leads ? `leader, term ${store.link.term}` : one.role) },
+      { key: "behind", title: "Raft lag", kind: "number", cell: (one) => (one.lag === null ? "" : one.lag), sort: (one) => one.lag ?? -1 },
+      { key: "version", title: "Version", cell: (one) => one.record?.version ?? "" },
+      { key: "api", title: "API", cell: (one) => one.record?.apiAddress ?? "", kind: "id" },
+      { key: "up", title: "Uptime", cell: (one) => age(one.record?.startedAtMs), sort: (one) => -Number(one.record?.startedAtMs ?? 0) },
+      { key: "note", title: "Note", cell: (one) => one.note, kind: "wide" },
     ],
   });
   const joiners = new Loaded("Pending joins", async () => {

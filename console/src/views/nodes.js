@@ -20,18 +20,18 @@ const zoneOf = (node) => [node.info?.region, node.info?.zone].filter(Boolean).jo
 export function nodes({ store }, parts, values) {
   const table = new Table({
     isLoaded: () => store.listed,
-    name: "Nodes", values, items: () => [...store.nodes.values()], idOf: (node) => node.id,
+    name: "Nodes", values, rows: () => [...store.nodes.values()], keyOf: (node) => node.id,
     empty: "No nodes yet. To add a node, first create a join token: cloudless token create --role agent",
     columns: [
-      { key: "name", title: "Name", text: (node) => node.id, href: (node) => to("nodes", node.id) },
-      { key: "state", title: "State", text: (node) => (node.phase ?? "").toLowerCase(), tone: (node) => node.phase },
-      { key: "zone", title: "Region / zone", text: zoneOf },
-      { key: "type", title: "Type", text: (node) => node.info?.type ?? "" },
-      { key: "tasks", title: "Tasks", kind: "number", text: (node) => node.tasksLive ?? 0, sort: (node) => Number(node.tasksLive ?? 0) },
-      { key: "cpu", title: "Free cores", kind: "number", text: (node) => `${cores(node.free?.cpuMillicores)} of ${cores(node.info?.capacity?.cpuMillicores)}`, sort: (node) => Number(node.free?.cpuMillicores ?? 0) },
-      { key: "memory", title: "Free memory", kind: "number", text: (node) => megabytes(node.free?.memoryMb), sort: (node) => Number(node.free?.memoryMb ?? 0) },
-      { key: "version", title: "Version", text: (node) => node.info?.version ?? "" },
-      { key: "note", title: "Note", kind: "wide", text: (node) => problemsOf(node).map((problem) => plain(problem.message)).join("; ") || whyAway(node) },
+      { key: "name", title: "Name", cell: (node) => node.id, href: (node) => to("nodes", node.id) },
+      { key: "state", title: "State", cell: (node) => (node.phase ?? "").toLowerCase(), tone: (node) => node.phase },
+      { key: "zone", title: "Region / zone", cell: zoneOf },
+      { key: "type", title: "Type", cell: (node) => node.info?.type ?? "" },
+      { key: "tasks", title: "Tasks", kind: "number", cell: (node) => node.tasksLive ?? 0, sort: (node) => Number(node.tasksLive ?? 0) },
+      { key: "cpu", title: "Free cores", kind: "number", cell: (node) => `${cores(node.free?.cpuMillicores)} of ${cores(node.info?.capacity?.cpuMillicores)}`, sort: (node) => Number(node.free?.cpuMillicores ?? 0) },
+      { key: "memory", title: "Free memory", kind: "number", cell: (node) => megabytes(node.free?.memoryMb), sort: (node) => Number(node.free?.memoryMb ?? 0) },
+      { key: "version", title: "Version", cell: (node) => node.info?.version ?? "" },
+      { key: "note", title: "Note", kind: "wide", cell: (node) => problemsOf(node).map((problem) => plain(problem.message)).join("; ") || whyAway(node) },
     ],
   });
   const page = new Page("Nodes", h("h1", {}, "Nodes"), table.element);

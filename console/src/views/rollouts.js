@@ -20,16 +20,16 @@ const toneOf = (record) => phase(record);
 export function rollouts({ store }, parts, values) {
   const table = new Table({
     isLoaded: () => store.listed,
-    name: "Rollouts", values, sort: "-began", idOf: ([id]) => id, empty: "No rollouts yet.",
-    items: () => [...store.rollouts],
+    name: "Rollouts", values, sort: "-began", keyOf: ([id]) => id, empty: "No rollouts yet.",
+    rows: () => [...store.rollouts],
     columns: [
-      { key: "workload", title: "Workload", text: ([id]) => id, href: ([id]) => to("workloads", ...id.split("/")) },
-      { key: "phase", title: "Phase", text: ([, one]) => phase(one), tone: ([, one]) => toneOf(one) },
-      { key: "progress", title: "Completed steps", kind: "number", text: ([, one]) => one.progress ?? 0, sort: ([, one]) => Number(one.progress ?? 0) },
-      { key: "generation", title: "Generation", kind: "number", text: ([, one]) => one.generation ?? "", sort: ([, one]) => Number(one.generation ?? 0) },
-      { key: "began", title: "Started", text: ([, one]) => moment(one.startedAtMs), sort: ([, one]) => Number(one.startedAtMs ?? 0) },
-      { key: "since", title: "Time in phase", text: ([, one]) => age(one.sinceMs), sort: ([, one]) => -Number(one.sinceMs ?? 0) },
-      { key: "reason", title: "Reason", kind: "wide", text: ([, one]) => one.reason || one.cause || "" },
+      { key: "workload", title: "Workload", cell: ([id]) => id, href: ([id]) => to("workloads", ...id.split("/")) },
+      { key: "phase", title: "Phase", cell: ([, one]) => phase(one), tone: ([, one]) => toneOf(one) },
+      { key: "progress", title: "Completed steps", kind: "number", cell: ([, one]) => one.progress ?? 0, sort: ([, one]) => Number(one.progress ?? 0) },
+      { key: "generation", title: "Generation", kind: "number", cell: ([, one]) => one.generation ?? "", sort: ([, one]) => Number(one.generation ?? 0) },
+      { key: "began", title: "Started", cell: ([, one]) => moment(one.startedAtMs), sort: ([, one]) => Number(one.startedAtMs ?? 0) },
+      { key: "since", title: "Time in phase", cell: ([, one]) => age(one.sinceMs), sort: ([, one]) => -Number(one.sinceMs ?? 0) },
+      { key: "reason", title: "Reason", kind: "wide", cell: ([, one]) => one.reason || one.cause || "" },
     ],
   });
   askForOpen(store);

@@ -14,19 +14,19 @@ import { eventsOf } from "./events.js";
 
 export function taskTable(store, name, items, values = {}, without = [], sort = "workload") {
   const columns = [
-    { key: "task", title: "Task", text: (task) => task.desired.id, href: (task) => to("tasks", task.desired.id) },
-    { key: "state", title: "State", text: (task) => stateOf(store, task).toLowerCase(), tone: (task) => stateOf(store, task) },
-    { key: "workload", title: "Workload", text: (task) => `${task.desired.namespace}/${task.desired.workload}` },
-    { key: "slot", title: "Slot", kind: "number", text: (task) => task.desired.slot, sort: (task) => task.desired.slot },
-    { key: "node", title: "Node", text: (task) => task.desired.nodeId },
-    { key: "ready", title: "Ready", text: (task) => readiness(store, task) },
-    { key: "restarts", title: "Restarts", kind: "number", text: (task) => task.observed?.restarts ?? 0, sort: (task) => Number(task.observed?.restarts ?? 0) },
-    { key: "age", title: "Age", text: (task) => age(task.desired.createdAtMs), sort: (task) => -Number(task.desired.createdAtMs ?? 0) },
-    { key: "message", title: "Message", kind: "wide", text: (task) => task.observed?.message || (ended(task) ? task.desired.reason : "") || "" },
+    { key: "task", title: "Task", cell: (task) => task.desired.id, href: (task) => to("tasks", task.desired.id) },
+    { key: "state", title: "State", cell: (task) => stateOf(store, task).toLowerCase(), tone: (task) => stateOf(store, task) },
+    { key: "workload", title: "Workload", cell: (task) => `${task.desired.namespace}/${task.desired.workload}` },
+    { key: "slot", title: "Slot", kind: "number", cell: (task) => task.desired.slot, sort: (task) => task.desired.slot },
+    { key: "node", title: "Node", cell: (task) => task.desired.nodeId },
+    { key: "ready", title: "Ready", cell: (task) => readiness(store, task) },
+    { key: "restarts", title: "Restarts", kind: "number", cell: (task) => task.observed?.restarts ?? 0, sort: (task) => Number(task.observed?.restarts ?? 0) },
+    { key: "age", title: "Age", cell: (task) => age(task.desired.createdAtMs), sort: (task) => -Number(task.desired.createdAtMs ?? 0) },
+    { key: "message", title: "Message", kind: "wide", cell: (task) => task.observed?.message || (ended(task) ? task.desired.reason : "") || "" },
   ];
   return new Table({
     isLoaded: () => store.listed,
-    name, values, items, idOf: (task) => task.desired.id, empty: "No tasks.", sort,
+    name, values, rows: items, keyOf: (task) => task.desired.id, empty: "No tasks.", sort,
     columns: columns.filter((column) => !without.includes(column.key)),
   });
 }

@@ -2,10 +2,11 @@
 // volumes, revisions and resource usage.
 
 import { h } from "../dom.js";
-import { none, plainTable } from "../facts.js";
+import { none } from "../facts.js";
 import { bytes, cores, moment, word } from "../format.js";
 import { to } from "../router.js";
 import { problemsOf, withCode } from "../problems/list.js";
+import { plainTable } from "../table.js";
 
 const SHOWN_MAX = 50;
 

@@ -14,19 +14,19 @@ export function workloads({ store }, parts, values) {
   const stateOf = (workload) => stateWithOutages(store.status, workloadId(workload), workload.summary);
   const table = new Table({
     isLoaded: () => store.listed,
-    name: "Workloads", values, items: () => [...store.workloads.values()], idOf: workloadId,
+    name: "Workloads", values, rows: () => [...store.workloads.values()], keyOf: workloadId,
     empty: "No workloads yet. You can deploy an application on the Projects page.",
     columns: [
-      { key: "name", title: "Name", text: (one) => one.record.name, href: (one) => to("workloads", one.record.namespace, one.record.name) },
-      { key: "state", title: "State", text: (one) => word(stateOf(one)), tone: stateOf },
-      { key: "namespace", title: "Namespace", text: (one) => one.record.namespace },
-      { key: "running", title: "Running", kind: "number", text: progress, sort: (one) => Number(summary(one).running ?? 0) },
-      { key: "ready", title: "Ready", kind: "number", text: (one) => summary(one).ready ?? 0, sort: (one) => Number(summary(one).ready ?? 0) },
-      { key: "pending", title: "Pending", kind: "number", text: (one) => missing(one) || "", sort: missing },
-      { key: "failed", title: "Failed", kind: "number", text: (one) => Number(summary(one).failed ?? 0) || "", sort: (one) => Number(summary(one).failed ?? 0) },
-      { key: "updated", title: "Updated", kind: "number", text: (one) => summary(one).updated ?? 0, sort: (one) => Number(summary(one).updated ?? 0) },
-      { key: "age", title: "Age", text: (one) => age(one.record.createdAtMs), sort: (one) => -Number(one.record.createdAtMs ?? 0) },
-      { key: "runs", title: "Image or command", kind: "wide", text: runs },
+      { key: "name", title: "Name", cell: (one) => one.record.name, href: (one) => to("workloads", one.record.namespace, one.record.name) },
+      { key: "state", title: "State", cell: (one) => word(stateOf(one)), tone: stateOf },
+      { key: "namespace", title: "Namespace", cell: (one) => one.record.namespace },
+      { key: "running", title: "Running", kind: "number", cell: progress, sort: (one) => Number(summary(one).running ?? 0) },
+      { key: "ready", title: "Ready", kind: "number", cell: (one) => summary(one).ready ?? 0, sort: (one) => Number(summary(one).ready ?? 0) },
+      { key: "pending", title: "Pending", kind: "number", cell: (one) => missing(one) || "", sort: missing },
+      { key: "failed", title: "Failed", kind: "number", cell: (one) => Number(summary(one).failed ?? 0) || "", sort: (one) => Number(summary(one).failed ?? 0) },
+      { key: "updated", title: "Updated", kind: "number", cell: (one) => summary(one).updated ?? 0, sort: (one) => Number(summary(one).updated ?? 0) },
+      { key: "age", title: "Age", cell: (one) => age(one.record.createdAtMs), sort: (one) => -Number(one.record.createdAtMs ?? 0) },
+      { key: "runs", title: "Image or command", kind: "wide", cell: runs },
     ],
   });
   const page = new Page("Workloads", h("h1", {}, "Workloads"), table.element);

@@ -6,7 +6,8 @@ import { heading } from "../facts.js";
 import { bytes, moment } from "../format.js";
 import { detail, factList, link, progressNotice, sentence, stack, warnings } from "../operations/elements.js";
 import { liveStatus } from "../operations/status_view.js";
-import { buttonRow, dataTable, emptyState, notice, panel } from "../ui/components.js";
+import { Table } from "../table.js";
+import { buttonRow, emptyState, notice, panel } from "../ui/components.js";
 import { actionButton } from "./actions.js";
 import { findPolicy, findVolume, hasUsableData, listBackups, listVolumes, readBackups } from "./queries.js";
 import * as status from "./status.js";
@@ -104,7 +105,9 @@ function backupTable(rows, offer) {
     { title: "Target", cell: (backup) => backup.target },
     { title: "Actions", kind: "controls", cell: ({ id, restorable }) => restorable && offer("restore", {}, { id }) },
   ];
-  return dataTable({ name: "Backups", columns, rows, keyOf: ({ id }) => id, empty: "This volume has no backups." });
+  return new Table({
+    name: "Backups", columns, rows, keyOf: ({ id }) => id, empty: "This volume has no backups.",
+  }).element;
 }
 
 function standbyPanel(volume, offer) {
@@ -140,7 +143,7 @@ function copyPanel(volume, rows, offer) {
     { title: "Actions", kind: "controls", cell: buildButtons },
   ];
   const description = "A restore, revert or failover keeps the replaced data as a copy until you delete it.";
-  return panel({ title: "Copies", description }, dataTable({ name: "Copies", columns, rows }));
+  return panel({ title: "Copies", description }, new Table({ name: "Copies", columns, rows }).element);
 }
 
 // A volume records only its last restore and its unacknowledged failovers, so the origin of other copies is unknown.
@@ -173,7 +176,7 @@ function snapshotSection({ namespace, name }, offer) {
   ];
   const empty = "There are no snapshots. A release that replaces tasks creates a snapshot. "
     + "Snapshots do not move with the volume to another node.";
-  const render = ({ snapshots }) => dataTable({ name: "Snapshots", columns, rows: snapshots.reverse(), empty });
+  const render = ({ snapshots }) => new Table({ name: "Snapshots", columns, rows: snapshots.reverse(), empty }).element;
   const element = h("div", { hidden: true });
   let list = null;
   function setVisible(isVisible) {

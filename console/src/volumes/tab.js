@@ -4,7 +4,8 @@ import { get } from "../api.js";
 import { count, moment } from "../format.js";
 import { detail, link } from "../operations/elements.js";
 import { liveStatus } from "../operations/status_view.js";
-import { badge, dataTable, panel, timeAgo } from "../ui/components.js";
+import { Table } from "../table.js";
+import { badge, panel, timeAgo } from "../ui/components.js";
 import { actionButton } from "./actions.js";
 import { findPolicy, findVolume, hasUsableData, listBackups, listVolumes, readBackups } from "./queries.js";
 import { describeLag, listBackupErrors, standbyBadge, volumeBadge } from "./status.js";
@@ -51,7 +52,7 @@ function volumeTable(context, rows) {
     { title: "Standby", cell: ({ volume }) => (volume?.standby ? standbyCell(volume.standby) : detail("None")) },
     { title: "Actions", kind: "controls", cell: (row) => buildButtons(context, row) },
   ];
-  return dataTable({ name: "Volumes", columns, rows, empty: "This project has no persistent volumes." });
+  return new Table({ name: "Volumes", columns, rows, empty: "This project has no persistent volumes." }).element;
 }
 
 function stateCell({ volume, copyCount }) {
@@ -94,5 +95,5 @@ function deletedPanel(context, rows) {
     { title: "Actions", kind: "controls", cell: (volume) => actionButton(context, "undelete", volume) },
   ];
   const name = "Recently deleted";
-  return panel({ title: name }, dataTable({ name, columns, rows, keyOf: (volume) => volume.id }));
+  return panel({ title: name }, new Table({ name, columns, rows, keyOf: (volume) => volume.id }).element);
 }
