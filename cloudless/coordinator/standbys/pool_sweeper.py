@@ -107,12 +107,12 @@ class PoolSweeper:
         ]
         if obsolete := select_obsolete(context.view, disk.node_id, snapshots, context.build_snapshot_id()):
             if recovery := self._plan_recovery(disk, [snapshot for snapshot in snapshots if snapshot in obsolete]):
-                await context.jobs.commit(recovery)  # The change triggers another sweep.
+                await self._commit(recovery)  # The change triggers another sweep.
                 return
             await context.storage.delete_snapshots(disk, index_by_volume(obsolete))
         for standby, former in retired:
             if former not in kept:
-                await context.jobs.commit(*plan_retired_update(context.view, former, None))
+                await self._commit(*plan_retired_update(context.view, former, None))
             elif must_keep(context.view, standby, former):
                 await self._keep_as_copy(disk, standby, former, snapshots)
 
@@ -140,8 +140,12 @@ class PoolSweeper:
         change = plan_received_snapshot(
             view, group, disk.node_id, disk.agent_id, ids[-1], captured_at_ms=captured_at_ms, age_ms=age_ms
         )
-        if not await self._context.jobs.commit(change):
-            raise Unavailable(f"the newest snapshot of {group.describe()} could not be recorded in etcd")
+        await self._commit(change)
+
+    async def _commit(self, *changes: Change | None) -> None:
+        """Fail the sweep if a change is not written, so that it is repeated after `RETRY_DELAY_S`."""
+        if not await self._context.jobs.commit(*changes):
+            raise Unavailable("the result could not be recorded in etcd; the check will be repeated")
 
     async def _keep_as_copy(
         self, disk: Disk, standby: VolumeStandby, former: RetiredStandby, snapshots: Sequence[Snapshot]
@@ -149,12 +153,12 @@ class PoolSweeper:
         context = self._context
         by_id = {snapshot.id: snapshot for snapshot in snapshots if snapshot.volume_id == former.source_id}
         if not by_id:
-            await context.jobs.commit(*plan_retired_update(context.view, former, None))
+            await self._commit(*plan_retired_update(context.view, former, None))
             return
         snapshot = by_id.get(former.snapshot_id) or by_id[max(by_id)]  # The recorded ID is consistent within its group.
         copy = build_kept_directory(context.view, standby, former, snapshot.captured_at_ms)
         await context.storage.clone(disk, snapshot.volume_id, snapshot.id, copy)
-        await context.jobs.commit(*plan_kept_copy(context.view, former, copy, context.clock.wall_ms()))
+        await self._commit(*plan_kept_copy(context.view, former, copy, context.clock.wall_ms()))
 
 
 def _is_due(sweep: _Sweep, inputs: object, now_s: float) -> bool:

@@ -93,6 +93,22 @@ async def test_an_unusable_standby_is_kept_until_its_replacement_is_complete(fau
 
 
 @virtually
+async def test_a_cleanup_whose_write_conflicts_is_repeated_soon():
+    async def delete_during_a_write(disk, snapshot_ids):
+        await delete_snapshots(disk, snapshot_ids)
+        if disk.node_id == "n3":
+            await cluster.cluster.put(keys.volume_standby("default", NAME), list_standbys(cluster.view)[0])
+
+    async with protected_cluster() as cluster:
+        await cluster.set_online("n3", False)
+        await cluster.protect(None)
+        await CLOCK.sleep(5)
+        delete_snapshots, cluster.pools.delete_snapshots = cluster.pools.delete_snapshots, delete_during_a_write
+        await cluster.set_online("n3", True)
+        await eventually(lambda: not list_standbys(cluster.view), within_s=15)
+
+
+@virtually
 async def test_a_later_leader_finishes_the_cleanup_after_unprotect():
     async with protected_cluster() as cluster:
         await cluster.set_online("n3", False)
