@@ -11,7 +11,7 @@ from typing import Any
 
 from loguru import logger
 
-from cloudless.errors import InvariantBroken
+from cloudless.errors import CloudlessError, InvariantBroken
 
 
 def install_exception_hooks() -> None:
@@ -26,6 +26,16 @@ def install_loop_handler(loop: asyncio.AbstractEventLoop) -> None:
     awaited.
     """
     loop.set_exception_handler(_log_loop_exception)
+
+
+def is_abandoned_failure(context: dict[str, Any]) -> bool:
+    """Return whether asyncio reports an expected error of shielded work, one of whose callers has stopped waiting.
+
+    Python 3.14 reports these errors even if another caller handles them. Only the message identifies such a report.
+    """
+    error = context.get("exception")
+    is_expected = isinstance(error, (CloudlessError, OSError)) and not isinstance(error, InvariantBroken)
+    return is_expected and context.get("message") == f"{type(error).__name__} exception in shielded future"
 
 
 async def fail_on_unexpected_cancel(work: Awaitable[None], name: str) -> None:
@@ -75,5 +85,8 @@ def _log_unraisable(ignored: sys.UnraisableHookArgs) -> None:
 
 def _log_loop_exception(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
     error = context.get("exception")
+    if is_abandoned_failure(context):
+        logger.debug("an operation failed after its caller had stopped waiting: {}", error)
+        return
     source = context.get("future") or context.get("handle")
     logger.opt(exception=error).error("{}{}", context.get("message", "asyncio"), f": {source!r}" if source else "")

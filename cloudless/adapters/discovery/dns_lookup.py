@@ -153,7 +153,9 @@ class SystemResolver:
                 target=self._resolve_in_thread, args=(name, loop, pending), daemon=True, name=f"resolve-{name}"
             ).start()
         # A caller can be canceled but the thread cannot, so later callers wait for the same result.
-        return await asyncio.shield(self._pending[name])
+        pending = self._pending[name]
+        await asyncio.wait([pending])
+        return pending.result()
 
     def _resolve_in_thread(
         self, name: str, loop: asyncio.AbstractEventLoop, pending: asyncio.Future[LookupResult]

@@ -19,6 +19,8 @@ from contextvars import Context, ContextVar, copy_context
 from enum import Enum
 from typing import Any
 
+from cloudless.observability.uncaught_errors import is_abandoned_failure
+
 TURN_S = 1e-6
 """The duration of one callback, so that the clock advances for code that polls it without sleeping."""
 
@@ -197,7 +199,8 @@ class SimLoop(asyncio.AbstractEventLoop):
         return task
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
-        self.complaints.append(f"{context.get('message')}: {context.get('exception')!r}")
+        if not is_abandoned_failure(context):
+            self.complaints.append(f"{context.get('message')}: {context.get('exception')!r}")
 
     def default_exception_handler(self, context: dict[str, Any]) -> None:
         self.call_exception_handler(context)

@@ -199,6 +199,18 @@ async def test_errors_that_nobody_caught_are_logged(capsys: Capture) -> None:
     assert lines[2]["exception"].endswith("ValueError: at the end")
 
 
+async def test_an_expected_failure_of_shielded_work_is_not_logged_as_an_error(capsys: Capture) -> None:
+    configure()
+    install_loop_handler(asyncio.get_running_loop())
+    work = asyncio.get_running_loop().create_future()
+    work.add_done_callback(asyncio.Future.exception)
+    asyncio.shield(work).cancel()
+    await asyncio.sleep(0)
+    work.set_exception(NotFound("the volume is gone"))
+    await asyncio.sleep(0)
+    assert "ERROR" not in [line["level"] for line in written(capsys)]
+
+
 def test_a_fatal_error_is_reported_in_the_log_format(capsys: Capture) -> None:
     configure()
     report_fatal_error(NotFound("no data", hint="restore it"))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import AsyncIterator
 
 import grpc.aio
@@ -15,8 +16,8 @@ from tests.waiting import DEADLINE_S
 @pytest.fixture
 async def silent() -> AsyncIterator[grpc.aio.Channel]:
     """A channel to who accepts and says nothing, and is given a minute for that."""
-    server = await asyncio.start_server(lambda reader, writer: None, "127.0.0.1", 0)
-    port = server.sockets[0].getsockname()[1]
+    server = socket.create_server(("127.0.0.1", 0))
+    port = server.getsockname()[1]
     patient = [("grpc.min_reconnect_backoff_ms", 60_000), ("grpc.initial_reconnect_backoff_ms", 60_000)]
     channel = grpc.aio.insecure_channel(f"127.0.0.1:{port}", options=patient)
     yield channel

@@ -206,6 +206,7 @@ async def test_a_restored_store_discards_everything_held(ahead: bool, breaks: bo
     for _ in range(1 if ahead else 100):
         await put(restored, "from-backup")
     async with following(faulty) as replica:
+        await eventually(lambda: faulty.watches)
         faulty.inner = restored
         faulty.choose = script(*[REFUSED] * 3, only="read_page")
         (faulty.break_watches if breaks else faulty.hang_watches)()

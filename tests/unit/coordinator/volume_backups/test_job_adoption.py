@@ -1,5 +1,6 @@
 """Backups, verifications and checks across leader changes."""
 
+import asyncio
 from dataclasses import replace
 
 import pytest
@@ -99,8 +100,9 @@ async def test_backup_restarts_from_the_new_directory_after_a_revert_or_failover
     async def switch_directory():
         directories = [HeldVolume(id=id, namespace="default", name="data") for id in (rig.repository.volume_id, "new")]
         await rig.put(keys.node_info("n1"), replace(rig.view.nodes["n1"].info, volumes=tuple(directories)))
-        await rig.put(repository_key(rig.repository), replace(rig.repository, volume_id="new"))
-        await rig.put_volume(id="new")
+        await asyncio.gather(  # A real switch writes both records in one transaction.
+            rig.put(repository_key(rig.repository), replace(rig.repository, volume_id="new")), rig.put_volume(id="new")
+        )
 
     async with backup_rig(tmp_path) as rig:
         await lose_leader_during(rig, "list")

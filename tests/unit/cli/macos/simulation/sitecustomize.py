@@ -39,6 +39,8 @@ def simulate():
         module = importlib.import_module(module_name)
         for name in filter(re.compile(pattern).fullmatch, dir(module)):
             delattr(module, name)
+    if hasattr(os, "process_cpu_count"):
+        os.process_cpu_count = os.cpu_count  # The Linux version calls sched_getaffinity.
     uname = os.uname_result(("Darwin", os.uname().nodename, "24.0.0", "", "arm64"))
     sys.platform, os.uname = "darwin", lambda: uname
     proxy_settings = {"exclude_simple": False}
