@@ -27,6 +27,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import IO, Any, NoReturn
 
+from cloudless.adapters.host.descriptors import open_pidfd
 from tests.architecture.tree import ROOT
 
 BEGIN_S = 60.0
@@ -160,7 +161,7 @@ def _serve(asked: socket.socket) -> dict[str, Any]:
                 return _become(news, handed[1:], [*waiting, *(one.detach() for one in others)])
             for file in handed[1:]:
                 os.close(file)
-            ended = os.pidfd_open(pid)
+            ended = open_pidfd(pid)
             waiting[ended] = pid, news
             polled.register(ended, select.POLLIN)
             _tell(news, pid)

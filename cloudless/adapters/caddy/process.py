@@ -25,6 +25,7 @@ from cloudless.adapters.caddy.listeners import stop_listening
 from cloudless.adapters.caddy.proxy_directory import DIRECTORY_NAME, ProxyDirectory
 from cloudless.adapters.caddy.versions import parse_version_output
 from cloudless.adapters.host import procfs
+from cloudless.adapters.host.descriptors import create_memfd, open_pidfd, signal_pidfd
 from cloudless.core.network.proxy.caddy_config_snippets import HOME, OWN, Json
 from cloudless.errors import HostNotReady
 
@@ -45,7 +46,7 @@ class CaddyProcess:
     def __init__(self, pid: int, child: subprocess.Popen[bytes] | None = None) -> None:
         self.pid = pid
         self._child = child
-        self._pidfd = open(os.pidfd_open(pid), "rb", buffering=0)  # noqa: SIM115 - until `release`
+        self._pidfd = open(open_pidfd(pid), "rb", buffering=0)  # noqa: SIM115 - until `release`
 
     def is_alive(self) -> bool:
         return not self._wait_for_exit(0)
@@ -105,7 +106,7 @@ class CaddyProcess:
 
     def _send(self, number: int) -> None:
         with suppress(ProcessLookupError):
-            signal.pidfd_send_signal(self._pidfd.fileno(), number)
+            signal_pidfd(self._pidfd.fileno(), number)
 
     def _wait_for_exit(self, wait_s: float) -> bool:
         poller = select.poll()
@@ -193,7 +194,7 @@ def _build_argv(home: ProxyDirectory, command: str) -> list[str]:
 def _spawn(
     binary: Path, home: ProxyDirectory, command: str, config: Json, output: IO[bytes] | int, descriptors: Sequence[int]
 ) -> subprocess.Popen[bytes]:
-    with open(os.memfd_create("caddy.json"), "w+b") as config_file, binary.open("rb") as program:
+    with open(create_memfd("caddy.json"), "w+b") as config_file, binary.open("rb") as program:
         config_file.write(json.dumps(config).encode())
         config_file.seek(0)
         spawn: Callable[..., subprocess.Popen] = partial(

@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from cloudless.adapters.etcd_process.pidfile import ProcessIdentity, find_orphan
+from cloudless.adapters.host.descriptors import open_pidfd, signal_pidfd
 
 _INHERITED_VARIABLES = ("PATH", "TZ", "LANG")
 ORPHAN_GRACE_S = 5.0
@@ -55,13 +56,13 @@ class EtcdProcess:
                 close_fds=True,
                 cwd="/",
             )
-        return cls(child.pid, os.pidfd_open(child.pid), child)
+        return cls(child.pid, open_pidfd(child.pid), child)
 
     @classmethod
     def adopt(cls, identity: ProcessIdentity) -> EtcdProcess | None:
         """Adopt an etcd process that an earlier coordinator started. Return None if the process has already exited."""
         try:
-            pidfd = os.pidfd_open(identity.pid)
+            pidfd = open_pidfd(identity.pid)
         except ProcessLookupError:
             return None
         # The pidfd now pins the process. Check that the PID was not reused before it was opened.
@@ -100,7 +101,7 @@ class EtcdProcess:
         """Send a signal to the etcd process. Do nothing if the process has exited."""
         if self._open and not self.ended:
             try:
-                signal.pidfd_send_signal(self._pidfd, number)
+                signal_pidfd(self._pidfd, number)
             except ProcessLookupError:
                 return
 

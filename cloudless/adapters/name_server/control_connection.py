@@ -18,6 +18,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from cloudless.adapters.host.descriptors import open_pidfd, signal_pidfd
 from cloudless.adapters.name_server import SOCKET_NAME
 
 RESPONSE_TIMEOUT_S = 3.0
@@ -36,7 +37,7 @@ class ControlConnection:
     def __init__(self, connection: socket.socket, pid: int) -> None:
         self.pid = pid
         self._connection = connection
-        self._pidfd = os.pidfd_open(pid)
+        self._pidfd = open_pidfd(pid)
 
     def read_greeting(self) -> tuple[str, list[socket.socket]]:
         """Read the handshake message from a running name server. The message carries the server's version and its
@@ -59,7 +60,7 @@ class ControlConnection:
     def kill(self) -> None:
         """Kill the name server, wait until it has released its port, and close the connection."""
         with suppress(OSError):
-            signal.pidfd_send_signal(self._pidfd, signal.SIGKILL)
+            signal_pidfd(self._pidfd, signal.SIGKILL)
             poll = select.poll()
             poll.register(self._pidfd, select.POLLIN)
             poll.poll(RESPONSE_TIMEOUT_S * 1000)

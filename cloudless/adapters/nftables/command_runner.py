@@ -12,6 +12,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import IO
 
+from cloudless.adapters.host.descriptors import create_memfd
+
 RUN_TIMEOUT_S = 20.0
 _POLL_PERIOD_MIN_S = 0.003
 _MESSAGE_LENGTH_MAX = 300
@@ -94,7 +96,7 @@ def _buffered_input(content: bytes) -> Iterator[IO[bytes]]:
             writing.close()
             yield reading
             return
-    with open(os.memfd_create("input"), "w+b") as file:
+    with open(create_memfd("input"), "w+b") as file:
         file.write(content)
         file.seek(0)
         yield file

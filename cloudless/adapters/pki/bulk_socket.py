@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import os
 import random
 import secrets
 import select
@@ -25,6 +24,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any, TypeVar
 
+from cloudless.adapters.host.descriptors import create_memfd
 from cloudless.core.identity.identity_uri import IdentityKind, server_name
 from cloudless.core.network.port_ranges import TRANSFER_PORTS
 from cloudless.ports import Credentials
@@ -162,7 +162,7 @@ def _build_context(credentials: Credentials, *, server_side: bool) -> ssl.SSLCon
     context.verify_mode = ssl.CERT_REQUIRED
     context.hostname_checks_common_name = False
     context.load_verify_locations(cadata=credentials.roots_pem.decode("ascii"))
-    with open(os.memfd_create("identity"), "wb", buffering=0) as file:  # Python loads private keys only from files
+    with open(create_memfd("identity"), "wb", buffering=0) as file:  # Python loads private keys only from files
         file.write(credentials.key_pem + credentials.chain_pem)
         context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")
     return context

@@ -22,6 +22,7 @@ from typing import Any
 from loguru import logger
 
 from cloudless.adapters.host import procfs
+from cloudless.adapters.host.descriptors import create_memfd
 from cloudless.adapters.process.attempt_directory import Attempt
 from cloudless.adapters.process.task_command import build_environment, build_exec_argv, find_working_dir
 from cloudless.errors import ExecutorError, NotFound, TemporaryError
@@ -92,7 +93,7 @@ class ExecLauncherClient:
         """
         agent = await self._open()
         name = secrets.token_hex(8)
-        memfd = os.memfd_create("order", os.MFD_CLOEXEC)
+        memfd = create_memfd("order")
         try:
             os.write(memfd, marshal.dumps(spec))
             launch = self._launches[name] = Launch(name, memfd)

@@ -36,6 +36,7 @@ from weakref import WeakValueDictionary
 from loguru import logger
 
 from cloudless.adapters.host import procfs
+from cloudless.adapters.host.descriptors import create_memfd
 from cloudless.adapters.process.attempt_directory import Attempt, attempt_numbers, kill_leftovers
 from cloudless.adapters.process.cgroups import CONTROLLERS, ControlGroups, TaskGroup, detect_hierarchies
 from cloudless.adapters.process.dynamic_users import is_unprivileged, may_run, resolve_user
@@ -346,7 +347,7 @@ class ProcessExecutor:
         PermanentError, TemporaryError or OSError.
         """
         self._reap()
-        memfd = os.memfd_create("order", os.MFD_CLOEXEC)
+        memfd = create_memfd("order")
         with os.fdopen(memfd, "w+b") as spec_file, (attempt.path / "shim.log").open("wb") as log:
             spec_file.write(marshal.dumps((shim_code(), shim_spec)))
             spec_file.flush()

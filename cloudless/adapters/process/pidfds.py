@@ -8,13 +8,14 @@ import asyncio
 import os
 import signal
 
+from cloudless.adapters.host.descriptors import open_pidfd, signal_pidfd
 from cloudless.adapters.process.attempt_directory import State
 
 
 def open_shim(state: State) -> int | None:
     """Return a pidfd for the shim, or None if the shim has exited."""
     try:
-        pidfd = os.pidfd_open(state.shim_pid)
+        pidfd = open_pidfd(state.shim_pid)
     except ProcessLookupError:
         return None
     # The pidfd now pins the process, so verify that it is still the recorded process.
@@ -27,7 +28,7 @@ def open_shim(state: State) -> int | None:
 def open_command(state: State) -> int | None:
     """Return a pidfd for the task's command, or None if the command has exited."""
     try:
-        pidfd = os.pidfd_open(state.pid)
+        pidfd = open_pidfd(state.pid)
     except ProcessLookupError:
         return None
     if state.is_command_running():
@@ -42,7 +43,7 @@ def signal_shim(state: State, number: signal.Signals) -> bool:
     if pidfd is None:
         return False
     try:
-        signal.pidfd_send_signal(pidfd, number)
+        signal_pidfd(pidfd, number)
     except ProcessLookupError:
         return False
     finally:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from cloudless.adapters.host.descriptors import create_memfd
 from cloudless.adapters.restic.ssh import build_ssh_arguments
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
 from cloudless.errors import TargetFailed
@@ -68,7 +69,7 @@ def open_options(access: RepositoryAccess, ssh_log_path: str) -> Iterator[list[s
 @contextmanager
 def open_memory_file(text: str) -> Iterator[str]:
     """Yield the path of a private in-memory file. The path names this process, because ssh closes inherited files."""
-    with os.fdopen(os.memfd_create("restic"), "w", encoding="utf-8") as file:
+    with os.fdopen(create_memfd("restic"), "w", encoding="utf-8") as file:
         os.fchmod(file.fileno(), 0o600)
         print(text.strip(), file=file, flush=True)
         yield f"{Path('/proc/self').resolve()}/fd/{file.fileno()}"

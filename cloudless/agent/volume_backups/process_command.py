@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
+from cloudless.adapters.host.descriptors import create_memfd
 from cloudless.adapters.process.cgroups import ControlGroups
 from cloudless.adapters.process.dynamic_users import resolve_user
 from cloudless.adapters.process.persistent_volumes import chown_tree
@@ -85,7 +86,7 @@ async def _spawn(stdin: Path | None) -> AsyncIterator[tuple[asyncio.subprocess.P
     control.setblocking(False)
     with control:
         # With the node's /dev/null as the input, `chown /dev/stdin` would change that device for the whole node.
-        with remote, open(stdin or os.memfd_create("stdin"), "rb") as input_file:
+        with remote, open(stdin or create_memfd("stdin"), "rb") as input_file:
             process = await asyncio.create_subprocess_exec(
                 *build_command("sandbox"),
                 str(remote.fileno()),

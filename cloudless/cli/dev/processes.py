@@ -20,6 +20,7 @@ from pathlib import Path
 
 from cloudless.adapters.etcd_process.pidfile import ProcessIdentity, find_orphan, identify
 from cloudless.adapters.host import procfs
+from cloudless.adapters.host.descriptors import open_pidfd, signal_pidfd
 from cloudless.adapters.host.durable_files import write_durably
 from cloudless.cli.dev.cluster_layout import AgentPlan, CoordinatorPlan, Layout, build_layout
 from cloudless.errors import DataDirLocked, MemberFailed, NotFound
@@ -184,14 +185,14 @@ def send(process: ProcessIdentity, number: signal.Signals) -> bool:
     longer exists.
     """
     try:
-        handle = os.pidfd_open(process.pid)
+        handle = open_pidfd(process.pid)
     except ProcessLookupError:
         return False
     try:
         # The pidfd pins the process, so the identity check cannot race with PID reuse.
         if not process.is_alive():
             return False
-        signal.pidfd_send_signal(handle, number)
+        signal_pidfd(handle, number)
         return True
     except ProcessLookupError:
         return False

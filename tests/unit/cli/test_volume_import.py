@@ -14,8 +14,8 @@ from unittest import mock
 import grpc
 import pytest
 
-from cloudless.adapters.host.tar_file_counter import ArchiveCounter
 from cloudless.adapters.host.untrusted_archive import extract
+from cloudless.client.operations.volumes.tar_file_counter import ArchiveCounter
 from cloudless.client.operations.volumes.volume_archive import CHUNK_BYTES, read_archive
 from cloudless.client.transport.rpc_catalog import IMPORT_VOLUME
 from cloudless.rpc.v1.volume_pb2 import ImportVolumeRequest, ImportVolumeResponse

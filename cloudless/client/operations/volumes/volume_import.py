@@ -8,7 +8,7 @@ import time
 import uuid
 from collections.abc import Callable, Iterable, Iterator
 
-from cloudless.adapters.host.tar_file_counter import ArchiveCounter
+from cloudless.client.operations.volumes.tar_file_counter import ArchiveCounter
 from cloudless.client.progress import bind_handler, report, warn
 from cloudless.client.transport.rpc_catalog import IMPORT_VOLUME
 from cloudless.client.transport.sync_client import Client

@@ -1,7 +1,7 @@
 """What is learned of a host before anything is changed there."""
 
+import re
 import subprocess
-import sys
 
 import pytest
 
@@ -93,5 +93,5 @@ def test_an_installation_moves_to_the_default_python_of_the_host_if_that_is_newe
 def test_the_script_finds_python_in_any_posix_shell():
     done = subprocess.run(["sh", "-s"], input=INSPECT_SCRIPT, capture_output=True, text=True, check=False)
     assert "cloudless-host:system=Linux" in done.stdout, done.stderr
-    newest = f"cloudless-host:python={sys.version_info[0]}.{sys.version_info[1]} "
-    assert newest in done.stdout
+    version, python = re.search(r"cloudless-host:python=(\S+) \S+ (.+)", done.stdout).groups()
+    assert subprocess.check_output([python, "--version"], text=True).startswith(f"Python {version}.")
