@@ -213,7 +213,12 @@ class Engine:
 
     async def _ping(self) -> None:
         result: asyncio.Future[str | None] = asyncio.get_running_loop().create_future()
-        await self._start_thread(self._ping_thread, result, lambda: ping_engine(self.host, self.limits.probe_timeout_s))
+        try:
+            await self._start_thread(
+                self._ping_thread, result, lambda: ping_engine(self.host, self.limits.probe_timeout_s)
+            )
+        except RuntimeError:  # The thread limit is reached, so the engine's state is unknown.
+            return
         problem = await result
         if problem:
             self._client = None  # renegotiate the API version later, because the engine may have been upgraded

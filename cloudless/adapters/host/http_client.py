@@ -8,6 +8,7 @@ is not used, because it would add 8 MB to every agent.
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import socket
 import ssl
@@ -54,7 +55,11 @@ class ThreadedConnection:
     async def run(self, function: Callable[..., T], *arguments: Any) -> T:
         """Raises OSError or InvalidResponseError."""
         try:
-            return await asyncio.get_running_loop().run_in_executor(self._threads, function, *arguments)
+            result = self._threads.submit(function, *arguments)
+        except RuntimeError as error:
+            raise OSError(errno.EAGAIN, f"cannot start a thread for an HTTP request: {error}") from error
+        try:
+            return await asyncio.wrap_future(result)
         except HTTPException as error:
             raise InvalidResponseError(f"not HTTP: {str(error).strip()[:60]!r}") from error
 
@@ -99,18 +104,17 @@ async def fetch(
     """Return the status and the body of the response, and close the socket. Raises OSError or InvalidResponseError.
 
     `target` must be percent-encoded, and `headers` must include `Host`. `on_sent` is called on the event loop once the
-    kernel has accepted the whole request.
+    kernel has accepted the whole request, and its errors propagate.
     """
-    loop = asyncio.get_running_loop()
 
-    def exchange() -> tuple[int, bytes]:
-        connection.http.request(method, target, body, {"Connection": "close", **headers})
-        loop.call_soon_threadsafe(on_sent)
+    def receive() -> tuple[int, bytes]:
         response = connection.read_head()
         return response.status, read_body(response)
 
     with ThreadedConnection(connected) as connection:
-        return await connection.run(exchange)
+        await connection.run(connection.http.request, method, target, body, {"Connection": "close", **headers})
+        on_sent()
+        return await connection.run(receive)
 
 
 def read_body(response: HTTPResponse) -> bytes:

@@ -7,6 +7,7 @@ import tempfile
 import threading
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
+from unittest.mock import Mock, patch
 
 import pytest
 import uvloop
@@ -183,3 +184,15 @@ def test_a_stalled_copy_is_aborted(run, monkeypatch, stalled):
                 await copy(engine)
 
     run(stall())
+
+
+async def test_an_error_of_the_callback_fails_the_request():
+    async with serve(OK + b"\r\n") as server:
+        with pytest.raises(OSError, match="cannot bind"):
+            await fetch(connect_unix(server.path), "GET", "/", HOST, on_sent=Mock(side_effect=OSError("cannot bind")))
+
+
+async def test_a_host_without_free_threads_causes_an_os_error():
+    client, server = socket.socketpair()
+    with server, patch("threading.Thread.start", side_effect=RuntimeError), pytest.raises(BlockingIOError):
+        await fetch(client, "GET", "/", HOST)
