@@ -9,7 +9,6 @@ from click.testing import CliRunner
 
 from cloudless.cli.main import cli
 from cloudless.cli.options import confirmation
-from cloudless.client.operations import join_tokens
 from tests.harness.memory_store import MemoryStore
 from tests.unit.coordinator.identity.test_over_tls import Coordinator
 
@@ -47,9 +46,8 @@ class Team:
 
 
 @pytest.fixture
-async def team(tmp_path, monkeypatch):
+async def team(tmp_path):
     coordinator = StaticCoordinator(tmp_path, MemoryStore(time.monotonic), 3600)
-    monkeypatch.setattr(join_tokens, "list_advertised_addresses", lambda _: ())  # There is no cluster service.
     async with coordinator.serving():
         team = Team(coordinator, tmp_path)
         await team.accept(await coordinator.token(role="ROLE_ADMIN", names=["root"]), "root")
