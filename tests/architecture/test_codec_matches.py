@@ -167,6 +167,7 @@ def test_record_survives_the_message(record: Any) -> None:
 
 @pytest.mark.parametrize("record_class", RECORDS, ids=class_name)
 def test_each_record_survives_the_store(record_class: type[Any]) -> None:
+    @settings(max_examples=20)  # All records use the same codec.
     @given(record=records_of(record_class, pb.DESCRIPTOR.message_types_by_name[record_class.__name__]))
     def survives(record: Any) -> None:
         stored = codec.encode_record(record)

@@ -21,7 +21,6 @@ pytestmark = [pytest.mark.cluster, pytest.mark.docker, pytest.mark.timeout(960)]
 PLANTED = Path(__file__).parent / "planted"
 HOLDER = "cloudless-planted-holder"
 RUN_S = 600
-slow = pytest.mark.slow
 
 
 @dataclass(frozen=True)
@@ -46,7 +45,6 @@ PROMISES = {
     "no-way-back": Promise("the leader is stopped", "is back", 0.5),
     "volume-left": Promise("nothing is left", "volume cloudless-ha_agent-3"),
 }
-QUICK = "two-leaders"
 
 
 @pytest.fixture
@@ -57,7 +55,8 @@ def without_holder(stack_environ: dict[str, str]) -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("without_holder")
-@pytest.mark.parametrize("fault", [name if name == QUICK else pytest.param(name, marks=slow) for name in PROMISES])
+@pytest.mark.slow  # The fast tier plants a fault for each check in a fake stack.
+@pytest.mark.parametrize("fault", PROMISES)
 def test_a_broken_promise_fails_the_script_by_its_name(
     fault: str, stack_environ: dict[str, str], tmp_path: Path
 ) -> None:

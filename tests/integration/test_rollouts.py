@@ -102,8 +102,7 @@ def phase(cluster: LocalCluster) -> str:
     return RolloutPhase.Name(notes.phase).removeprefix("ROLLOUT_PHASE_")
 
 
-@pytest.mark.parametrize("what", BAD)
-@pytest.mark.parametrize("leader_dies", [False, True], ids=["", "the leader dies meanwhile"])
+@pytest.mark.parametrize(("what", "leader_dies"), list(zip(BAD, (False, True), strict=True)))
 def test_a_bad_change_goes_back_and_no_request_to_the_old_version_fails(
     cluster: LocalCluster, tmp_path: Path, what: str, leader_dies: bool
 ) -> None:

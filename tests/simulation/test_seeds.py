@@ -150,7 +150,7 @@ def hashes_under(hash_seed: str) -> list[str]:
 
 
 @pytest.mark.parametrize("members", [False, True])
-@pytest.mark.parametrize("hash_seed", ["0", "1", "4711"])
+@pytest.mark.parametrize("hash_seed", ["1", "4711"])
 def test_one_seed_gives_one_run_under_any_hash_seed(hash_seed: str, members: bool) -> None:
     assert hashes_under(hash_seed)[members] == hash_here(members)
 

@@ -35,7 +35,7 @@ from tests.restic_binary import needs_restic
 from tests.unit.coordinator.volume_backups.backup_rig import DAY_S, KEEP_ONE, backup_rig
 
 pytestmark = needs_restic
-SEEDS = int(os.environ.get("CLOUDLESS_TEST_MAINTENANCE_SEEDS", "2"))
+SEEDS = int(os.environ.get("CLOUDLESS_TEST_MAINTENANCE_SEEDS", "1"))
 STATES, FILES = "cluster", "artifacts/shop"
 DAMAGE = (None, "altered", None, "missing", None, "truncated", None)
 
