@@ -101,6 +101,15 @@ class DockerDaemon:
                 raise RuntimeError(f"dockerd did not start:\n{self.log_tail()}")
             time.sleep(0.05)
 
+    def keep_state_in_memory(self) -> None:
+        """Call this before the first start. Volumes stay on the disk.
+
+        The engine syncs its state after every change, and unmounting a container syncs the whole file system.
+        """
+        for name in ("exec", "data/containerd", "data/containers", "data/image", "data/network", "data/overlay2"):
+            (self.root / name).mkdir(parents=True)
+            subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=711", "tmpfs", self.root / name], check=True)
+
     def stop(self) -> None:
         """Stop the engine gracefully, together with its containers."""
         if self.process is not None and self.process.poll() is None:
@@ -302,6 +311,7 @@ def _docker_daemon() -> Iterator[DockerDaemon]:
     # Not pytest's own directory: sockets below it would have paths that are too long.
     daemon = DockerDaemon(Path(tempfile.mkdtemp(prefix="cldocker-")))
     try:
+        daemon.keep_state_in_memory()
         daemon.start()
         daemon.load_image()
         yield daemon

@@ -11,6 +11,7 @@ import subprocess
 import sys
 import zipfile
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -73,6 +74,17 @@ def unpack(folder: Path, release: str, checkout: Path = ROOT) -> Path:
                 (folder / entry.filename).unlink()
                 (folder / entry.filename).symlink_to(archive.read(entry).decode())
     return folder
+
+
+def unpack_shared(directories: pytest.TempPathFactory, release: str) -> Path:
+    """Return a tree that all tests of this run share, so that its modules are compiled only once. Do not modify it."""
+    root = directories.getbasetemp()
+    tree = (root.parent if root.name.startswith("popen-") else root) / f"release-{release}"
+    if not tree.exists():
+        unpacked = unpack(directories.mktemp("unpacked"), release)
+        with suppress(OSError):  # Another worker was faster.
+            unpacked.rename(tree)
+    return tree
 
 
 def _run_git(checkout: Path, *arguments: str) -> subprocess.CompletedProcess[bytes]:

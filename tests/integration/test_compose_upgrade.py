@@ -14,7 +14,7 @@ from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from tests.architecture.tree import ROOT
 from tests.docker_engine import IMAGE, find_lack
 from tests.integration.cluster import LocalCluster
-from tests.integration.earlier_release import unpack
+from tests.integration.earlier_release import unpack_shared
 from tests.integration.test_compose_commands import TIMEOUT_S, shell  # noqa: F401
 from tests.integration.trusted import Trusted
 
@@ -43,7 +43,7 @@ SECRET_OVERRIDE = "{services: {db: {secrets: [password]}}, secrets: {password: {
 
 @pytest.fixture(scope="module")
 def old_release(tmp_path_factory):
-    return unpack(tmp_path_factory.mktemp("release"), "0.3.0")
+    return unpack_shared(tmp_path_factory, "0.3.0")
 
 
 @pytest.fixture

@@ -24,7 +24,7 @@ from cloudless.etcd.binary_lookup import EtcdBinary
 from tests import preloaded
 from tests.architecture.tree import ROOT
 from tests.integration import old_data
-from tests.integration.earlier_release import COMMITS, CommandLine, feature_level_of, includes, unpack
+from tests.integration.earlier_release import COMMITS, CommandLine, feature_level_of, includes, unpack_shared
 from tests.integration.expired_certificates import expire_certificates
 from tests.integration.old_cluster import AGENTS, OldCluster
 from tests.integration.old_data import OldData, write_data
@@ -85,7 +85,7 @@ def upgrade(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary
 ) -> Iterator[Upgrade]:
     release = request.param
-    tree = unpack(tmp_path_factory.mktemp("release"), release)
+    tree = unpack_shared(tmp_path_factory, release)
     with closing(OldCluster(tmp_path_factory.mktemp("old"), binary.path, release, tree)) as cluster:
         old = write_data(cluster)
         assert len(expire_certificates(cluster.root, cluster.coordinator.data_dir / "identity")) >= 12

@@ -10,7 +10,7 @@ from cloudless.client.transport.rpc_catalog import LIST_NODES
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from tests.architecture.tree import ROOT
 from tests.integration.cluster import LocalCluster, manifest_of
-from tests.integration.earlier_release import unpack
+from tests.integration.earlier_release import unpack_shared
 from tests.processes.capture.node import mounted_filesystem
 
 pytestmark = [pytest.mark.integration, pytest.mark.root]
@@ -26,7 +26,7 @@ sleep 1000000 & wait
 @pytest.fixture
 def pooled_cluster(tmp_path, tmp_path_factory, binary):
     """A cluster of the first release that supports protected volumes."""
-    old_release = unpack(tmp_path_factory.mktemp("release"), "0.10.0")
+    old_release = unpack_shared(tmp_path_factory, "0.10.0")
     if reason := check_pool_support(tmp_path):
         pytest.skip(reason)
     with mounted_filesystem(tmp_path, "btrfs", 8192) as disk, closing(LocalCluster(tmp_path, binary.path)) as cluster:

@@ -1,7 +1,7 @@
 """Match the number of parallel tests to the number of cores.
 
 `--numprocesses auto` starts one worker per core. Only those workers run tests with a cluster, so there is never more
-than one cluster per core. System tests spend much of their time waiting, so they get an additional worker for every two
+than one cluster per core. Tests spend much of their time waiting, so there is an additional worker for every two
 cores, which runs only tests without a cluster.
 """
 
@@ -14,9 +14,14 @@ from xdist.remote import Producer
 from xdist.scheduler import LoadGroupScheduling
 from xdist.workermanage import WorkerController
 
-from tests.plugins.tiers import selected_tier
-
 CLUSTER_DIRECTORIES = ("tests/cluster/", "tests/integration/", "tests/smoke/")
+LONGEST_GROUPS = (
+    "tests/integration/test_kept_data.py",
+    "tests/integration/test_compose_commands.py",
+    "shared cluster",
+    "tests/integration/test_tls.py",
+)
+"""These groups start first, so that no worker is still busy with one of them when the others have finished."""
 MAX_CORES = 8
 """Every worker collects all tests, so more workers would use much memory and save little time."""
 
@@ -25,9 +30,9 @@ def count_cores() -> int:
     return min(len(os.sched_getaffinity(0)), MAX_CORES)
 
 
-def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
+def pytest_xdist_auto_num_workers() -> int:
     cores = count_cores()
-    return cores if selected_tier(config) == "fast" else cores + cores // 2
+    return cores + cores // 2
 
 
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> ClusterLimitScheduling | None:
@@ -49,17 +54,19 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 class ClusterLimitScheduling(LoadGroupScheduling):
-    """Assigns groups of tests in order, but assigns no cluster tests to the additional workers."""
+    """Assigns the cluster tests first, because the additional workers cannot help with them."""
 
     def _assign_work_unit(self, node: WorkerController) -> None:
-        if node not in self.nodes[: count_cores()]:
-            group = next((group for group, tests in self.workqueue.items() if not _has_cluster(tests)), None)
-            if group is None:
-                node.shutdown()
-                return
+        may_run_cluster = node in self.nodes[: count_cores()]
+        candidates = (group for group in (*LONGEST_GROUPS, *self.workqueue) if group in self.workqueue)
+        group = next((group for group in candidates if _has_cluster(self.workqueue[group]) == may_run_cluster), None)
+        if group is not None:
             self.workqueue.move_to_end(group, last=False)
+        elif not may_run_cluster:
+            node.shutdown()
+            return
         super()._assign_work_unit(node)
 
 
 def _has_cluster(test_ids: dict[str, bool]) -> bool:
-    return any(test_id.startswith(CLUSTER_DIRECTORIES) for test_id in test_ids)
+    return next(iter(test_ids)).startswith(CLUSTER_DIRECTORIES)

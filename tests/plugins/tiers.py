@@ -7,13 +7,17 @@ runs every test under that path.
 
 from __future__ import annotations
 
+import functools
 import os
+import re
+from collections.abc import Generator
 from pathlib import Path
 
 import pytest
 
 SYSTEM_DIRECTORIES = ("tests/cluster", "tests/faults", "tests/integration", "tests/processes")
 SYSTEM_MARKERS = ("system", "root", "docker", "cluster")
+_MARKER_PATTERN = re.compile(rf"mark\.({'|'.join(SYSTEM_MARKERS)}|any_user)\b")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -27,10 +31,24 @@ def pytest_report_header(config: pytest.Config) -> str:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Save the fast tier the time that it takes to import the system suites."""
-    if selected_tier(config) == "fast" and _is_system_path(collection_path, config):
+    """Save each tier the time that it takes to import the files of the other tier."""
+    tier = selected_tier(config)
+    if tier == "fast" and _is_system_path(collection_path, config):
+        return True
+    if tier == "system" and collection_path.match("test_*.py") and not _has_system_tests(collection_path, config):
         return True
     return None
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_pycollect_makeitem(collector: pytest.Collector) -> Generator[None, object, object]:
+    """Reject a system test that the system tier would not find, because its marker is defined in another file."""
+    found = yield
+    items = found if isinstance(found, list) and not _has_system_tests(collector.path, collector.config) else ()
+    for item in items:
+        if _is_in_tier(item, "system"):
+            raise collector.CollectError(f"{item.name} is a system test; mark it with pytest.mark.system in its file.")
+    return found
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -55,5 +73,11 @@ def _is_in_tier(item: pytest.Item, tier: str) -> bool:
     return tier == "fast" or item.get_closest_marker("any_user") is not None
 
 
+@functools.cache
+def _has_system_tests(path: Path, config: pytest.Config) -> bool:
+    return _is_system_path(path, config) or bool(_MARKER_PATTERN.search(path.read_text(encoding="utf-8")))
+
+
+@functools.cache
 def _is_system_path(path: Path, config: pytest.Config) -> bool:
     return any(path.is_relative_to(config.rootpath / directory) for directory in SYSTEM_DIRECTORIES)

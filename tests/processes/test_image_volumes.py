@@ -16,7 +16,7 @@ import pytest
 from cloudless.agent.state.volumes import volume_path
 from cloudless.core.model import ConfigFile, Desired, Volume
 from tests.docker_engine import image_layer
-from tests.integration.earlier_release import unpack
+from tests.integration.earlier_release import unpack_shared
 from tests.live_files import glob_live
 from tests.processes.test_agent_docker import ALWAYS, build_container, newest, start, state
 from tests.waiting import until
@@ -127,7 +127,7 @@ def node(docker_daemon, agent, pair):
 
 @pytest.fixture(scope="module")
 def release_0_3(tmp_path_factory):
-    return unpack(tmp_path_factory.mktemp("release"), "0.3.0")
+    return unpack_shared(tmp_path_factory, "0.3.0")
 
 
 async def upgrade_with_data(node, release, volume=None, **fields):

@@ -66,14 +66,23 @@ def test_each_test_belongs_to_a_tier(run_pytest, arguments, expected):
     assert sorted(re.findall(r"::test_(\w+)", result.stdout)) == expected.split()
 
 
-@pytest.mark.parametrize(("tier", "workers"), [("fast", 2), ("all", 3)])
-def test_two_cores_run_at_most_two_clusters(run_pytest, tmp_path, tier, workers):
+def test_a_system_test_that_its_tier_would_not_find_is_rejected(run_pytest):
+    files = {
+        "needs.py": "import pytest\nprogram = pytest.mark.system",
+        "tests/unit/test_a.py": "import needs\n@needs.program\ndef test_hidden(): pass",
+    }
+    result = run_pytest("tiers", files)
+    assert result.returncode == pytest.ExitCode.INTERRUPTED
+    assert "test_hidden is a system test" in result.stdout
+
+
+def test_two_cores_run_at_most_two_clusters(run_pytest, tmp_path):
     test = "import os\ndef test_a(): open(__file__ + '.worker', 'w').write(os.environ['PYTEST_XDIST_WORKER'])"
     files = {f"tests/{name}/test_{name}_{number}.py": test for name in ("smoke", "unit") for number in range(9)}
     files["conftest.py"] = "import os\nos.sched_getaffinity = lambda pid: {0, 1}"
     plugins = ("-p", "xdist", "-p", "tests.plugins.parallelism")
-    result = run_pytest("tiers", files, *plugins, "-n", "auto", "--dist=loadgroup", f"--tier={tier}")
-    assert f"{workers} workers [18 items]" in result.stdout
+    result = run_pytest("tiers", files, *plugins, "-n", "auto", "--dist=loadgroup")
+    assert "3 workers [18 items]" in result.stdout
     assert "18 passed" in result.stdout
     assert len({path.read_text() for path in tmp_path.glob("tests/smoke/*.worker")}) == 2
 
