@@ -122,7 +122,7 @@ def test_a_flipped_bit_in_the_log_is_refused_and_an_emptied_directory_is_the_cur
         code, said = cluster.exit_of(victim, REFUSED_S)
         assert code == outcome_of(MemberFailed).exit_code, said
         assert "crc mismatch" in said
-        assert f"empty {cluster.datadir(victim).etcd_dir}" in said, "the cure is named"
+        assert f"empty the directory {cluster.datadir(victim).etcd_dir}" in said, "the cure is named"
         trial.load_up()
         cluster.empty(victim, only_etcd=True)
         cluster.start(victim)

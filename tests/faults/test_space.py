@@ -87,7 +87,7 @@ def record_followed(trial: Trial) -> Iterator[None]:
     async def follow() -> None:
         while True:
             with suppress(TimeoutError, Unavailable, CommitUncertain):  # the member may be busy with itself
-                await record.follow(partial(trial.cluster.store, member))
+                await record.watch(partial(trial.cluster.store, member))
             await asyncio.sleep(RECORD_PERIOD_S)
 
     following = trial.load.begin(follow())

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterator
+from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 
 from cloudless.adapters.clock_and_ids import SystemClock
@@ -16,7 +17,7 @@ from cloudless.cli.fault_drill.write_load import ANNOTATION, NAMESPACE
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.core import keys
 from cloudless.core.model import EventRecord, NodeStatus, Record, TaskDesired, WorkloadRecord
-from cloudless.ports import Event
+from cloudless.ports import Event, WatchBatch
 from cloudless.rpc import codec
 
 _READ_S = 15.0
@@ -53,8 +54,7 @@ class StoreRecord:
                 try:
                     await watch.request_progress()
                     async for batch in watch:
-                        self.changes += [_change_of(event) for event in batch.events]
-                        self.next_revision = max(self.next_revision, batch.revision + 1)
+                        self._append(batch)
                         if batch.revision >= newest:
                             return
                         if not batch.events:
@@ -64,6 +64,20 @@ class StoreRecord:
                     await watch.close()
         finally:
             await store.close()
+
+    async def watch(self, open_store: Callable[[], EtcdStore]) -> None:
+        """Read each change as it happens. Unlike repeated reads, an open watch cannot fall behind a compaction."""
+        async with AsyncExitStack() as stack:
+            store = open_store()
+            stack.push_async_callback(store.close)
+            watch = store.watch(keys.PREFIX, start_revision=self.next_revision)
+            stack.push_async_callback(watch.close)
+            async for batch in watch:
+                self._append(batch)
+
+    def _append(self, batch: WatchBatch) -> None:
+        self.changes += [_change_of(event) for event in batch.events if event.kv.mod_revision >= self.next_revision]
+        self.next_revision = max(self.next_revision, batch.revision + 1)
 
     def lost(self, acks: list[Ack]) -> list[str]:
         """Return the acknowledged writes that are not stored at the revision acknowledged, as far as was read."""
