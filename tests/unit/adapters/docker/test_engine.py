@@ -235,8 +235,8 @@ async def test_an_agent_without_descriptors_does_not_blame_the_engine(scripted: 
 
 async def test_pings_continue_after_a_ping_thread_fails_to_start(scripted: ScriptedEngine) -> None:
     engine = Engine(scripted.host, EngineLimits(probe_timeout_s=DEADLINE_S))
-    with mock.patch.object(threading.Thread, "start", side_effect=RuntimeError), pytest.raises(RuntimeError):
-        await engine.probe()
+    with mock.patch.object(threading.Thread, "start", side_effect=RuntimeError):
+        assert await engine.probe(), "the engine keeps its last known state"
     assert await asyncio.wait_for(engine.probe(), DEADLINE_S)
 
 
