@@ -7,8 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from cloudless.adapters.host import bind_mounts
 from cloudless.adapters.name_server import SOCKET_NAME
 from cloudless.adapters.name_server.control_connection import stop_server
+from cloudless.agent.tasks.mount_sources import PINS
 from tests.processes.agent_process import AgentProcess, Pair
 from tests.processes.scripted_coordinator import ScriptedCoordinator
 
@@ -30,6 +32,8 @@ async def agent(tmp_path: Path) -> AsyncIterator[AgentProcess]:
     agent = AgentProcess(tmp_path / "agent")
     yield agent
     await agent.discard()
+    for pin in agent.data_dir.glob(f"{PINS}/*"):  # The agent was killed while it started a task.
+        bind_mounts.remove(pin)
 
 
 @pytest.fixture
