@@ -100,9 +100,9 @@ def key() -> None:
 def rotate_key(no_wait: bool, wait_timeout: float, request_id: str) -> None:
     """Rotate the cluster key without downtime.
 
-    The cluster key encrypts the private keys of the CAs. Rotate it if it was exposed, for example through a compromised
-    coordinator or a lost data directory. Coordinators that are not revoked fetch the new key from each other. A
-    coordinator that is down fetches the key when it comes back.
+    The cluster key encrypts secrets, stored credentials and the private keys of the CAs. Rotate it if it was exposed,
+    for example through a compromised coordinator or a lost data directory. Coordinators that are not revoked fetch the
+    new key from each other. A coordinator that is down fetches the key when it comes back.
 
     Afterwards, rotate the CAs too, because anyone who had the old key may have read their private keys. `cloudless
     identity revoke coordinator ID --rotate` performs all of these steps.

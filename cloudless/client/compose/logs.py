@@ -74,7 +74,7 @@ def read_service_logs(
     if errors := [failure for failure in failures if not isinstance(failure, AgentUnreachable)]:
         raise errors[0]
     if failures:
-        raise AgentUnreachable("some output is missing")
+        raise AgentUnreachable("the logs of some current or replaced tasks could not be read")
 
 
 def _bind_to_scope(reader: Iterator[_Item], scope: CancelScope) -> Iterator[_Item]:

@@ -32,8 +32,8 @@ from cloudless.core.discovery.common_ports import list_fallback_addresses
 from cloudless.errors import CloudlessError, CommitUncertain, Unavailable, UserError
 
 _LOCAL_HINT = (
-    "check that the cluster is running (`cloudless dev up` starts a local cluster), and specify "
-    "its coordinators with --coordinator or CLOUDLESS_COORDINATORS"
+    "check that the cluster is running, and specify its coordinators with --coordinator or CLOUDLESS_COORDINATORS. "
+    "`cloudless cluster create HOST…` creates a cluster on your servers, and `cloudless dev up` starts a local cluster"
 )
 _REMOTE_HINT = (
     "check that the hosts are running and reachable, or select others with --coordinator or CLOUDLESS_COORDINATORS. "

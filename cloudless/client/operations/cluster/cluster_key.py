@@ -39,10 +39,10 @@ def describe_key_rotation(response: GetClusterKeyResponse) -> str:
     match response.phase:
         case KeyPhase.KEY_PHASE_WANTED:
             return "the leader is generating a new cluster key"
+        case KeyPhase.KEY_PHASE_DISTRIBUTING if awaited:
+            return f"the new cluster key is being distributed; these coordinators do not have it yet: {awaited}"
         case KeyPhase.KEY_PHASE_DISTRIBUTING:
-            return (
-                f"the new cluster key is being distributed; these coordinators do not have it yet: {awaited or 'none'}"
-            )
+            return "all coordinators have the new cluster key, and the leader is switching to it"
         case KeyPhase.KEY_PHASE_DONE if awaited:
             return f"the cluster key was rotated, but these coordinators have not fetched the new key yet: {awaited}"
         case KeyPhase.KEY_PHASE_DONE:

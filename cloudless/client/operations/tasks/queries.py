@@ -80,7 +80,8 @@ def find_running_task(client: Client, namespace: str, workload: str, slot: int |
     running = [(task.desired.run, task.desired.slot, task.desired.id) for task in tasks if task.state == "RUNNING"]
     if not running:
         where = "" if slot is None else f" in slot {slot}"
-        unknown = next((task.desired for task in tasks if task.state == "UNKNOWN"), None)
+        newest = {task.desired.slot: task for task in sorted(tasks, key=lambda task: task.desired.created_at_ms)}
+        unknown = next((task.desired for task in newest.values() if task.state == "UNKNOWN"), None)
         detail = (
             f": the state of task {unknown.id} is unknown because node {unknown.node_id} or its Docker engine is "
             "unavailable"
@@ -89,7 +90,7 @@ def find_running_task(client: Client, namespace: str, workload: str, slot: int |
         )
         raise NotFound(
             f"workload {namespace}/{workload} has no running task{where}{detail}",
-            hint="run `cloudless workload explain` to see why no task is running",
+            hint=f"run `cloudless workload explain {namespace}/{workload}` to see why no task is running",
         )
     return min(running)[-1]
 
