@@ -77,7 +77,7 @@ def test_all_kinds_of_volumes_are_restored_in_place_and_after_their_deletion(clu
         must(run(f"backup {line}"))
     deploy("new")
     must(run("backup restore shop/data -y --wait"))
-    cluster.until(has_old_rows_and_new_page, "the service has the restored data")
+    assert has_old_rows_and_new_page()
     must(run(f"{compose} down --volumes -y"))
     must(run("backup restore shop/data -y --wait"))
     must(run(f"{compose} up -d -y"))

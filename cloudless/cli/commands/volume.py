@@ -212,6 +212,7 @@ def move(
         preview_move,
         wait_moved,
     )
+    from cloudless.client.operations.volumes.workload_readiness import wait_for_workloads
 
     if bool(node_id) == cancel:
         raise click.UsageError("specify either --to NODE or --cancel")
@@ -227,7 +228,8 @@ def move(
         if cancel:
             cancel_volume_move(client, namespace, name, request_id=request_id, if_revision=if_revision)
             return show_done(options, "volume", qualified(namespace, name), "stays on its current node")
-        for moving in move_volume(client, namespace, name, node_id, request_id=request_id, if_revision=if_revision):
+        volumes = move_volume(client, namespace, name, node_id, request_id=request_id, if_revision=if_revision)
+        for moving in volumes:
             status = (
                 f"is on {node_id}"
                 if moving.node_id == node_id
@@ -237,6 +239,7 @@ def move(
         if wait:
             wait_moved(client, namespace, name, node_id, wait_timeout)
             show_done(options, "volume", qualified(namespace, name), f"is on {node_id}")
+            wait_for_workloads(client, volumes, wait_timeout)
 
 
 @volume.command("adopt", cls=Command)

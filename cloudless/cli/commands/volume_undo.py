@@ -52,6 +52,7 @@ def revert(name: str, snapshot: int, yes: bool, wait: bool, wait_timeout: float,
     from cloudless.cli.interaction.volume_prompts import build_prompt, confirm
     from cloudless.cli.output.undo_views import build_revert_question, show_revert
     from cloudless.client.operations.volumes.volume_undo import revert_volume, wait_reverted
+    from cloudless.client.operations.volumes.workload_readiness import wait_for_workloads
 
     options = current()
     namespace, name = resolve_if_attended(name, yes=yes)
@@ -61,4 +62,6 @@ def revert(name: str, snapshot: int, yes: bool, wait: bool, wait_timeout: float,
             confirm(build_prompt(client, plan.volumes, build_revert_question(plan.snapshot)))
         response = revert_volume(client, namespace, name, snapshot, **write)
         volumes = wait_reverted(client, namespace, name, response.order, wait_timeout) if wait else response.volumes
-    show_revert(options, response, volumes, "was reverted" if wait else "is being reverted")
+        show_revert(options, response, volumes, "was reverted" if wait else "is being reverted")
+        if wait:
+            wait_for_workloads(client, volumes, wait_timeout)

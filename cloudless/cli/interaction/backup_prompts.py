@@ -22,7 +22,6 @@ from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.volume_restore_pb2 import RestoreVolumeBackupResponse
 
 _WAIT_ADVICE = "repeat the command with --wait to follow the progress, or run `cloudless volume list`"
-_START_ADVICE = "any services that use this data are now starting; `cloudless workload list` shows their state"
 
 
 def confirm_restore(plan: RestoreVolumeBackupResponse) -> None:
@@ -71,8 +70,6 @@ def show_restore(client: Client, options: Options, volumes: Sequence[PersistentV
     has_copies = [_report_copy(client, volume, "previous") for volume in volumes]
     if is_active := volumes[0].state == "RESTORING":
         report(_WAIT_ADVICE)
-    elif not is_repeated:
-        report(_START_ADVICE)
     if all(volume.id for volume in volumes) if is_active else all(has_copies):
         command = f"cloudless backup restore {qualified(volumes[0].namespace, volumes[0].name)} --undo --wait"
         report(f"to undo the {'completed ' * is_active}restore, run `{command}`")
@@ -105,8 +102,6 @@ def show_undo(client: Client, options: Options, volumes: Sequence[PersistentVolu
             _report_copy(client, volume, "restored")
     if volumes[0].state == "RESTORING":
         report(_WAIT_ADVICE)
-    elif not is_repeated:
-        report(_START_ADVICE)
 
 
 def _report_copy(client: Client, volume: PersistentVolume, adjective: str) -> bool:

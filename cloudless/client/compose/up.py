@@ -38,7 +38,7 @@ from cloudless.client.compose.safeguards.docker_writers import require_no_docker
 from cloudless.client.compose.service_lifecycle import remove_workloads
 from cloudless.client.compose.service_startup import run_services
 from cloudless.client.compose.takeover.hook import NO_TAKEOVER, TakeoverHook
-from cloudless.client.operations.polling import wait_exposed
+from cloudless.client.operations.polling import wait_exposed, wait_for_network
 from cloudless.client.progress import report, warn
 from cloudless.core import feature_gates
 from cloudless.core.compose.plan.desired_state import DesiredProject
@@ -136,9 +136,10 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
             )
     deployment.save_switch_to_copies()
     with _report_interruption(deployment):
-        for result in results.values():
-            if result.HasField("exposure"):
-                result.exposure.CopyFrom(wait_exposed(client, result, options.timeout_s))
+        exposed = [result for result in results.values() if result.HasField("exposure")]
+        wait_for_network(client, namespace, (result.name for result in exposed))
+        for result in exposed:
+            result.exposure.CopyFrom(wait_exposed(client, result, options.timeout_s))
     warn_about_services({service: result.exposure.faults for service, result in results.items()})
     _report_leftovers(deployment)
     return results

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, TypeVar
 
@@ -108,6 +108,16 @@ def wait_deleted(client: Client, namespace: str, name: str, timeout_s: float) ->
         return False, None, f"workload {namespace}/{name} is being deleted and still has {remaining} task(s)"
 
     wait_for(poll, timeout_s, f"deleted: {namespace}/{name}")
+
+
+def wait_for_network(client: Client, namespace: str, names: Iterable[str]) -> None:
+    """Wait briefly until all nodes use the current routes and endpoints of the named workloads."""
+    from cloudless.client.transport.rpc_catalog import GET_WORKLOAD
+    from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest
+
+    if name := min(names, default=""):  # The wait covers all workloads, so one request is enough.
+        with suppress(NotFound, Unavailable):  # The change itself has succeeded.
+            client.call(GET_WORKLOAD, GetWorkloadRequest(namespace=namespace, name=name, wait_for_network=True))
 
 
 def wait_exposed(client: Client, applied: ApplyResult, timeout_s: float) -> Exposure:

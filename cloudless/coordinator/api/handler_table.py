@@ -195,7 +195,9 @@ class HandlerTable:
     def _build_workload_services(self, images: ImageUpdateHandlers) -> Services:
         context, access = self.context, self.context.access
         make_plan, resolver, domain = context.planner.make, context.image_resolver, context.settings.dns_domain
-        workloads = WorkloadHandlers(access, context.read_manifests, make_plan, domain, context.problems, resolver)
+        workloads = WorkloadHandlers(
+            access, context.read_manifests, make_plan, domain, context.problems, resolver, self.sessions.maps.progress
+        )
         return {
             "compose": (
                 ComposePlanHandler(context, workloads),

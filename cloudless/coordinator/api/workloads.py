@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from cloudless.adapters.yaml_documents import dump_yaml
+from cloudless.coordinator.agents.service_map.propagation import MapProgress
 from cloudless.coordinator.api.network.reservation_lock import ExposureLock
 from cloudless.coordinator.api.network.workload_addresses import ExposureBuilder
 from cloudless.coordinator.api.plan_preview import ManifestChange, list_overwritten_edits, plan_manifests, to_diagnoses
@@ -78,6 +79,7 @@ from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 
 REPLICAS_MAX = 10_000
+NETWORK_WAIT_S_MAX = 5.0
 _Changes = dict[tuple[str, str], tuple[WorkloadRecord | None, WorkloadRecord]]
 """The old and new record of each changed workload, keyed by namespace and name."""
 
@@ -104,7 +106,9 @@ class WorkloadHandlers:
         domain: str = "cloudless",
         problems: ProblemMonitor | None = None,
         resolver: ImageResolver | None = None,
+        maps: MapProgress | None = None,
     ) -> None:
+        self._maps = maps
         self._resolver = resolver
         self._problems = problems or ProblemMonitor(access.replica, access.clock)
         self._access = access
@@ -127,6 +131,9 @@ class WorkloadHandlers:
 
     async def GetWorkload(self, request: pb.GetWorkloadRequest, context: Any) -> pb.GetWorkloadResponse:
         view = await self._access.read_view(request.read, context)
+        if request.wait_for_network and self._maps is not None:
+            await self._maps.wait_applied(view.revision, min(NETWORK_WAIT_S_MAX, deadline_s(context) / 2))
+            view = self._access.view
         workload = find_workload(view, request.namespace, request.name)
         return pb.GetWorkloadResponse(
             header=self._access.header(),

@@ -682,6 +682,7 @@ class GetWorkloadRequest(_message.Message):
     WITH_MANIFEST_FIELD_NUMBER: _builtins.int
     PLANNED_REPLICAS_FIELD_NUMBER: _builtins.int
     WITH_EXPOSURE_FIELD_NUMBER: _builtins.int
+    WAIT_FOR_NETWORK_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     with_manifest: _builtins.bool
@@ -689,6 +690,8 @@ class GetWorkloadRequest(_message.Message):
     planned_replicas: _builtins.int
     """Also return the warnings about scaling the workload to this number of replicas. Nothing is changed."""
     with_exposure: _builtins.bool
+    wait_for_network: _builtins.bool
+    """First wait, for at most a few seconds, until all reachable nodes use the current routes and endpoints. Since 0.12."""
     @_builtins.property
     def read(self) -> _common_pb2.ReadOptions: ...
     def __init__(
@@ -700,10 +703,11 @@ class GetWorkloadRequest(_message.Message):
         with_manifest: _builtins.bool = ...,
         planned_replicas: _builtins.int | None = ...,
         with_exposure: _builtins.bool = ...,
+        wait_for_network: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_planned_replicas", b"_planned_replicas", "planned_replicas", b"planned_replicas", "read", b"read"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_planned_replicas", b"_planned_replicas", "name", b"name", "namespace", b"namespace", "planned_replicas", b"planned_replicas", "read", b"read", "with_exposure", b"with_exposure", "with_manifest", b"with_manifest"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_planned_replicas", b"_planned_replicas", "name", b"name", "namespace", b"namespace", "planned_replicas", b"planned_replicas", "read", b"read", "wait_for_network", b"wait_for_network", "with_exposure", b"with_exposure", "with_manifest", b"with_manifest"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__planned_replicas: _TypeAlias = _typing.Literal["planned_replicas"]  # noqa: Y015
     _WhichOneofArgType__planned_replicas: _TypeAlias = _typing.Literal["_planned_replicas", b"_planned_replicas"]  # noqa: Y015

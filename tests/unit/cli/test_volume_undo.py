@@ -41,11 +41,35 @@ def test_a_revert_needs_a_confirmation_and_reports_its_result(coordinator, phase
 
     coordinator.answer(rpc.REVERT_VOLUME, revert)
     coordinator.answer(rpc.LIST_VOLUMES, listed)
+    coordinator.answer(rpc.LIST_WORKLOADS, workload_pb2.ListWorkloadsResponse())
     assert "All later writes are undone" in run(coordinator, "volume", "revert", "shop/db", "3").stderr
     result = run(coordinator, "volume", "revert", "shop/db", "3", "-y", "--wait")
     assert dry_runs == [True, False]
     assert text in result.stdout + result.stderr
     assert (result.exit_code == 0) == (phase == "COMPLETED")
+
+
+@pytest.mark.parametrize(("final", "warns"), [({"ready": 1}, False), ({"state": "FAILED"}, True)])
+def test_a_revert_waits_for_the_workloads_that_mount_the_volume(coordinator, final, warns):
+    listed, summaries = list_volume(switch={"order": "o", "phase": "SWITCH_PHASE_COMPLETED"}), [final, {}, {}]
+    database = {"name": "postgres", "spec": {"volumes": [{"persistent": True, "claim": "db"}]}}
+    unrelated, network_waits = {"record": {"name": "web"}, "summary": {"desired": 1}}, []
+
+    def list_workloads(request):
+        workload = {"record": database, "summary": {"desired": 1} | summaries.pop()}
+        return workload_pb2.ListWorkloadsResponse(workloads=[workload, unrelated])
+
+    def get_workload(request):
+        network_waits.append(request.wait_for_network)
+        return workload_pb2.GetWorkloadResponse()
+
+    coordinator.answer(rpc.REVERT_VOLUME, pb.RevertVolumeResponse(snapshot=SNAPSHOT, order="o"))
+    coordinator.answer(rpc.LIST_VOLUMES, listed)
+    coordinator.answer(rpc.LIST_WORKLOADS, list_workloads)
+    coordinator.answer(rpc.GET_WORKLOAD, get_workload)
+    result = run(coordinator, "volume", "revert", "shop/db", "3", "-y", "--wait")
+    assert (result.exit_code, summaries, network_waits) == (0, [], [True])
+    assert ("workload explain shop/postgres" in result.stderr) == warns
 
 
 def test_a_drain_waits_for_a_protected_volume_whose_task_has_stopped(coordinator):

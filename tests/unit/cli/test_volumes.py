@@ -118,8 +118,10 @@ def test_a_volume_is_moved_and_waited_for_until_it_is_there_or_has_failed(coordi
     coordinator.answer(rpc_catalog.MOVE_VOLUME, volume_pb2.MoveVolumeResponse(volumes=[moving]))
     coordinator.answer(rpc_catalog.GET_VOLUME, lambda request: volume_pb2.GetVolumeResponse(volume=next(seen)))
     coordinator.answer(rpc_catalog.CANCEL_VOLUME_MOVE, volume_pb2.CancelVolumeMoveResponse())
+    coordinator.answer(rpc_catalog.LIST_WORKLOADS, rpc_catalog.LIST_WORKLOADS.response())
     order = ("volume", "move", "db.data.0", "--to", "agent-2", "--wait")
     done = run(coordinator, *order)
+    assert done.exit_code == 0
     assert done.stdout.splitlines() == [
         "volume/db.data.0 is being moved from node agent-1 to node agent-2",
         "volume/db.data.0 is on agent-2",

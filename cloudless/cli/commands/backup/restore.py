@@ -40,6 +40,7 @@ def restore(
     """
     from cloudless.cli.interaction.backup_prompts import confirm_restore, show_dry_run, show_restore
     from cloudless.client.operations.volume_backups import restores
+    from cloudless.client.operations.volumes.workload_readiness import wait_for_workloads
     from cloudless.client.progress import warn
 
     options = current()
@@ -70,6 +71,8 @@ def restore(
         if wait and volumes[0].state == "RESTORING":
             volumes = restores.wait_restored(client, namespace, name, response.order, wait_timeout)
         show_restore(client, options, volumes, is_repeated=is_repeated)
+        if wait:
+            wait_for_workloads(client, volumes, wait_timeout)
 
 
 def _parse_selection(namespace: str, flags: dict[str, Any], request_id: str) -> dict[str, Any]:
@@ -92,6 +95,7 @@ def _undo(
 ) -> None:
     from cloudless.cli.interaction.backup_prompts import confirm_undo, show_dry_run, show_undo
     from cloudless.client.operations.volume_backups.restores import undo_restore, wait_undone
+    from cloudless.client.operations.volumes.workload_readiness import wait_for_workloads
     from cloudless.client.progress import warn
 
     options, only, dry_run = current(), flags.pop("only"), flags.pop("dry_run")
@@ -111,6 +115,8 @@ def _undo(
         if wait_timeout_s is not None and volumes[0].state == "RESTORING":
             volumes = wait_undone(client, namespace, name, response.order, wait_timeout_s)
         show_undo(client, options, volumes, is_repeated=is_repeated)
+        if wait_timeout_s is not None:
+            wait_for_workloads(client, volumes, wait_timeout_s)
 
 
 def _cancel(namespace: str, name: str, flags: dict[str, Any], request_id: str) -> None:

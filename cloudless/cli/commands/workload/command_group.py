@@ -87,7 +87,7 @@ def apply(
     from cloudless.cli.interaction.batch_errors import defer_errors
     from cloudless.cli.output.network_views import show_exposure
     from cloudless.cli.output.object_views import qualified
-    from cloudless.client.operations.polling import wait_exposed
+    from cloudless.client.operations.polling import wait_exposed, wait_for_network
     from cloudless.client.operations.workloads.apply import apply_workloads
     from cloudless.client.operations.workloads.rollouts import wait_applied
     from cloudless.errors import RolloutFailed
@@ -114,6 +114,7 @@ def apply(
                     name = qualified(result.namespace, result.name)
                     click.echo(f"workload/{name} is rolled out: {status}", err=True)
                     if result.HasField("exposure"):
+                        wait_for_network(client, result.namespace, [result.name])
                         show_exposure(wait_exposed(client, result, wait_timeout))
 
 

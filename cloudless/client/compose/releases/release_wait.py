@@ -12,7 +12,7 @@ from contextlib import suppress
 from cloudless.client.compose.observation import read_observed_project
 from cloudless.client.compose.releases.history import format_selection
 from cloudless.client.compose.service_startup import run_services
-from cloudless.client.operations.polling import wait_for
+from cloudless.client.operations.polling import wait_for, wait_for_network
 from cloudless.client.operations.tasks.failed_task_logs import report_last_output
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import LIST_RELEASES
@@ -133,3 +133,4 @@ def wait_for_project(client: Client, namespace: str, timeout_s: float) -> None:
         if not workload.record.deleted_at_ms and (has_pending_start(workload) or not is_stopped(workload))
     )
     run_services(client, observed, StartupPlan(awaited=awaited), timeout_s)
+    wait_for_network(client, namespace, (observed.services[service].record.name for service in awaited))

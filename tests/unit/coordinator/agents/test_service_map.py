@@ -5,6 +5,7 @@ import pytest
 from cloudless.coordinator.agents.heartbeats import HeartbeatTable
 from cloudless.coordinator.agents.service_map import changelog
 from cloudless.coordinator.agents.sessions import Sessions, SessionSettings
+from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.controllers.service_addresses import AddressController
 from cloudless.core import keys
 from cloudless.core.model import (
@@ -20,9 +21,11 @@ from cloudless.core.model import (
 from cloudless.core.network.map.service_map_entries import MapEntry
 from cloudless.errors import Unavailable
 from cloudless.ports import Delete, Put, Txn
+from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest
 from tests.harness.builders import build_workload
 from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.agents.map_rig import Node, add_task, coordinating, serving
+from tests.unit.coordinator.api.test_scheduler import build_access
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.service_records import PORTS, desired, local, observed
 
@@ -176,6 +179,18 @@ async def test_a_stop_signal_waits_for_the_slowest_reachable_node(proxy_takes_s,
         assert CLOCK.monotonic_s() - began_s == pytest.approx(waits_s, abs=0.3)
         await add_task(cluster, "t2")
         await eventually(lambda: far.kernel.task_ids == ["t2"], within_s=0.2)
+
+
+@pytest.mark.parametrize(("proxy_takes_s", "waits_s"), [(2, 2), (60, 5)])
+@virtually
+async def test_a_client_can_wait_until_the_proxies_use_a_change(proxy_takes_s, waits_s):
+    async with serving() as (cluster, sessions), Node().following(sessions) as node:
+        handlers = WorkloadHandlers(build_access(cluster), maps=sessions.maps.progress)
+        node.proxy.takes_s = proxy_takes_s
+        await cluster.add_workload(build_workload("zoo"))
+        started_s = CLOCK.monotonic_s()
+        await handlers.GetWorkload(GetWorkloadRequest(name="zoo", wait_for_network=True), None)
+        assert CLOCK.monotonic_s() - started_s == pytest.approx(waits_s, abs=0.3)
 
 
 @virtually
