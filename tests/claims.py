@@ -5,6 +5,7 @@ Each number is a byte of one file, and who locks it has it.
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import functools
 import os
@@ -43,5 +44,9 @@ def claim_all(numbers: Iterable[int]) -> bool:
 @functools.cache
 def _file() -> int:
     """Open the file once: closing any other descriptor of it would give all numbers back."""
-    path = Path(tempfile.gettempdir()) / f"cloudless-tests-claims-{os.getuid()}"
-    return os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
+    path = Path(tempfile.gettempdir()) / "cloudless-tests-claims"
+    # All users share the empty file. It appears with its final mode, because another user may open it at any time.
+    with tempfile.NamedTemporaryFile() as new, contextlib.suppress(FileExistsError):
+        os.fchmod(new.fileno(), 0o666)
+        os.link(new.name, path)
+    return os.open(path, os.O_RDWR | os.O_NOFOLLOW | os.O_CLOEXEC)
