@@ -244,6 +244,7 @@ def test_a_power_cut_sends_one_notification_and_one_all_clear(trial, cluster):
         assert list_problem_ids(cluster) == []
         cluster.hosts["h1"].cut_power()
         expect_message("notification_s", 1)
+        assert find_running_tasks(cluster, "web").keys() - {"h1"}, "the site must not be down"
         assert cluster.run("backup", "run", "app.data.0", "--wait", "--wait-timeout", "10").returncode != 0
         cluster.hosts["h1"].switch_on()
         expect_message("all_clear_s", 2)
@@ -252,8 +253,8 @@ def test_a_power_cut_sends_one_notification_and_one_all_clear(trial, cluster):
         time.sleep(2 * PERIOD_S)
     for receiver in (webhook, mailbox):
         alert, all_clear = receiver.titles
-        assert alert.startswith(f"cloudless: Critical: {SITE} is down: node h1 is offline")
-        assert all_clear.startswith(f"cloudless: Resolved: the outage of {SITE} (node h1 is offline")
+        assert alert.startswith("cloudless: Critical: node h1 is offline, so visitors whose DNS points to h1")
+        assert all_clear.startswith("cloudless: Resolved: node h1 is offline")
         assert not any(title.endswith(" more)") for title in receiver.titles)
         assert "default/db is waiting for h1" in receiver.messages[0]["message"]
         assert "Remaining: run 1 of default/report failed" in receiver.messages[1]["message"]
