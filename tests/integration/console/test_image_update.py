@@ -27,22 +27,20 @@ def check_as_viewer(team, directory, image):
     page.close()
 
 
-def receive_summary(team):
-    with Webhook() as webhook:
-        team.run(f"notify add team {webhook.url}")
-        page = team.open("settings/notifications")
-        click(page, "Enable image notices")
-        submit(page, "Enable")
-        wait_for_text(page, "Disable image notices")
-        team.cluster.until(lambda: "1 image update is available" in str(webhook.messages), "the summary has arrived")
-        team.run("notify delete team")
+def receive_summary(team, webhook):
+    page = team.open("settings/notifications")
+    click(page, "Enable image notices")
+    submit(page, "Enable")
+    wait_for_text(page, "Disable image notices")
+    team.cluster.until(lambda: "1 image update is available" in str(webhook.messages), "the summary has arrived")
 
 
 def test_an_update_of_a_project_from_the_cli_is_found_deployed_and_rolled_back(team, tmp_path):
     def compose(command):
         return team.run(f"compose -f {tmp_path}/compose.yaml {command}")
 
-    with closing(DistributionRegistry(tmp_path, is_private=True)) as registry:
+    with closing(DistributionRegistry(tmp_path, is_private=True)) as registry, Webhook() as webhook:
+        team.run(f"notify add team {webhook.url}")  # A new sender waits for 40 seconds before its first message.
         image, old = f"{registry.address}/web:1", registry.push("web:1", "old", ("amd64", "arm64"))
         services = {name: {**SERVICE, "image": image} for name in ("web", "worker")}
         (tmp_path / "compose.yaml").write_text(json.dumps({"name": "shop", "services": services}))
@@ -56,7 +54,6 @@ def test_an_update_of_a_project_from_the_cli_is_found_deployed_and_rolled_back(t
         (found,) = team.read_json("image outdated")
         assert (found["deployedDigest"], found["registryDigest"], found["multiPlatform"]) == (old, new, True)
         check_as_viewer(team, tmp_path / "viewer", image)
-        receive_summary(team)
         page = team.open("projects/shop")
         wait_for_text(page, "update available")
         assert registry.take_requests() == [f"HEAD /v2/web/manifests/1 {status}" for status in (401, 200)]
@@ -83,5 +80,6 @@ def test_an_update_of_a_project_from_the_cli_is_found_deployed_and_rolled_back(t
         registry.push("web:1", "")
         failure = run_cli(team.cluster, "image", "update", image, "-n", "shop", "--yes")
         assert (failure.code, "release 5 was rolled back" in failure.text) == (10, True), failure.text
+        receive_summary(team, webhook)
         registry.freeze()
         team.cluster.until(lambda: "1 unknown" in team.run("image outdated"), "the frozen registry is reported")

@@ -228,7 +228,9 @@ async def test_an_outage_longer_than_the_certificate_is_survived(tmp_path: Path,
     keeper = CertificateRenewer(directory, held, lambda: ["c1"], coordinators.ask, wall, changes.append)
     coordinators.by_address["c1"] = Unavailable("down")
     while wall.now_ms < NOW_MS + 2 * DAY_MS:
-        await wall.sleep(await keeper.step())
+        delay_s = await keeper.step()
+        await wall.sleep(1800)  # Skip most of the thousands of retries.
+    assert delay_s < 60
     assert keeper.consecutive_failures > 20
     assert "down" in keeper.last_error
     coordinators.by_address["c1"] = OURS
