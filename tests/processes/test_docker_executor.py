@@ -450,6 +450,9 @@ async def test_a_pause_and_a_stop_by_another_client_are_named(agent: Agent, comm
         await asyncio.to_thread(getattr(client, command), "cloudless-t1-1")
     message = (await waiting).message
     assert message == f"the container was stopped through Docker, as with `docker stop` or `docker kill` ({status})"
+    await agent.executor.remove("t1")
+    await agent.start("exit 3")  # The new container has the same name.
+    assert (await agent.wait()).message == ""
 
 
 async def test_a_command_that_is_abandoned_before_it_starts_does_not_keep_running(agent: Agent) -> None:

@@ -235,17 +235,19 @@ class DockerExecutor:
         """
         for delay_s in OOM_POLL_DELAYS_S[: None if container.suspected_oom else UNLIMITED_OOM_POLLS]:
             instance = container.instance
-            if instance.message or instance.signal != signal.SIGKILL or self._was_stopped_externally(name):
+            if instance.message or instance.signal != signal.SIGKILL or self._was_stopped_externally(container.id):
                 break
             await asyncio.sleep(delay_s)
             with suppress(TemporaryError):
                 container = await self._find(name) or container
-        if not container.instance.running and self._was_stopped_externally(name):
+        if not container.instance.running and self._was_stopped_externally(container.id):
             return explain_external_stop(container.instance)
         return explain_suspected_oom(container.instance, container.suspected_oom)
 
-    def _was_stopped_externally(self, name: str) -> bool:
-        return name in self._external_stops_s and time.monotonic() - self._external_stops_s[name] < EXTERNAL_STOP_S
+    def _was_stopped_externally(self, container_id: str) -> bool:
+        """The event stream can replay the stop of an earlier container with the same name, so stops are kept by ID."""
+        stopped_s = self._external_stops_s.get(container_id)
+        return stopped_s is not None and time.monotonic() - stopped_s < EXTERNAL_STOP_S
 
     async def adopt(self) -> tuple[Instance, ...]:
         """Discover the existing task containers on this node so that the agent can manage them. The list is sorted by
@@ -668,7 +670,7 @@ class DockerExecutor:
             self._changes.wake(name)
         elif is_stop_event(event) and name not in self._stopper:
             recent = {key: at_s for key, at_s in self._external_stops_s.items() if self._was_stopped_externally(key)}
-            self._external_stops_s = {**recent, name: time.monotonic()}
+            self._external_stops_s = {**recent, event["Actor"].get("ID", ""): time.monotonic()}
 
     async def _resync_periodically(self) -> None:
         """Periodically refresh the container states from the Docker engine. The states are also refreshed after each
