@@ -3,12 +3,17 @@
 import hashlib
 import json
 import os
+import shlex
+import shutil
+import sys
 from base64 import b64encode
+from pathlib import Path
 
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.poly1305 import Poly1305
 
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
+from tests.architecture.tree import ROOT
 
 MASTER_KEY = bytes(range(64))
 
@@ -17,15 +22,33 @@ def create_repository(path, *passwords):
     """Create an empty repository in a directory, and return the access with the first password."""
     passwords = passwords or ("the-test-password",)
     for name in ("data", "index", "keys", "locks", "snapshots"):
-        (path / name).mkdir(parents=True)
+        (path / name).mkdir(parents=True, exist_ok=True)
     config = {"version": 2, "id": os.urandom(32).hex(), "chunker_polynomial": "3da3358b4dc173"}
     (path / "config").write_bytes(_encrypt(MASTER_KEY, config))
-    master = {"encrypt": MASTER_KEY[:32], "mac": {"k": MASTER_KEY[32:48], "r": MASTER_KEY[48:]}}
     for password in passwords:
-        salt = os.urandom(64)
-        data = _encrypt(hashlib.scrypt(password.encode(), salt=salt, n=2, r=1, p=1, dklen=64), master)
-        _save(path / "keys", _to_json({"kdf": "scrypt", "N": 2, "r": 1, "p": 1, "salt": salt, "data": data}))
+        _add_key(path, password)
     return RepositoryAccess(location=str(path), password=passwords[0])
+
+
+def _add_key(path, password):
+    master = {"encrypt": MASTER_KEY[:32], "mac": {"k": MASTER_KEY[32:48], "r": MASTER_KEY[48:]}}
+    salt = os.urandom(64)
+    data = _encrypt(hashlib.scrypt(password.encode(), salt=salt, n=2, r=1, p=1, dklen=64), master)
+    _save(path / "keys", _to_json({"kdf": "scrypt", "N": 2, "r": 1, "p": 1, "salt": salt, "data": data}))
+
+
+def write_wrapper(directory):
+    """Return the path of a program that runs restic, but creates local repositories and their keys like this module."""
+    path = directory / "restic"
+    restic, python, root = map(shlex.quote, (shutil.which("restic") or "restic", sys.executable, str(ROOT)))
+    path.write_text(f"""#!/bin/sh
+        case "$RESTIC_REPOSITORY $* " in /*" init "* | /*" key add "*)
+            PYTHONPATH={root} exec {python} -m {__name__} "$@"
+        esac
+        PWD=/proc/self/cwd exec {restic} "$@"
+    """)
+    path.chmod(0o755)
+    return str(path)
 
 
 def add_lock(path, host, created_at):
@@ -48,3 +71,11 @@ def _encrypt(key, document):
     ciphertext = Cipher(algorithms.AES(key[:32]), modes.CTR(nonce)).encryptor().update(_to_json(document))
     mask = Cipher(algorithms.AES(key[32:48]), modes.ECB()).encryptor().update(nonce)
     return nonce + ciphertext + Poly1305.generate_tag(key[48:] + mask, ciphertext)
+
+
+if __name__ == "__main__":
+    repository = Path(os.environ["RESTIC_REPOSITORY"])
+    if "init" in sys.argv:
+        create_repository(repository, os.environ["RESTIC_PASSWORD"])
+    else:
+        _add_key(repository, Path(sys.argv[-1].removeprefix("--new-password-file=")).read_text().strip())

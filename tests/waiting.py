@@ -25,7 +25,7 @@ async def until(condition: Callable[[], object], deadline_s: float = DEADLINE_S)
     while not condition():
         if time.monotonic() > expires_s:
             raise TimeoutError(f"the condition was still false after {deadline_s:g} s")
-        await asyncio.sleep(_POLL_S)
+        await asyncio.sleep(_slow_down(_POLL_S, expires_s - deadline_s))
 
 
 def wait_until(condition: Callable[[], object], period_s: float = _POLL_S, deadline_s: float = DEADLINE_S) -> None:
@@ -34,7 +34,12 @@ def wait_until(condition: Callable[[], object], period_s: float = _POLL_S, deadl
     while not condition():
         if time.monotonic() > expires_s:
             raise TimeoutError(f"the condition was still false after {deadline_s:g} s")
-        time.sleep(period_s)
+        time.sleep(_slow_down(period_s, expires_s - deadline_s))
+
+
+def _slow_down(period_s: float, started_s: float) -> float:
+    """Poll less often during a long wait, to save CPU time."""
+    return max(period_s, min(0.1, (time.monotonic() - started_s) / 50))
 
 
 def stands_still(pid: int) -> bool:

@@ -15,8 +15,9 @@ from typing import Any
 
 from tests.architecture.tree import ROOT
 from tests.integration.cluster import LocalCluster
-from tests.integration.earlier_release import CommandLine
+from tests.integration.earlier_release import CommandLine, includes
 from tests.integration.timers import GENEROUS
+from tests.restic_repository import write_wrapper
 
 COORDINATOR = "coordinator-1"
 AGENTS = {
@@ -41,6 +42,8 @@ class OldCluster:
         self.processes.add_coordinators([COORDINATOR])
         self.coordinator = self.processes.processes[COORDINATOR]
         self.coordinator.settings |= {"TLS_ENABLED": "true", "BACKUP_KEY_FILE": str(self.write("backup.key", "x" * 32))}
+        self._restic_settings = {"RESTIC_BIN": write_wrapper(root)} if includes(release, "0.9") else {}
+        self.coordinator.settings |= self._restic_settings
         self.coordinator.tree = tree
 
     def close(self) -> None:
@@ -86,6 +89,7 @@ class OldCluster:
     def add_agents(self, token: str) -> None:
         """Start the agents for the first time."""
         joining = {"JOIN_TOKEN_FILE": str(self.write("agents.token", token)), "TLS_ENABLED": "true"}
+        joining |= self._restic_settings
         for name, settings in AGENTS.items():
             self.processes.add_agent(name, cpu_cores=8)
             agent = self.processes.processes[name]

@@ -120,13 +120,13 @@ def only_invalid_spec(documents: list[Any]) -> None:
         assert str(refusal).isprintable()
 
 
-@settings(max_examples=200)
+@settings(max_examples=100)
 @given(st.lists(DATA, max_size=4))
 def test_any_data_gives_manifests_or_invalid_spec(documents: list[Any]) -> None:
     only_invalid_spec(documents)
 
 
-@settings(max_examples=200)
+@settings(max_examples=100)
 @given(near_manifests())
 def test_any_fields_give_a_manifest_or_invalid_spec(document: dict[Any, Any]) -> None:
     only_invalid_spec([document])

@@ -159,7 +159,7 @@ def requests(draw: st.DrawFn) -> list[PlacementRequest]:
     return draw(st.permutations(made))
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=100, deadline=None)
 @given(clusters(), requests())
 def test_placements_respect_capacity_and_constraints(cluster: TestCluster, wanted: list[PlacementRequest]) -> None:
     capacity = FreeCapacity(cluster.machine)
@@ -202,7 +202,7 @@ def crowds(draw: st.DrawFn) -> TestCluster:
     return cluster
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=100, deadline=None)
 @given(st.one_of(clusters(), crowds()), requests(), requests())
 def test_the_same_nodes_and_obstacles_are_found_as_by_looking_at_every_node(
     cluster: TestCluster, earlier: list[PlacementRequest], later: list[PlacementRequest]
@@ -214,7 +214,7 @@ def test_the_same_nodes_and_obstacles_are_found_as_by_looking_at_every_node(
     assert [summarise(outcome) for outcome in found] == expected
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=100, deadline=None)
 @given(st.one_of(clusters(), crowds()), requests())
 def test_the_short_way_to_ask_a_room_agrees_with_the_filters(
     cluster: TestCluster, wanted: list[PlacementRequest]

@@ -1,11 +1,10 @@
 """Check the open page or dialog for accessibility, keyboard use, overflow and injected markup.
 
-If CONSOLE_SCREENSHOTS names a directory, the audit also saves a screenshot for each width and theme there.
+If CONSOLE_SCREENSHOTS names a directory, the audit also saves a screenshot for each view there.
 """
 
 import os
 import re
-from itertools import product
 from pathlib import Path
 
 import pytest
@@ -14,6 +13,8 @@ from tests.architecture.tree import ROOT
 
 AXE = ROOT / "console/node_modules/axe-core/axe.min.js"
 MARKUP = '"><img/src=x/onerror=alert(1)><marquee>'
+_VIEWS = ((390, "dark"), (1366, "light"))
+"""The theme does not affect the layout, so two views cover both widths and both themes."""
 _IS_LOADED = """() => {
   const scope = document.querySelector('dialog[open]') ?? document.querySelector('main');
   return scope.querySelector('h1, h2') && !scope.innerText.includes('Loading');
@@ -48,14 +49,13 @@ def audit(page, name):
     if not page.evaluate("'axe' in window"):
         page.evaluate(AXE.read_text())
     faults = []
-    for width, theme in product((390, 1366), ("dark", "light")):
+    for width, theme in _VIEWS:
         page.set_viewport_size({"width": width, "height": 900})
         page.emulate_media(color_scheme=theme, reduced_motion="reduce")
         if directory := os.environ.get("CONSOLE_SCREENSHOTS"):
             file_name = re.sub(r"\W+", "-", f"{name} {width} {theme}")
             page.screenshot(path=Path(directory, f"{file_name}.png"), full_page=not page.get_by_role("dialog").count())
-        if (width, theme) in ((390, "dark"), (1366, "light")):
-            faults += page.evaluate(_RUN_AXE)
+        faults += page.evaluate(_RUN_AXE)
         if page.evaluate(_OVERFLOWS):
             faults.append(f"the content is wider than {width} pixels")
     page.keyboard.press("Shift")

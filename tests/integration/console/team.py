@@ -10,6 +10,7 @@ from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import LocalCluster
 from tests.integration.console_page import console, go, open_page
 from tests.integration.trusted import Trusted
+from tests.restic_repository import write_wrapper
 
 
 class Team:
@@ -24,7 +25,9 @@ class Team:
         self.cluster.processes["agent-1"].settings |= {"DOCKER_ENABLED": "true", "DOCKER_HOST": docker_daemon.host}
 
     def start(self):
-        cluster = self.cluster
+        cluster, restic = self.cluster, write_wrapper(self.cluster.root)
+        for process in cluster.processes.values():
+            process.settings["RESTIC_BIN"] = restic
         cluster.start(*(process.name for process in cluster.coordinators))
         cluster.trust.begin(cluster.coordinators)
         cluster.start(*(process.name for process in cluster.agents))
