@@ -33,6 +33,7 @@ def receive_summary(team, webhook):
     submit(page, "Enable")
     wait_for_text(page, "Disable image notices")
     team.cluster.until(lambda: "1 image update is available" in str(webhook.messages), "the summary has arrived")
+    team.run("notify delete team")
 
 
 def test_an_update_of_a_project_from_the_cli_is_found_deployed_and_rolled_back(team, tmp_path):
@@ -72,6 +73,7 @@ def test_an_update_of_a_project_from_the_cli_is_found_deployed_and_rolled_back(t
         submit(page, "Roll back")
         close_after(page, "Release 3 is complete")
         assert compose("exec web cat /etc/mark") == "old"
+        receive_summary(team, webhook)
         assert "updated in release 4" in team.run(found["updateCommand"].removeprefix("cloudless ") + " --yes")
         assert compose("exec web cat /etc/mark") == "new"
         assert page.complaints == []
@@ -80,6 +82,5 @@ def test_an_update_of_a_project_from_the_cli_is_found_deployed_and_rolled_back(t
         registry.push("web:1", "")
         failure = run_cli(team.cluster, "image", "update", image, "-n", "shop", "--yes")
         assert (failure.code, "release 5 was rolled back" in failure.text) == (10, True), failure.text
-        receive_summary(team, webhook)
         registry.freeze()
         team.cluster.until(lambda: "1 unknown" in team.run("image outdated"), "the frozen registry is reported")

@@ -13,7 +13,7 @@ SERVED_BY_RUNTIME = {"GetFormation", "InspectCoordinator", "OpenTrialPorts", "Pr
 
 
 def test_every_rpc_has_exactly_one_handler():
-    specs = {"sessions": Sessions, "peers": Peers, "node_storage": NodeStorage}
+    specs = {"sessions": [*dir(Sessions), "maps"], "peers": Peers, "node_storage": NodeStorage}
     table = HandlerTable(**{name: MagicMock(spec=specs.get(name)) for name in signature(HandlerTable).parameters})
     assert table.services.keys() == SERVICES.keys()
     for component, service in SERVICES.items():
