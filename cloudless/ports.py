@@ -404,6 +404,10 @@ class ArtifactProvider(Protocol):
         """
         ...
 
+    async def wait_for_preload(self) -> tuple[str, str]:
+        """Return the namespace and digest of the next image that should be loaded before a task needs it."""
+        ...
+
     def blob_path(self, sha256: str) -> Path:
         """Return the path of the blob with the given SHA-256 digest."""
         ...

@@ -42,6 +42,18 @@ def s3_server(directory, host="127.0.0.1"):
 @contextmanager
 def sftp_server(directory, sftp_options="", host="127.0.0.1"):
     """Run OpenSSH. The repository is `directory/repository`."""
+    with ssh_server(directory, f"internal-sftp {sftp_options}", host) as port:
+        yield RepositoryAccess(
+            location=f"sftp://{getpass.getuser()}@{host}:{port}/{directory}/repository",
+            password="the-test-password",
+            ssh_private_key=(directory / "client").read_text(),
+            ssh_known_hosts=f"[{host}]:{port} {(directory / 'host.pub').read_text().strip()}\n",
+        )
+
+
+@contextmanager
+def ssh_server(directory, command, host):
+    """Run OpenSSH with a forced command, and yield its port. The user's key is `directory/client`."""
     sshd, (port,) = _require("sshd"), free_ports(1)
     directory.mkdir(exist_ok=True)
     for name in ("host", "client"):
@@ -54,7 +66,7 @@ def sftp_server(directory, sftp_options="", host="127.0.0.1"):
         "StrictModes": "no",
         "PidFile": "none",
         "Subsystem": "sftp internal-sftp",
-        "ForceCommand": f"internal-sftp {sftp_options}",
+        "ForceCommand": command,
     }
     for name in ("Session", "Auth"):  # newer versions have helper programs, which are unpacked together with sshd
         if (helper := sshd.parents[1] / f"lib/openssh/sshd-{name.lower()}").exists():
@@ -63,12 +75,7 @@ def sftp_server(directory, sftp_options="", host="127.0.0.1"):
     if os.geteuid() == 0:
         Path("/run/sshd").mkdir(mode=0o755, exist_ok=True)
     with _serve([sshd, "-D", "-e", "-f", directory / "sshd_config"], directory, port, host):
-        yield RepositoryAccess(
-            location=f"sftp://{getpass.getuser()}@{host}:{port}/{directory}/repository",
-            password="the-test-password",
-            ssh_private_key=(directory / "client").read_text(),
-            ssh_known_hosts=f"[{host}]:{port} {(directory / 'host.pub').read_text().strip()}\n",
-        )
+        yield port
 
 
 def _require(program):

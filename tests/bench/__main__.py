@@ -33,6 +33,7 @@ from tests.bench.table import table_of
 
 SECTIONS = {
     "deploy": "time to deploy a code change, compared with Docker Compose; needs root and Docker",
+    "first_deploy": "time to deploy a new image, compared with `docker save` over SSH; needs root, Docker and sshd",
     "peers": "comparison with Docker Swarm on the same three Docker engines; needs root and Docker",
     "transport": "maximum throughput of gRPC with asyncio on this machine",
     "writes": "durable writes, compared with raw etcd puts and empty gRPC calls",

@@ -6,6 +6,7 @@ import os
 import secrets
 import socket
 import subprocess
+import tarfile
 from contextlib import closing, suppress
 
 import pytest
@@ -23,6 +24,7 @@ from cloudless.rpc.v1 import artifact_pb2 as pb
 from tests.docker_engine import image_layer
 from tests.processes.image_registry import ImageRegistry
 from tests.unit.coordinator.api.test_artifacts import FULL_MB, serving
+from tests.waiting import until
 
 pytestmark = pytest.mark.docker
 
@@ -55,13 +57,14 @@ class Laptop:
 @pytest.fixture
 def laptop(docker_daemon, monkeypatch):
     monkeypatch.setenv("DOCKER_HOST", docker_daemon.host)
-    build_tree = image_push.build_image_tree
+    export_image = ImagePusher._export_image
 
-    def measure_export(exported, spool):
-        laptop.exported_bytes.append(sum(path.stat().st_size for path in spool.iterdir()))
-        return build_tree(exported, spool)
+    def measure_export(*arguments):
+        export = export_image(*arguments)
+        laptop.exported_bytes.append(sum(path.stat().st_size for path in export.spool.iterdir()))
+        return export
 
-    monkeypatch.setattr(image_push, "build_image_tree", measure_export)
+    monkeypatch.setattr(ImagePusher, "_export_image", measure_export)
     monkeypatch.setattr(image_push, "_list_node_architectures", lambda client: {})
     with closing(docker_daemon.client()) as client:
         laptop = Laptop(client)
@@ -119,6 +122,7 @@ async def test_an_unchanged_image_keeps_its_digest_if_the_layer_search_fails(lap
         monkeypatch.setattr(ImagePusher, "_find_layers", lambda *_: pb.FindImageLayersResponse())
         second = await push(cluster, name)
     assert (second.digest, second.changed, second.sent_bytes) == (first.digest, False, 0)
+    assert len(laptop.exported_bytes) == 1
 
 
 async def test_names_of_one_image_share_one_export(laptop, no_docker_save, tmp_path):
@@ -247,3 +251,33 @@ async def test_a_node_loads_only_the_layers_that_its_engine_lacks(
     assert subprocess.check_output(command) == b"2\n"
     assert (sum(read_bytes) > SMALL_BYTES) is is_base_removed
     await remove_tags(engine, await list_tags(engine, "a1"))
+
+
+async def test_a_large_layer_is_compressed_once_and_loaded_before_a_task_needs_it(
+    laptop, docker_daemon, tmp_path, monkeypatch
+):
+    (tmp_path / "large").write_bytes(os.urandom(12 << 20))
+    with tarfile.open(fileobj=(layer := io.BytesIO(image_layer())), mode="a") as archive:
+        archive.add(tmp_path / "large", "large")
+    changes = ["ENV GREETING=hello", 'CMD ["sh", "-c", "echo $GREETING; cat /version"]']
+    laptop.client.import_image_from_data(layer.getvalue(), repository=laptop.repository, tag="base", changes=changes)
+    engine, read_bytes = Engine(docker_daemon.host), []
+    async with serving(tmp_path, "0.12", n1=0) as cluster:
+        with ImagePusher(cluster.client, "default", list_task_nodes=lambda name: ["n1"]) as pusher:
+            await asyncio.to_thread(pusher.push, laptop.build("1"))
+            monkeypatch.setattr(docker_save, "export_whole_image", lambda *_: pytest.fail("the image was read again"))
+            second = await asyncio.to_thread(pusher.push, laptop.build("2"))
+        assert second.sent_bytes < SMALL_BYTES
+        laptop.remove_images()
+        laptop.client.prune_images()
+        store = cluster.stores["n1"]
+        images, read_blob = PushedImages(engine, "a2", store), store.read_blob
+        preloading = asyncio.create_task(images.run_preloads())
+        await until(lambda: laptop.client.images(pushed_image_tag("a2", "*")))
+        monkeypatch.setattr(store, "read_blob", lambda blob: read_bytes.append(blob.size_bytes) or read_blob(blob))
+        await images.ensure("default", "web", second.digest, lambda message: None)
+        preloading.cancel()
+    command = ["docker", "run", "--rm", "--network=none", pushed_image_tag("a2", second.digest)]
+    assert subprocess.check_output(command) == b"hello\n2\n"
+    assert sum(read_bytes) < SMALL_BYTES
+    await remove_tags(engine, await list_tags(engine, "a2"))

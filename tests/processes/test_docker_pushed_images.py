@@ -9,6 +9,7 @@ import time
 from contextlib import closing
 
 import pytest
+import zstandard
 
 from cloudless.adapters.docker import Engine
 from cloudless.adapters.docker.images.image_puller import Images
@@ -59,10 +60,11 @@ async def test_an_agent_sets_and_removes_only_its_own_tags(docker_daemon, tmp_pa
         assert client.inspect_image(IMAGE)["Id"] == own["Id"]
 
         # Neither a layer nor an image is had by naming it.
-        with pytest.raises(ImageMissing, match="cannot verify the digest of an image layer"):
-            await load(write_oci(own["RootFS"]["Layers"][0], b"anything"))
+        for blob in (b"anything", packed, zstandard.compress(layer)):
+            with pytest.raises(ImageMissing, match="cannot verify the digest of an image layer"):
+                await load(write_oci(own["RootFS"]["Layers"][0], blob))
         stack = " ".join([own["RootFS"]["Layers"][0]] * 2).encode()  # Docker hashes this text to identify two layers.
-        for blob in (stack, gzip.compress(stack)):
+        for blob in (stack, gzip.compress(stack), zstandard.compress(stack)):
             with pytest.raises(ImageMissing, match="cannot verify the digest of an image layer"):
                 await load(write_oci(f"sha256:{hashlib.sha256(stack).hexdigest()}", blob))
         for name in (tag, client.inspect_image(tag)["Id"]):

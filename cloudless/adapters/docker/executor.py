@@ -365,6 +365,7 @@ class DockerExecutor:
                 group.create_task(self._resync_periodically())
                 if self._pushed is not None:
                     group.create_task(self._pushed.run())
+                    group.create_task(self._pushed.run_preloads())
         finally:
             self.close()
 

@@ -56,6 +56,8 @@ class AgentArtifacts:
             missing = pb.BlobList(positions=arrival.missing)
             yield Receipt(missing=Receipt.Missing(blobs=missing, size_bytes=arrival.size_bytes))
             await self._store.finish(arrival, chunks, begin.store_id)
+            if begin.preload:
+                self._store.request_preload(ref)
             files = sum(entry.kind is EntryKind.FILE for entry in arrival.index)
             size_bytes = measure_index(arrival.index)
             yield Receipt(stored=Receipt.Stored(agent_id=self._find_agent_id(), size_bytes=size_bytes, files=files))

@@ -28,6 +28,7 @@ GRACE_S = 120.0
 """A newly received artifact is kept for at least this long, because its record is written after the transfer."""
 PARTIAL_RETENTION_S = 86_400.0
 IDLE_TIMEOUT_S = 120.0
+PRELOADS_MAX = 32
 
 ProgressCallback = Callable[[str], None]
 Fetch = Callable[[ArtifactRef, Callable[[int, int], None]], Awaitable[Index]]
@@ -75,6 +76,8 @@ class ArtifactStore:
         self._reserve_bytes = reserve_mb << 20
         self._waiters: dict[ArtifactRef, _Waiters] = {}
         self._swept = False
+        self._preloads: asyncio.Queue[ArtifactRef] = asyncio.Queue(PRELOADS_MAX)
+        self._incoming: list[ArtifactRef] = []
 
     async def load(self) -> None:
         """Remove temporary files that a previous agent process left behind."""
@@ -136,7 +139,14 @@ class ArtifactStore:
         parts = await asyncio.to_thread(self.files.list_refs, PART)
         return {ref.digest for ref in (*parts, *await self.list_complete())}
 
+    async def wait_for_preload(self) -> ArtifactRef:
+        return await self._preloads.get()
+
     # --- receiving artifacts ---
+
+    def request_preload(self, ref: ArtifactRef) -> None:
+        with suppress(asyncio.QueueFull):  # The image is then loaded when a task needs it.
+            self._preloads.put_nowait(ref)
 
     async def start_receiving(
         self, ref: ArtifactRef, encoded: bytes, readable: Sequence[ArtifactRef] = ()
@@ -155,9 +165,11 @@ class ArtifactStore:
         NoSpace, TemporaryError.
         """
         try:
+            self._incoming.append(transfer.ref)
             try:
                 await _write_all(transfer.writer, chunks)
             finally:
+                self._incoming.remove(transfer.ref)
                 await asyncio.shield(asyncio.to_thread(transfer.writer.close))
             await asyncio.to_thread(self.files.finish, transfer.ref, transfer.encoded, list_blobs(transfer.index))
             if store_id:
@@ -202,6 +214,9 @@ class ArtifactStore:
         An artifact is unneeded if neither the store nor a local task references it. `asked_at_s` is the wall clock time
         just before the store was queried. Raises OSError.
         """
+        # The earlier stages of an image have no record, but must stay in Docker while the next stage arrives.
+        receiving = {ref.namespace for ref in self._incoming}
+        unneeded = [ref for ref in unneeded if ref.namespace not in receiving]
         await asyncio.to_thread(self._collect_garbage, known, unneeded, store_id, asked_at_s)
 
     def _collect_garbage(

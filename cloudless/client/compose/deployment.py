@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from cloudless.client.compose import conversion_inputs
@@ -245,7 +245,12 @@ class Deployment:
         if self.record.bind_mounts is not None and self.bind_mounts is None and is_complete:
             update_record(self.client, self.namespace, lambda record: replace(record, bind_mounts=None))
 
-    def upload_resources(self, values: Values, later: Collection[str] = ()) -> None:
+    def upload_resources(
+        self,
+        values: Values,
+        later: Collection[str] = (),
+        list_task_nodes: Callable[[str], Iterable[str]] = lambda image: (),
+    ) -> None:
         """Build the project's images, and upload its images, mounted directories, secrets and configs to the cluster.
 
         The folders listed in `later` are skipped. The ports that newly built images expose may change the manifests.
@@ -254,7 +259,7 @@ class Deployment:
         # before the build, which may also fail.
         new = {key: value for key, value in values.items() if not self.inventory.has_value(*key)}
         store_values(self.client, self.namespace, new, self.inventory)
-        images = self._build_and_push_images()
+        images = self._build_and_push_images(list_task_nodes)
         folders = [folder for name, folder in self.conversion.prerequisites.folders.items() if name not in later]
         with self.stopwatch.measure("push"):
             report_shadowed_images(self.conversion, self.inventory, images)
@@ -270,7 +275,7 @@ class Deployment:
             project, replace(self._facts, paths=conversion_inputs.collect_file_facts(self._choice, project).paths)
         )
 
-    def _build_and_push_images(self) -> Sequence[str]:
+    def _build_and_push_images(self, list_task_nodes: Callable[[str], Iterable[str]]) -> Sequence[str]:
         """Export each image during the next build, push all images, and return their names.
 
         The uploads start only after all builds and platform checks have succeeded. Otherwise, a later `up` without
@@ -280,7 +285,7 @@ class Deployment:
         specs = parse_specs(self.full_conversion)
         platforms = ImagePlatforms(specs, self._nodes, self.observed, self._facts, self.inventory)
         builds = platforms.add_to_builds(self.builds)
-        with self.hooks.clean_up_before_termination(), platforms.create_pusher(self.client) as pusher:
+        with self.hooks.clean_up_before_termination(), platforms.create_pusher(self.client, list_task_nodes) as pusher:
             with self.stopwatch.measure("build"):
                 built = build_images(builds, self.project.variables, self.hooks, (), pusher.start_export)
             if built:

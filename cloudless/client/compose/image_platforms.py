@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 
 from cloudless.client.compose.deployed_project import list_volumes, read_deployed_project
@@ -52,9 +52,14 @@ class ImagePlatforms:
     def add_to_builds(self, builds: Iterable[Build]) -> list[Build]:
         return [add_platform(build, self._users.get(normalize_image(build.image), ())) for build in builds]
 
-    def create_pusher(self, client: Client) -> ImagePusher:
+    def create_pusher(
+        self, client: Client, list_task_nodes: Callable[[str], Iterable[str]] = lambda image: ()
+    ) -> ImagePusher:
         return ImagePusher(
-            client, self._namespace, {image: merge_machines(users) for image, users in self._users.items()}
+            client,
+            self._namespace,
+            {image: merge_machines(users) for image, users in self._users.items()},
+            list_task_nodes,
         )
 
     def check_local(self, pusher: ImagePusher, images: Iterable[str]) -> None:

@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 
 from cloudless.client.compose.conversion_notes import report_conversion_notes, warn_about_services
 from cloudless.client.compose.deployed_project import (
@@ -26,6 +27,7 @@ from cloudless.client.compose.deployed_project import (
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.observation import read_observed_project
 from cloudless.client.compose.placement.mount_choice import offer_bind_mounts
+from cloudless.client.compose.placement.service_nodes import predict_image_nodes
 from cloudless.client.compose.project_apply import apply_then_restart, apply_with_startup
 from cloudless.client.compose.project_resources import Values, push_folders, read_values
 from cloudless.client.compose.releases.history import list_releases, suggest_rollback
@@ -112,7 +114,7 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
     images = select_images(deployment, options.timeout_s)
     options = replace(options, outdated_services=images.outdated_services)
     claims = list_values(deployment.conversion.manifests.values(), "volumes", "claim")
-    deployment.upload_resources(values, later=claims)
+    deployment.upload_resources(values, claims, partial(predict_image_nodes, deployment))
     if orphans:
         remove_workloads(client, orphans, options.timeout_s)
         report(f"removed {_join_names(orphans)}")

@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from cloudless.rpc.v1 import workload_pb2
 
 PUSH_ARTIFACT: Method[artifact_pb2.PushArtifactRequest, artifact_pb2.PushArtifactResponse] = Method("ArtifactService/PushArtifact", "artifact")
+STAGE_IMAGE: Method[artifact_pb2.PushArtifactRequest, artifact_pb2.PushArtifactResponse] = Method("ArtifactService/StageImage", "artifact")
 FIND_IMAGE_LAYERS: Method[artifact_pb2.FindImageLayersRequest, artifact_pb2.FindImageLayersResponse] = Method("ArtifactService/FindImageLayers", "artifact", attempt_s=10.0)
 LIST_ARTIFACTS: Method[artifact_pb2.ListArtifactsRequest, artifact_pb2.ListArtifactsResponse] = Method("ArtifactService/ListArtifacts", "artifact")
 LIST_UNREFERENCED_IMAGES: Method[artifact_pb2.ListUnreferencedImagesRequest, artifact_pb2.ListArtifactsResponse] = Method("ArtifactService/ListUnreferencedImages", "artifact")

@@ -9,6 +9,7 @@
 ATTRIBUTE_SOURCES: dict[str, str] = {
     "cloudless.rpc.v1.AgentService/Session": "AGENT_SESSION",
     "cloudless.rpc.v1.ArtifactService/PushArtifact": "ARTIFACT_PUSH",
+    "cloudless.rpc.v1.ArtifactService/StageImage": "ARTIFACT_PUSH",
     "cloudless.rpc.v1.ArtifactService/FindImageLayers": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.ArtifactService/ListArtifacts": "FIELD_OR_ALL",
     "cloudless.rpc.v1.ArtifactService/ListUnreferencedImages": "FIELD_OR_ALL",

@@ -10,13 +10,15 @@ import hashlib
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 
+from cloudless.core import feature_gates
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, find_artifact, list_artifacts, with_versions
 from cloudless.core.artifacts.names import shorten_digest
 from cloudless.core.artifacts.pinned_versions import list_pins
 from cloudless.core.model import ArtifactHolder, ArtifactKind, ArtifactVersion, ExecutorKind, WorkloadRecord
 from cloudless.core.plan import Change
-from cloudless.core.state.cluster_view import Node, View
-from cloudless.core.tasks.node_features import BE_REACHED, FIELDS_OF_0_3, START
+from cloudless.core.state.cluster_view import Node, View, feature_level_of
+from cloudless.core.tasks.node_features import BE_REACHED, FIELDS_OF_0_3, START, field_feature_of
+from cloudless.core.versions import has_reached
 
 COPIES = 2
 HOLDERS_MAX = 8
@@ -72,10 +74,13 @@ def list_sources(view: View, namespace: str, digest: str, requester: str) -> lis
     return sorted(sources - {requester}, key=lambda node_id: _rendezvous_hash(requester, node_id))
 
 
-def rank_targets(view: View, stored: StoredArtifact, digest: str, preferred_node_id: str = "") -> list[str]:
+def rank_targets(
+    view: View, stored: StoredArtifact, digest: str, preferred_node_id: str = "", favored: Collection[str] = ()
+) -> list[str]:
     """Rank the candidate nodes for a new copy of an artifact version, best first.
 
-    `stored` may have no versions yet. The preferred node has some of the blobs in other artifacts.
+    `stored` may have no versions yet. The preferred node has some of the blobs in other artifacts. The `favored`
+    nodes come next, because they will run the image or have received its layers.
     """
     record = stored.record
     with_any_version = {node_id for other in record.versions for node_id in list_reachable(view, other)}
@@ -89,6 +94,7 @@ def rank_targets(view: View, stored: StoredArtifact, digest: str, preferred_node
             node.id not in with_this_version,
             is_degraded(node),
             node.id != preferred_node_id,
+            node.id not in favored,
             node.id not in with_any_version,
             node.spec.cordoned,
             cannot_run,
@@ -96,6 +102,13 @@ def rank_targets(view: View, stored: StoredArtifact, digest: str, preferred_node
         )
 
     return [node.id for node in sorted(filter(_can_store, view.nodes.values()), key=rank)]
+
+
+def can_stage_images(view: View) -> bool:
+    """Return whether every node can load zstd layers and preload images."""
+    feature = field_feature_of(feature_gates.STAGED_IMAGES)
+    is_supported = all(node.info is None or feature in node.info.capabilities for node in view.nodes.values())
+    return is_supported and has_reached(feature_level_of(view), feature_gates.STAGED_IMAGES)
 
 
 def is_degraded(node: Node) -> bool:

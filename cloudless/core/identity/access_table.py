@@ -44,6 +44,7 @@ RPC_RULES: dict[str, Rule] = {
     "cloudless.rpc.v1.AgentSnapshotService/ReceiveSnapshot": Rule(machines=(Role.COORDINATOR,)),
     "cloudless.rpc.v1.AgentUsageService/ReadRecordedUsage": Rule(machines=(Role.COORDINATOR,)),
     "cloudless.rpc.v1.ArtifactService/PushArtifact": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
+    "cloudless.rpc.v1.ArtifactService/StageImage": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.ArtifactService/FindImageLayers": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.ArtifactService/ListArtifacts": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.ArtifactService/ListUnreferencedImages": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),

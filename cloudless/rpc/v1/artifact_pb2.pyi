@@ -105,6 +105,8 @@ class PushArtifactRequest(_message.Message):
         IMAGE_ID_FIELD_NUMBER: _builtins.int
         AVOIDED_NODE_IDS_FIELD_NUMBER: _builtins.int
         PREFERRED_NODE_ID_FIELD_NUMBER: _builtins.int
+        TASK_NODE_IDS_FIELD_NUMBER: _builtins.int
+        STAGED_NODE_IDS_FIELD_NUMBER: _builtins.int
         namespace: _builtins.str
         kind: _objects_pb2.ArtifactKind.ValueType
         name: _builtins.str
@@ -119,6 +121,14 @@ class PushArtifactRequest(_message.Message):
         def avoided_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
             """Nodes on which earlier attempts failed."""
 
+        @_builtins.property
+        def task_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+            """StageImage only: the nodes that will probably run the image. They load the layers into Docker. Since 0.12."""
+
+        @_builtins.property
+        def staged_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+            """The nodes that the last StageImage call returned. Since 0.12."""
+
         def __init__(
             self,
             *,
@@ -130,10 +140,12 @@ class PushArtifactRequest(_message.Message):
             image_id: _builtins.str = ...,
             avoided_node_ids: _abc.Iterable[_builtins.str] | None = ...,
             preferred_node_id: _builtins.str = ...,
+            task_node_ids: _abc.Iterable[_builtins.str] | None = ...,
+            staged_node_ids: _abc.Iterable[_builtins.str] | None = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["avoided_node_ids", b"avoided_node_ids", "digest", b"digest", "image_id", b"image_id", "index_bytes", b"index_bytes", "kind", b"kind", "name", b"name", "namespace", b"namespace", "preferred_node_id", b"preferred_node_id"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["avoided_node_ids", b"avoided_node_ids", "digest", b"digest", "image_id", b"image_id", "index_bytes", b"index_bytes", "kind", b"kind", "name", b"name", "namespace", b"namespace", "preferred_node_id", b"preferred_node_id", "staged_node_ids", b"staged_node_ids", "task_node_ids", b"task_node_ids"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -285,8 +297,11 @@ class FindImageLayersResponse(_message.Message):
 
     NODE_ID_FIELD_NUMBER: _builtins.int
     LAYERS_FIELD_NUMBER: _builtins.int
+    CAN_STAGE_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     """The node that has the layers. Empty if no layer was found."""
+    can_stage: _builtins.bool
+    """Whether the cluster supports StageImage and layers that are compressed with zstd. Since 0.12."""
     @_builtins.property
     def layers(self) -> _containers.RepeatedCompositeFieldContainer[Global___StoredLayer]: ...
     def __init__(
@@ -294,10 +309,11 @@ class FindImageLayersResponse(_message.Message):
         *,
         node_id: _builtins.str = ...,
         layers: _abc.Iterable[Global___StoredLayer] | None = ...,
+        can_stage: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["layers", b"layers", "node_id", b"node_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["can_stage", b"can_stage", "layers", b"layers", "node_id", b"node_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -796,9 +812,12 @@ class ReceiveArtifactRequest(_message.Message):
         INDEX_BYTES_FIELD_NUMBER: _builtins.int
         STORE_ID_FIELD_NUMBER: _builtins.int
         READABLE_IMAGES_FIELD_NUMBER: _builtins.int
+        PRELOAD_FIELD_NUMBER: _builtins.int
         index_bytes: _builtins.int
         store_id: _builtins.str
         """See ReportArtifactsResponse.store_id."""
+        preload: _builtins.bool
+        """Load the image into Docker in the background once it is stored. Since 0.12."""
         @_builtins.property
         def artifact(self) -> Global___ArtifactRef: ...
         @_builtins.property
@@ -812,10 +831,11 @@ class ReceiveArtifactRequest(_message.Message):
             index_bytes: _builtins.int = ...,
             store_id: _builtins.str = ...,
             readable_images: _abc.Iterable[Global___ArtifactRef] | None = ...,
+            preload: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "index_bytes", b"index_bytes", "readable_images", b"readable_images", "store_id", b"store_id"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "index_bytes", b"index_bytes", "preload", b"preload", "readable_images", b"readable_images", "store_id", b"store_id"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

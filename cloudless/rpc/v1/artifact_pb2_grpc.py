@@ -39,6 +39,11 @@ class ArtifactServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.PushArtifactRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.PushArtifactResponse.FromString,
                 _registered_method=True)
+        self.StageImage = channel.stream_stream(
+                '/cloudless.rpc.v1.ArtifactService/StageImage',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.PushArtifactRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.PushArtifactResponse.FromString,
+                _registered_method=True)
         self.FindImageLayers = channel.unary_unary(
                 '/cloudless.rpc.v1.ArtifactService/FindImageLayers',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.FindImageLayersRequest.SerializeToString,
@@ -88,6 +93,15 @@ class ArtifactServiceServicer:
         """Push an image or a folder. Send `begin` and the index, and then the blobs that the response lists as `missing`. The
         stream ends with `pushed` or `fault`. The call is idempotent, and a retry resumes where the previous attempt
         stopped.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def StageImage(self, request_iterator, context):
+        """Upload the bottom layers of an image before it is pushed, as an image of their own. The messages are those of
+        PushArtifact, but nothing is recorded, and `pushed` has only the IDs of the nodes that received the layers. These
+        nodes delete the layers after a few minutes unless a later upload contains them. Since 0.12.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -157,6 +171,11 @@ def add_ArtifactServiceServicer_to_server(servicer, server):
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.PushArtifactRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.PushArtifactResponse.SerializeToString,
             ),
+            'StageImage': grpc.stream_stream_rpc_method_handler(
+                    servicer.StageImage,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.PushArtifactRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.PushArtifactResponse.SerializeToString,
+            ),
             'FindImageLayers': grpc.unary_unary_rpc_method_handler(
                     servicer.FindImageLayers,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.FindImageLayersRequest.FromString,
@@ -223,6 +242,33 @@ class ArtifactService:
             request_iterator,
             target,
             '/cloudless.rpc.v1.ArtifactService/PushArtifact',
+            cloudless_dot_rpc_dot_v1_dot_artifact__pb2.PushArtifactRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_artifact__pb2.PushArtifactResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def StageImage(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/cloudless.rpc.v1.ArtifactService/StageImage',
             cloudless_dot_rpc_dot_v1_dot_artifact__pb2.PushArtifactRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_artifact__pb2.PushArtifactResponse.FromString,
             options,

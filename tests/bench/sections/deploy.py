@@ -34,7 +34,7 @@ from tests.integration.cluster import LocalCluster
 
 BASES_MB = {"small": 50, "medium": 450, "large": 2000}
 TOOLS = {"cloudless": "cloudless", "compose": "Docker Compose"}
-CHANGE_GOAL = at_most(2.5, stretch=1.5)
+CHANGE_GOAL = at_most(1.8, stretch=1.2)
 SIZE_GOAL = at_most(1.3, stretch=1.1)
 DOWNTIME_GOAL = at_most(1.5, stretch=1.0)
 MEASUREMENTS = {

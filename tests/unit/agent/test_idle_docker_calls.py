@@ -65,6 +65,9 @@ class Node:
             raise EngineApiError(409, "the image is in use")
         self.loaded.clear()
 
+    async def wait_for_preload(self):
+        await asyncio.Event().wait()
+
     async def list_digests(self):
         return set(self.stored)
 

@@ -14,7 +14,12 @@ import pytest
 from cloudless.client.compose.local_docker import local_images
 from cloudless.client.operations.artifacts import artifact_push, image_push
 from cloudless.client.operations.artifacts.docker_save import choose_image, read_archive, read_image
-from cloudless.client.operations.artifacts.image_export import KnownLayers, build_image_tree, describe_platform_mismatch
+from cloudless.client.operations.artifacts.image_export import (
+    KnownLayers,
+    build_image_tree,
+    describe_platform_mismatch,
+    require_supported_layers,
+)
 from cloudless.client.transport.rpc_catalog import LIST_ARTIFACTS
 from cloudless.core.artifacts.docker_save_archive import read_saved_image
 from cloudless.core.compose.plan.inventory import Inventory
@@ -52,7 +57,9 @@ def save(*architectures, built_at="now", pack=lambda layer: gzip.compress(layer,
 
 
 def choose(archive, spool, **machines):
-    tree = build_image_tree(choose_image(read_archive(io.BytesIO(archive), spool), KnownLayers(), machines), spool)
+    exported = choose_image(read_archive(io.BytesIO(archive), spool), KnownLayers(), machines)
+    require_supported_layers(exported)
+    tree = build_image_tree(exported, spool)
     architecture = read_saved_image(tree.index, lambda blob: b"".join(tree.read(blob))).architecture
     return tree.index, architecture, describe_platform_mismatch(architecture, machines)
 

@@ -4,7 +4,7 @@ The engine serves all namespaces and may also hold a user's personal images. The
 only the image configuration and the layers. The engine also skips any layer whose diff ID it has, so each diff ID is
 verified against the pushed blob. Otherwise knowing a diff ID would grant access to the layer.
 
-The images that this agent has loaded earlier show which layers the engine has, and which blobs are already verified.
+The images that this agent has loaded earlier show which layers the engine has. These are already verified.
 """
 
 from __future__ import annotations
@@ -13,52 +13,56 @@ import asyncio
 import hashlib
 import json
 import tarfile
-import zlib
 from collections.abc import Collection, Iterator
 from contextlib import suppress
+from dataclasses import replace
 from itertools import takewhile
 from typing import Any
 
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_errors import EngineApiError
+from cloudless.adapters.docker.images.stored_layer import StoredLayer
 from cloudless.adapters.docker.response_stream import StreamClosedError, json_lines, request_stream
 from cloudless.core.artifacts.docker_save_archive import SavedImage, read_saved_image, write_manifest
 from cloudless.core.artifacts.file_index import Index
-from cloudless.core.artifacts.index_encoding import CHUNK_BYTES, SIZE_BYTES_MAX, Blob
-from cloudless.errors import CloudlessError, ImageMissing
+from cloudless.core.artifacts.index_encoding import Blob
+from cloudless.errors import CloudlessError
 from cloudless.ports import ArtifactProvider
 
 LOAD_IDLE_TIMEOUT_S = 600.0
 """The engine sends no output while it unpacks a layer."""
-_GZIP = 16 + zlib.MAX_WBITS
 _UNPACK_ERROR = "Error unpacking image"
 """The containerd image store reports this as ordinary output, and keeps the tag of the unusable image."""
 _OCI = "application/vnd.oci.image"
 
 
 async def load_image(
-    engine: Engine, artifacts: ArtifactProvider, index: Index, tag: str, loaded_digests: Collection[str]
+    engine: Engine, artifacts: ArtifactProvider, image: SavedImage, tag: str, loaded_digests: Collection[str]
 ) -> None:
     """Load an image under `tag`. `loaded_digests` are the digests of the pushed images that the engine has.
 
     Raises EngineApiError or ExecutorError.
     """
     loaded = await asyncio.to_thread(lambda: list(_read_images(artifacts, loaded_digests)))
-    upload = _ImageUpload(artifacts, index, tag, loaded)
+    upload = _ImageUpload(artifacts, image, tag, loaded)
     try:
         await _send(engine, upload)
     except EngineApiError:
         if not upload.omitted_layers:
             raise
         # The engine has removed the omitted layers in the meantime, or cannot load a partial archive.
-        await _send(engine, _ImageUpload(artifacts, index, tag, ()))
+        await _send(engine, _ImageUpload(artifacts, image, tag, ()))
+
+
+def read_image(artifacts: ArtifactProvider, index: Index) -> SavedImage:
+    return read_saved_image(index, lambda blob: b"".join(artifacts.read_blob(blob)))
 
 
 def _read_images(artifacts: ArtifactProvider, digests: Collection[str]) -> Iterator[SavedImage]:
     with suppress(OSError):
         for index in artifacts.read_indexes(digests):
             with suppress(CloudlessError):
-                yield read_saved_image(index, lambda blob: b"".join(artifacts.read_blob(blob)))
+                yield read_image(artifacts, index)
 
 
 async def _send(engine: Engine, upload: _ImageUpload) -> None:
@@ -81,13 +85,14 @@ class _ImageUpload:
     number of bottom layers that the image has in common with one of the `loaded` images.
     """
 
-    def __init__(self, artifacts: ArtifactProvider, index: Index, tag: str, loaded: Collection[SavedImage]) -> None:
+    def __init__(
+        self, artifacts: ArtifactProvider, image: SavedImage, tag: str, loaded: Collection[SavedImage]
+    ) -> None:
         self._artifacts = artifacts
-        self._index = index
-        self._loaded = loaded
+        self._image = image
         self._client: Any = None
         self.tag = tag
-        self.omitted_layers = 0
+        self.omitted_layers = max((_count_common_layers(image, other) for other in loaded), default=0)
         self.canceled = False
 
     def open(self, client: Any) -> _ImageUpload:
@@ -101,9 +106,6 @@ class _ImageUpload:
         return None
 
     def run(self) -> Iterator[dict[str, Any]]:
-        image = read_saved_image(self._index, lambda blob: b"".join(self._read(blob)))
-        self._verify_diff_ids(image)
-        self.omitted_layers = max((_count_common_layers(image, other) for other in self._loaded), default=0)
         with request_stream(
             self._client,
             "POST",
@@ -111,29 +113,18 @@ class _ImageUpload:
             params={"quiet": "1"},
             headers={"Content-Type": "application/x-tar"},
             idle_timeout_s=LOAD_IDLE_TIMEOUT_S,
-            body=self._write_archive(image),
+            body=self._stop_if_canceled(self._write_archive()),
         ) as response:
             yield from json_lines(response)
 
-    def _verify_diff_ids(self, image: SavedImage) -> None:
-        verified = {layer for other in self._loaded for layer in _list_layers(other)}
-        for blob, diff_id in _list_layers(image):
-            if (blob, diff_id) in verified:
-                continue
-            sha256, size_bytes = blob if blob.sha256 == diff_id else self._hash_unpacked(blob)
-            # Docker identifies a stack of layers by the hash of a short text that lists their diff IDs. A layer that
-            # consists of that text would grant access to the stack. A real layer is a tar archive, which is longer.
-            if sha256 != diff_id or 0 < size_bytes < tarfile.BLOCKSIZE:
-                raise ImageMissing(
-                    "cannot verify the digest of an image layer: the layer is corrupt or uses an unsupported "
-                    "compression format (only gzip is supported)",
-                    hint="build the image without zstd compression, and push it again",
-                )
-
-    def _write_archive(self, image: SavedImage) -> Iterator[bytes]:
-        for blob in dict.fromkeys((image.config, *image.layers[self.omitted_layers :])):
-            yield from _write_member(_to_path(blob), blob.size_bytes, self._read(blob))
-        # Send the documents last, so that a truncated archive loads nothing.
+    def _write_archive(self) -> Iterator[bytes]:
+        config, keys = self._image.config, _list_layers(self._image)
+        layers = {key: StoredLayer(self._artifacts, *key) for key in keys}
+        yield from _write_member(_to_path(config), config.size_bytes, self._artifacts.read_blob(config))
+        for layer in (layers[key] for key in dict.fromkeys(keys[self.omitted_layers :])):
+            yield from _write_member(_to_path(layer.content), layer.content.size_bytes, layer.read())
+        # Send the documents last, so that the engine loads nothing unless all layers are complete and verified.
+        image = replace(self._image, layers=tuple(layers[key].content for key in keys))
         documents = _write_oci_documents(image, self.tag) if self.omitted_layers else {}
         paths = list(map(_to_path, image.layers))
         documents["manifest.json"] = write_manifest(_to_path(image.config), paths, [self.tag])
@@ -141,27 +132,8 @@ class _ImageUpload:
             yield from _write_member(name, len(text), iter([text]))
         yield bytes(2 * tarfile.BLOCKSIZE)
 
-    def _hash_unpacked(self, layer: Blob) -> Blob:
-        """Return the hash and size of a decompressed image layer. The hash is "" if the layer is not valid gzip data.
-
-        The gzip stream may have several members.
-        """
-        checksum, unpacker, size_bytes = hashlib.sha256(), zlib.decompressobj(_GZIP), 0
-        with suppress(zlib.error):
-            for chunk in self._read(layer):
-                rest = chunk
-                while rest:
-                    unpacker = zlib.decompressobj(_GZIP) if unpacker.eof else unpacker
-                    checksum.update(plain := unpacker.decompress(rest, 8 * CHUNK_BYTES))
-                    rest = unpacker.unused_data if unpacker.eof else unpacker.unconsumed_tail
-                    size_bytes += len(plain)
-                    if size_bytes > SIZE_BYTES_MAX or self.canceled:
-                        return Blob("", 0)
-            return Blob(checksum.hexdigest(), size_bytes)
-        return Blob("", 0)
-
-    def _read(self, blob: Blob) -> Iterator[bytes]:
-        for chunk in self._artifacts.read_blob(blob):
+    def _stop_if_canceled(self, chunks: Iterator[bytes]) -> Iterator[bytes]:
+        for chunk in chunks:
             if self.canceled:
                 raise StreamClosedError
             yield chunk

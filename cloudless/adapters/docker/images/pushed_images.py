@@ -11,12 +11,15 @@ import asyncio
 from contextlib import suppress
 from weakref import WeakValueDictionary
 
+from loguru import logger
+
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_errors import EngineApiError
-from cloudless.adapters.docker.images.image_loader import load_image
+from cloudless.adapters.docker.images.image_loader import load_image, read_image
 from cloudless.adapters.docker.images.image_puller import PUSHED_TAG_PREFIX, ProgressCallback, inspect_image
 from cloudless.adapters.docker.query_schedule import QuerySchedule
-from cloudless.core.artifacts.file_index import Index
+from cloudless.core.artifacts.docker_save_archive import SavedImage
+from cloudless.core.artifacts.names import shorten_digest
 from cloudless.errors import TemporaryError
 from cloudless.ports import ArtifactProvider
 
@@ -42,9 +45,23 @@ class PushedImages:
         if await inspect_image(self._engine, tag) is not None:
             return
         report(f"loading image {image}")
-        async with self._locks.setdefault(digest, asyncio.Lock()), self._slots:
+        saved = await asyncio.to_thread(read_image, self._artifacts, index)
+        # Images with the same bottom layer are loaded in turn, so that the later image can omit the common layers.
+        async with (
+            self._locks.setdefault(saved.layers[0].sha256 if saved.layers else digest, asyncio.Lock()),
+            self._slots,
+        ):
             if await inspect_image(self._engine, tag) is None:
-                await self._load(index, tag, image)
+                await self._load(saved, tag, image)
+
+    async def run_preloads(self) -> None:
+        """Load the stages of images that are being pushed, until this coroutine is canceled."""
+        while True:
+            namespace, digest = await self._artifacts.wait_for_preload()
+            try:
+                await self.ensure(namespace, shorten_digest(digest), digest, lambda message: None)
+            except Exception as error:  # The task that needs the image repeats the load and reports its error.
+                logger.info("cannot preload the layers of a pushed image: {}", error)
 
     async def run(self) -> None:
         """Remove unused images periodically until this coroutine is canceled.
@@ -70,10 +87,10 @@ class PushedImages:
         await remove_tags(self._engine, unused)
         return bool(unused)
 
-    async def _load(self, index: Index, tag: str, image: str) -> None:
+    async def _load(self, saved: SavedImage, tag: str, image: str) -> None:
         try:
             loaded = {other.rpartition(":")[2] for other in await list_tags(self._engine, self._agent_id)}
-            await load_image(self._engine, self._artifacts, index, tag, loaded)
+            await load_image(self._engine, self._artifacts, saved, tag, loaded)
         except EngineApiError as refused:
             raise TemporaryError(f"image {image} cannot be loaded: {refused.message}") from refused
 

@@ -1,21 +1,25 @@
 """Find the node of each service after `compose up`, or predict it for `compose plan`.
 
-Both functions warn about services that must share a node but do not.
+Both commands warn about services that must share a node but do not.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 
 from cloudless.client.compose.deployed_project import list_tasks, list_volumes
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.placement.cluster_facts import select_active
 from cloudless.client.compose.safeguards.common_ports import plan_with_free_ports
 from cloudless.client.progress import warn
+from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
+from cloudless.core.compose.plan.builds import group_builds
 from cloudless.core.compose.plan.inventory import strip_missing_references
 from cloudless.core.compose.plan.manifests import list_values
 from cloudless.core.compose.plan.placement import ServicePlacement, build_placements, describe_separations
+from cloudless.errors import CloudlessError
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.workload_pb2 import PlannedWorkload, Task
 
@@ -33,10 +37,28 @@ def read_placements(deployment: Deployment) -> dict[str, ServicePlacement]:
 
 def predict_placements(deployment: Deployment, planned: Sequence[PlannedWorkload]) -> dict[str, ServicePlacement]:
     """Return where the selected services would run. The scheduler may later choose other, equally suitable nodes."""
+    nodes = _predict_service_nodes(deployment, planned)
+    _warn_about_separations(deployment, nodes, deployment.volumes)
+    return build_placements(deployment.conversion, nodes)
+
+
+def predict_image_nodes(deployment: Deployment, image: str) -> list[str]:
+    """Return the nodes that would run an image under any name from the same build, or none if the plan fails."""
+    groups = ({normalize_image(build.image) for build in group} for group in group_builds(deployment.builds))
+    names = next((group for group in groups if image in group), {image})
+    manifests = deployment.conversion.manifests
+    services = [service for service in manifests if normalize_image(manifests[service]["spec"]["image"]) in names]
+    with suppress(CloudlessError):
+        nodes = _predict_service_nodes(deployment, None)
+        return sorted({node_id for service in services for node_id in nodes[service]})
+    return []
+
+
+def _predict_service_nodes(deployment: Deployment, planned: Sequence[PlannedWorkload] | None) -> dict[str, list[str]]:
     manifests = strip_missing_references(deployment.conversion, deployment.inventory)
     # The scheduler does not place a service that is waiting for its dependencies.
     dependencies = [manifest["spec"].pop("after", None) for manifest in manifests.values()]
-    if any(dependencies):
+    if planned is None or any(dependencies):
         planned = plan_with_free_ports(deployment, manifests)[1]
     plans = {plan.name: plan for plan in planned}
     tasks = list_tasks(deployment.client, deployment.namespace)
@@ -45,8 +67,7 @@ def predict_placements(deployment: Deployment, planned: Sequence[PlannedWorkload
         for service, name in _map_workload_names(deployment.full_conversion).items()
     }
     _follow_new_claims(deployment, nodes)
-    _warn_about_separations(deployment, nodes, deployment.volumes)
-    return build_placements(deployment.conversion, nodes)
+    return nodes
 
 
 def _predict_nodes(tasks: Sequence[Task], plan: PlannedWorkload) -> list[str]:

@@ -19,7 +19,7 @@ from cloudless.client.operations.artifacts.artifact_index import (
 from cloudless.client.progress import TransferMeter, get_handler, report_detail, warn
 from cloudless.client.transport import cancellation
 from cloudless.client.transport.failover import NoCoordinatorReachable
-from cloudless.client.transport.rpc_catalog import LIST_ARTIFACTS, PUSH_ARTIFACT
+from cloudless.client.transport.rpc_catalog import LIST_ARTIFACTS, PUSH_ARTIFACT, STAGE_IMAGE
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.index_encoding import (
     Blob,
@@ -95,14 +95,14 @@ def list_pushed(client: Client, namespace: str) -> tuple[PushedArtifact, ...]:
     return tuple(map(to_pushed, listed.artifacts))
 
 
-def push_tree(client: Client, begin: pb.PushArtifactRequest.Begin, tree: Tree) -> PushedArtifact:
+def push_tree(client: Client, begin: pb.PushArtifactRequest.Begin, tree: Tree, stage: str = "") -> PushedArtifact:
     """Upload the files of an image or a folder to the cluster, with retries.
 
     The `begin` message describes the artifact. Raises BlobNotExported if a node needs a blob that `tree` has no file
-    for.
+    for. With `stage`, which names the layers in progress messages, the image is only staged.
     """
     check_index(tree.index)
-    push = _Push(begin, tree)
+    push = _Push(begin, tree, stage)
     for tries_left in reversed(range(ATTEMPTS_MAX)):
         try:
             if (pushed := push.attempt(client)) is not None:
@@ -120,7 +120,9 @@ def push_tree(client: Client, begin: pb.PushArtifactRequest.Begin, tree: Tree) -
 class _Push:
     """The state of one push, shared between its attempts."""
 
-    def __init__(self, begin: pb.PushArtifactRequest.Begin, tree: Tree) -> None:
+    def __init__(self, begin: pb.PushArtifactRequest.Begin, tree: Tree, stage: str) -> None:
+        self._method = STAGE_IMAGE if stage else PUSH_ARTIFACT
+        self._action = f"sending {stage}".rstrip()
         self._encoded = encode_index(tree.index)
         check_index_limits(len(tree.index), len(self._encoded))
         begin.digest, begin.index_bytes = digest_of(self._encoded), len(self._encoded)
@@ -143,7 +145,7 @@ class _Push:
             return self._generate_requests(position_queues[-1])
 
         try:
-            with closing(client.duplex(PUSH_ARTIFACT, open_requests)) as responses:  # type: ignore[type-var]
+            with closing(client.duplex(self._method, open_requests)) as responses:  # type: ignore[type-var]
                 return self._handle_responses(responses, lambda positions: position_queues[-1].put(positions))
         finally:
             for position_queue in position_queues:
@@ -191,7 +193,9 @@ class _Push:
     def _read(self, blobs: list[Blob]) -> Iterator[bytes]:
         if any(blob.sha256 not in self._tree.paths for blob in blobs):
             raise BlobNotExported
-        meter = TransferMeter(f"sending to node {self._node_id}", sum(blob.size_bytes for blob in blobs), self._handler)
+        meter = TransferMeter(
+            f"{self._action} to node {self._node_id}", sum(blob.size_bytes for blob in blobs), self._handler
+        )
         for chunk in rechunk(piece for blob in blobs for piece in self._tree.read(blob)):
             meter.report()
             yield chunk

@@ -6,9 +6,12 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import nullcontext
 from contextvars import copy_context
+from typing import Any, TypeVar
 
 from cloudless.client.progress import ProgressEvent, ProgressHandler, get_handler, report_step, reporting_to
 from cloudless.client.transport.cancellation import CancelScope, on_cancel, raise_if_canceled
+
+T = TypeVar("T")
 
 
 class BackgroundWorker:
@@ -17,13 +20,20 @@ class BackgroundWorker:
     def __init__(self) -> None:
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="cloudless-worker")
         self._scope = CancelScope()
-        self._jobs: list[tuple[str, Future[None]]] = []
+        self._jobs: list[tuple[str, Future[Any]]] = []
         self._handler: ProgressHandler | None = None
 
-    def submit(self, goal: str, job: Callable[[], None]) -> None:
+    def submit(self, goal: str, job: Callable[[], T]) -> Future[T]:
         with self._scope.activate(), reporting_to(self._forward_event):
             context = copy_context()
-        self._jobs.append((goal, self._executor.submit(context.run, job)))
+        future = self._executor.submit(context.run, job)
+        self._jobs.append((goal, future))
+        return future
+
+    def get_result(self, future: Future[T]) -> T:
+        """Wait for one job, without reporting its progress."""
+        with on_cancel(self._scope.cancel):
+            return future.result()
 
     def wait(self) -> None:
         """Wait for all jobs, and report each unfinished job as a step. Raises the exception of a failed job."""

@@ -8,7 +8,6 @@ import subprocess
 import tarfile
 import tempfile
 from collections.abc import Mapping
-from dataclasses import replace
 from pathlib import Path
 from typing import IO
 
@@ -42,9 +41,7 @@ def export_whole_image(image_id: str, known: KnownLayers, spool: Path, machines:
 def choose_image(saved: Tree, known: KnownLayers, machines: Mapping[str, str]) -> ExportedImage:
     """Select the platform that most nodes use, and replace its layers with the `known` layers. Raises ImageMissing."""
     image = select_platform(list_saved_images(saved.index, lambda blob: b"".join(saved.read(blob))), machines)
-    layers = zip(image.layers, image.diff_ids, strict=True)
-    stored = tuple(known.find(diff_id, layer.sha256) or layer for layer, diff_id in layers)
-    return ExportedImage(replace(image, layers=stored), saved.paths)
+    return ExportedImage(known.apply_to(image), saved.paths)
 
 
 def read_image(image_id: str, spool: Path, machines: Mapping[str, str]) -> Tree:

@@ -42,6 +42,10 @@ class DockerSocket:
         with self._request("GET", f"/images/{image_id}/json?manifests=1") as response:
             return json.load(response).get("Manifests") or []
 
+    def inspect(self, image_id: str) -> dict[str, Any]:
+        with self._request("GET", f"/images/{image_id}/json") as response:
+            return dict(json.load(response))
+
     @contextmanager
     def tagged(self, image_id: str, repository: str) -> Iterator[None]:
         """Tag an image as `repository:latest` while the `with` block runs."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import subprocess
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from cloudless.client.environment import copy_environment
@@ -37,6 +37,11 @@ class KnownLayers:
 
     def __bool__(self) -> bool:
         return bool(self.by_digest)
+
+    def apply_to(self, image: SavedImage) -> SavedImage:
+        """Replace the layers of an image with their stored blobs, where these exist."""
+        layers = zip(image.layers, image.diff_ids, strict=True)
+        return replace(image, layers=tuple(self.find(diff_id, layer.sha256) or layer for layer, diff_id in layers))
 
     def find(self, diff_id: str, sha256: str) -> Blob | None:
         """Return the stored blob of a layer. `sha256` is the hash of the layer as the local engine exports it."""
@@ -102,17 +107,28 @@ def build_image_tree(exported: ExportedImage, spool: Path) -> Tree:
     """
     image = exported.image
     text = write_manifest(image.config.sha256, [layer.sha256 for layer in image.layers], [])
-    manifest = Blob(hashlib.sha256(text).hexdigest(), len(text))
-    try:
-        (spool / "manifest.json").write_bytes(text)
-    except OSError as error:
-        raise build_spool_error(spool, error) from error
+    manifest = save_blob(text, spool)
     files = {blob.sha256: blob for blob in (image.config, *image.layers)} | {"manifest.json": manifest}
     entries = (
         Entry(path=path, kind=EntryKind.FILE, sha256=blob.sha256, size_bytes=blob.size_bytes)
         for path, blob in files.items()
     )
-    tree = Tree((ROOT_ENTRY, *entries), {**exported.paths, manifest.sha256: spool / "manifest.json"})
+    return Tree((ROOT_ENTRY, *entries), {**exported.paths, manifest.sha256: spool / manifest.sha256})
+
+
+def save_blob(content: bytes, spool: Path) -> Blob:
+    """Write a file to `spool` that is named after its hash. Raises UserError."""
+    blob = Blob(hashlib.sha256(content).hexdigest(), len(content))
+    try:
+        (spool / blob.sha256).write_bytes(content)
+    except OSError as error:
+        raise build_spool_error(spool, error) from error
+    return blob
+
+
+def require_supported_layers(exported: ExportedImage) -> None:
+    """Raise UserError if Docker has exported a layer that is neither uncompressed nor gzip."""
+    image, tree = exported.image, Tree((), exported.paths)
     for layer, diff_id in zip(image.layers, image.diff_ids, strict=True):
         is_compressed = layer.sha256 != diff_id and layer.sha256 in tree.paths
         if is_compressed and not next(tree.read(layer), b"").startswith(_GZIP_MAGIC):
@@ -120,7 +136,6 @@ def build_image_tree(exported: ExportedImage, spool: Path) -> Tree:
                 "an image layer uses an unsupported compression format; layers must be gzip-compressed or uncompressed",
                 hint="build the image without zstd compression",
             )
-    return tree
 
 
 def build_spool_error(spool: Path, error: OSError) -> UserError:

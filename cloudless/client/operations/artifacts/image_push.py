@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import shutil
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from cloudless.client.operations.artifacts.artifact_index import Tree
+from cloudless.client.operations.artifacts.artifact_inspection import read_index
 from cloudless.client.operations.artifacts.artifact_push import BlobNotExported, PushedArtifact, push_tree, to_pushed
+from cloudless.client.operations.artifacts.background_worker import BackgroundWorker
 from cloudless.client.operations.artifacts.image_export import (
     ExportedImage,
     KnownLayers,
@@ -21,7 +22,9 @@ from cloudless.client.operations.artifacts.image_export import (
     describe_platform_mismatch,
     format_image,
     inspect_local_image,
+    require_supported_layers,
 )
+from cloudless.client.operations.artifacts.image_upload import StagedUpload
 from cloudless.client.progress import report_detail
 from cloudless.client.transport.pagination import pages
 from cloudless.client.transport.rpc_catalog import FIND_IMAGE_LAYERS, LIST_ARTIFACTS, LIST_NODES
@@ -31,13 +34,10 @@ from cloudless.core.artifacts.docker_save_archive import LAYERS_MAX, SavedImage
 from cloudless.core.artifacts.index_encoding import Blob, digest_of, encode_index
 from cloudless.core.artifacts.names import parse_artifact_name
 from cloudless.core.model import ArtifactKind, ExecutorKind
-from cloudless.errors import CloudlessError, MethodNotAllowed
+from cloudless.errors import CloudlessError, MethodNotAllowed, NotFound, TemporaryError, Unavailable
 from cloudless.rpc.v1 import artifact_pb2 as pb
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from cloudless.rpc.v1.objects_pb2 import ARTIFACT_KIND_IMAGE
-
-if TYPE_CHECKING:
-    from cloudless.client.operations.artifacts.background_worker import BackgroundWorker
 
 PREPARED_BYTES_MAX = 1024**3
 """No further background export starts while the exports that await their upload use this much disk space."""
@@ -47,13 +47,16 @@ BUILD_RESERVE_BYTES = 2 * 1024**3
 
 @dataclass(frozen=True, slots=True)
 class _Export:
-    """An exported image. The layers that `tree` has no file for are stored on the node `node_id`."""
+    """An exported image. The layers that have no local file are in `found`."""
 
     image_id: str
-    tree: Tree
-    image: SavedImage
-    node_id: str
+    exported: ExportedImage
+    found: pb.FindImageLayersResponse
     spool: Path
+
+    @property
+    def image(self) -> SavedImage:
+        return self.exported.image
 
 
 def push_image(client: Client, namespace: str, image: str) -> PushedArtifact:
@@ -66,9 +69,17 @@ class ImagePusher:
     """Pushes images to one namespace. Consecutive names of the same image share one export from Docker.
 
     `targets` maps normalized image names to the architecture of each node that may run them. The default is all nodes.
+    `list_task_nodes` returns the nodes that will probably run an image. They receive its layers during the upload.
     """
 
-    def __init__(self, client: Client, namespace: str, targets: Mapping[str, Mapping[str, str]] | None = None) -> None:
+    def __init__(
+        self,
+        client: Client,
+        namespace: str,
+        targets: Mapping[str, Mapping[str, str]] | None = None,
+        list_task_nodes: Callable[[str], Iterable[str]] = lambda name: (),
+    ) -> None:
+        self._list_task_nodes = list_task_nodes
         self._targets = targets or {}
         self._targets_by_id: dict[str, dict[str, str]] = {}
         self._spools: list[Path] = []
@@ -94,8 +105,6 @@ class ImagePusher:
 
         The cluster does not change. Errors are ignored, because `push` then repeats the export and reports them.
         """
-        from cloudless.client.operations.artifacts.background_worker import BackgroundWorker
-
         with suppress(CloudlessError):
             name = parse_artifact_name(ArtifactKind.IMAGE, self._namespace, image)
             local = self._inspect(name)
@@ -117,20 +126,39 @@ class ImagePusher:
         existing = self._existing_images.get((name, local.id))
         if existing is not None and existing.replicated:
             return to_pushed(existing)
-        self._export = self._get_export(name, local)
-        if existing is not None and existing.digest != digest_of(encode_index(self._export.tree.index)):
-            # The stored layers may be uncompressed. Another digest would start a rollout of an unchanged image.
-            self._export = self._export_image(local, None)
         begin = pb.PushArtifactRequest.Begin(namespace=self._namespace, kind=ARTIFACT_KIND_IMAGE, name=name)
+        if existing is not None and (pushed := self._push_same_version(begin, local, existing)) is not None:
+            return pushed
+        export = self._get_export(name, local)
         with suppress(BlobNotExported):  # The node that had the other layers has failed or has removed them.
-            return self._upload(begin, self._export)
-        self._export = self._export_image(local, pb.FindImageLayersResponse())
-        return self._upload(begin, self._export)
+            return self._upload(begin, export)
+        return self._upload(
+            begin, self._export_image(local, pb.FindImageLayersResponse(can_stage=export.found.can_stage))
+        )
 
     def select_architecture(self, image: str) -> str:
         """Export an image, and return the architecture that `push` would upload. The cluster does not change."""
         name = parse_artifact_name(ArtifactKind.IMAGE, self._namespace, image)
         return self._get_export(name, self._inspect(name)).image.architecture
+
+    def _push_same_version(
+        self, begin: pb.PushArtifactRequest.Begin, local: LocalImage, existing: pb.Artifact
+    ) -> PushedArtifact | None:
+        """Replicate or restore an unchanged image, or return None if that needs a new export.
+
+        The digest depends on the compression of the layers, and another digest would start a rollout.
+        """
+        if existing.node_ids:
+            begin.image_id = local.id
+            with suppress(BlobNotExported, MethodNotAllowed, NotFound, TemporaryError, Unavailable):
+                return push_tree(
+                    self.client, begin, Tree(read_index(self.client, self._namespace, existing.digest), {})
+                )
+        for found in (pb.FindImageLayersResponse(), None):  # Try gzip layers, and then uncompressed layers.
+            export = self._export_image(local, found)
+            if digest_of(encode_index(build_image_tree(export.exported, export.spool).index)) == existing.digest:
+                return self._upload(begin, export)
+        return None
 
     def _inspect(self, name: str) -> LocalImage:
         local = inspect_local_image(name)
@@ -177,9 +205,11 @@ class ImagePusher:
         export = self._prepared.pop(image.id, None)
         if export is None or found is None:
             return None
-        available = {*export.tree.paths, *(layer.sha256 for layer in found.layers)}
-        is_complete = all(layer.sha256 in available for layer in export.image.layers)
-        return replace(export, node_id=found.node_id) if is_complete else None
+        # The layers of an earlier export were compressed when it was uploaded.
+        exported = replace(export.exported, image=_to_known_layers(found, self._namespace).apply_to(export.image))
+        available = {*exported.paths, *(layer.sha256 for layer in found.layers)}
+        is_complete = all(layer.sha256 in available for layer in exported.image.layers)
+        return replace(export, exported=exported, found=found) if is_complete else None
 
     def _delete_unused_spools(self, keep: Path | None = None) -> None:
         for spool in set(self._spools) - {keep, *(export.spool for export in self._prepared.values())}:
@@ -192,8 +222,8 @@ class ImagePusher:
         self._delete_unused_spools()
         self._spools.append(spool := Path(tempfile.mkdtemp(prefix="cloudless-push-")))
         exported = self._read_layers(image, found, spool)
-        node_id = "" if found is None else found.node_id
-        return _Export(image.id, build_image_tree(exported, spool), exported.image, node_id, spool)
+        require_supported_layers(exported)
+        return _Export(image.id, exported, found or pb.FindImageLayersResponse(), spool)
 
     def _read_layers(self, image: LocalImage, found: pb.FindImageLayersResponse | None, spool: Path) -> ExportedImage:
         from cloudless.client.operations.artifacts.layer_export import LayerExportError, export_missing_layers
@@ -202,7 +232,7 @@ class ImagePusher:
         if found is not None:
             report_detail("reading the image from Docker")
             try:
-                return export_missing_layers(image, known, spool, self._get_machines(image.id))
+                return export_missing_layers(image, known, spool, self._get_machines(image.id), found.can_stage)
             except LayerExportError as error:
                 reason = f" ({error})"
         from cloudless.client.operations.artifacts.docker_save import export_whole_image
@@ -216,9 +246,18 @@ class ImagePusher:
         fits_no_node = len(list_incompatible_nodes(export.image.architecture, machines)) == len(machines)
         # All platforms of an image can share one ID, so the next push must not be skipped because of that ID.
         begin.image_id = "" if warning and fits_no_node else export.image_id
-        begin.preferred_node_id = export.node_id
-        pushed = push_tree(self.client, begin, export.tree)
-        return replace(pushed, warning="; ".join(filter(None, (warning, pushed.warning))))
+        begin.preferred_node_id = export.found.node_id
+        upload = StagedUpload(self.client, begin, export.spool, partial(self._list_task_nodes, begin.name))
+        exported, self._export = export.exported, None
+        if export.found.can_stage:
+            exported = upload.run(exported, {layer.sha256 for layer in export.found.layers})
+        pushed = push_tree(self.client, begin, build_image_tree(exported, export.spool))
+        # Further names of this image need no stages.
+        self._export = replace(
+            export, exported=exported, found=pb.FindImageLayersResponse(node_id=begin.preferred_node_id)
+        )
+        warning = "; ".join(filter(None, (warning, pushed.warning)))
+        return replace(pushed, warning=warning, sent_bytes=pushed.sent_bytes + upload.sent_bytes)
 
     @cached_property
     def _existing_images(self) -> dict[tuple[str, str], pb.Artifact]:

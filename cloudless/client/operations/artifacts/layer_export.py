@@ -4,6 +4,9 @@ Docker queries a registry for the digests of compressed layers, whereas the clus
 compression. Only the manifest, which Docker sends last, shows which digest belongs to which layer. The registry
 therefore first reports that it has every layer, and Docker sends just the layers that it has never compressed. These
 are usually the new layers. If more blobs are needed, the push is repeated with those blobs reported as missing.
+
+Docker's gzip is slow, so a push is stopped if it starts to compress large layers. If they are new, `docker save` and
+zstd take over. If the cluster has them, they are not needed (`interrupted_push`).
 """
 
 from __future__ import annotations
@@ -12,6 +15,7 @@ import json
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import closing
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +27,7 @@ from cloudless.client.operations.artifacts.image_export import (
     build_spool_error,
     select_platform,
 )
+from cloudless.client.operations.artifacts.interrupted_push import assemble_image
 from cloudless.client.operations.artifacts.loopback_registry import REPOSITORY, USERNAME, LoopbackRegistry
 from cloudless.client.progress import TransferMeter, get_handler
 from cloudless.core.artifacts.cpu_architectures import MACHINES, list_incompatible_nodes
@@ -31,6 +36,10 @@ from cloudless.core.artifacts.index_encoding import Blob
 
 PUSHES_MAX = 3
 """The containerd image store needs one push each for the manifests, the configurations and the layers."""
+LARGE_BYTES = 8 << 20
+SAVE_SPEEDUP = 5
+"""`docker save` reads an image about this many times faster than Docker compresses it."""
+_SHORT_ID_LENGTH = 12
 
 
 class LayerExportError(Exception):
@@ -38,7 +47,7 @@ class LayerExportError(Exception):
 
 
 def export_missing_layers(
-    image: LocalImage, known: KnownLayers, spool: Path, machines: Mapping[str, str]
+    image: LocalImage, known: KnownLayers, spool: Path, machines: Mapping[str, str], has_zstd: bool
 ) -> ExportedImage:
     """Export an image without its `known` layers. `machines` maps each node to its architecture.
 
@@ -50,7 +59,7 @@ def export_missing_layers(
     try:
         with LoopbackRegistry(spool) as registry:
             try:
-                return _LayerExport(docker, registry, image, known, machines).run()
+                return _LayerExport(docker, registry, image, known, machines, has_zstd).run()
             finally:
                 if registry.disk_error is not None:
                     raise build_spool_error(spool, registry.disk_error)
@@ -65,8 +74,15 @@ class _PushProgress:
         self._meter = TransferMeter("exporting", 0, get_handler())
         self._done_bytes: dict[str, int] = {}
         self._total_bytes: dict[str, int] = {}
+        self.finished: set[str] = set()
+
+    def measure_layers(self, short_ids: set[str]) -> int:
+        """Return the total size of the given layers that Docker has started to send."""
+        return sum(self._total_bytes.get(short_id, 0) for short_id in short_ids)
 
     def apply(self, message: Mapping[str, Any]) -> None:
+        if message.get("status") in ("Pushed", "Layer already exists"):
+            self.finished.add(message.get("id", ""))
         match message:
             case {"status": "Pushing", "id": layer, "progressDetail": {"current": int(done_bytes)} as detail}:
                 self._done_bytes[layer] = done_bytes
@@ -95,7 +111,11 @@ class _LayerExport:
         image: LocalImage,
         known: KnownLayers,
         machines: Mapping[str, str],
+        has_zstd: bool,
     ) -> None:
+        self._has_zstd = has_zstd
+        self._known_ids = {diff_id[:_SHORT_ID_LENGTH] for diff_id in known.by_diff_id}
+        self._new_ids = {diff_id[:_SHORT_ID_LENGTH] for diff_id in image.diff_ids} - self._known_ids
         self._docker = docker
         self._registry = registry
         self._image = image
@@ -116,13 +136,22 @@ class _LayerExport:
             self._registry.is_reported_as_present = lambda sha256: f"sha256:{sha256}" != self._image.id
         with self._docker.tagged(self._image.id, self._repository):
             for _ in range(PUSHES_MAX):
-                self._push()
+                if not self._push():
+                    if (exported := assemble_image(self._details, self._known, self._registry)) is not None:
+                        return exported
+                    self._registry.is_reported_as_present = lambda sha256: False
+                    continue
                 if (image := self._assemble_image()) is not None:
                     return ExportedImage(image, self._registry.paths)
                 self._registry.is_reported_as_present = (self._listed - self._missing).__contains__
         raise LayerExportError("Docker did not push all layers")
 
-    def _push(self) -> None:
+    @cached_property
+    def _details(self) -> dict[str, Any]:
+        return self._docker.inspect(self._image.id)
+
+    def _push(self) -> bool:
+        """Push the image. Return False if the push was stopped because only known layers remained."""
         # Docker compresses a pulled layer again, so its digest in the manifest can differ between pushes.
         self._registry.manifests.clear()
         progress = _PushProgress()
@@ -132,6 +161,18 @@ class _LayerExport:
                     raise LayerExportError("Docker could not push a layer")
                 self._lacks_platforms |= bool((message.get("aux") or {}).get("manifestPushedInsteadOfIndex"))
                 progress.apply(message)
+                if self._has_zstd and self._is_save_faster(progress.measure_layers(self._new_ids)):
+                    raise LayerExportError("the new layers are large")
+                if self._has_zstd and self._has_only_known_layers_left(progress):
+                    return False
+        return True
+
+    def _is_save_faster(self, new_bytes: int) -> bool:
+        return new_bytes > LARGE_BYTES and new_bytes * SAVE_SPEEDUP > self._details["Size"]
+
+    def _has_only_known_layers_left(self, progress: _PushProgress) -> bool:
+        is_wasteful = progress.finished >= self._new_ids and progress.measure_layers(self._known_ids) > LARGE_BYTES
+        return is_wasteful and "Descriptor" not in self._details  # The containerd image store compresses nothing.
 
     def _assemble_image(self) -> SavedImage | None:
         """Return the image for the nodes' platform, or None if blobs are missing."""

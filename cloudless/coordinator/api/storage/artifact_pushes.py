@@ -1,4 +1,4 @@
-"""Handlers for ArtifactService.PushArtifact and FindImageLayers, which upload an image or folder to the cluster.
+"""Handlers for the RPCs that upload an image or folder to the cluster.
 
 The artifact is stored on one node, recorded in the cluster state, and then copied to a second node. A version is
 recorded only after a node has stored it completely, so a push that is interrupted earlier has no visible effect. If the
@@ -17,6 +17,7 @@ from typing import Any
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, with_puts
 from cloudless.coordinator.api.storage.artifact_transfers import IDLE_TIMEOUT_S, ArtifactTransfers
 from cloudless.coordinator.api.storage.artifacts import parse_artifact_kind, to_artifact
+from cloudless.coordinator.api.storage.image_stages import StageRelay, StageTarget
 from cloudless.coordinator.identity.caller import allowed_namespaces, current_actor
 from cloudless.core import feature_gates
 from cloudless.core.artifacts.artifact_catalog import (
@@ -32,6 +33,8 @@ from cloudless.core.artifacts.names import parse_artifact_name, shorten_digest
 from cloudless.core.artifacts.references import find_uses, map_uses
 from cloudless.core.artifacts.replica_placement import (
     COPIES,
+    HOLDERS_MAX,
+    can_stage_images,
     is_degraded,
     list_reachable,
     list_stable_holders,
@@ -102,7 +105,27 @@ class ArtifactPushHandler:
             return pb.FindImageLayersResponse(node_id=node_id if layers else "", layers=layers)
 
         responses = await asyncio.gather(*map(search, _list_nodes_to_search(view, push)))
-        return max(responses, key=_measure_layers, default=pb.FindImageLayersResponse())
+        best = max(responses, key=_measure_layers, default=pb.FindImageLayersResponse())
+        best.can_stage = can_stage_images(view)
+        return best
+
+    async def StageImage(
+        self, requests: AsyncIterator[pb.PushArtifactRequest], context: Any
+    ) -> AsyncGenerator[PushResponse, None]:
+        begin = await _read_begin(requests)
+        push = _validate_push(begin)
+        view = await self._access.read_view(ReadOptions(), context)
+        require_level(view, "staged images", feature_gates.STAGED_IMAGES)
+        ranked = _rank_nodes(view, push, begin)
+        yield PushResponse(accepted=_accept(view, push, ranked))
+        ref = pb.ArtifactRef(namespace=push.namespace, digest=push.digest)
+        relay = StageRelay(self._transfers, ref, _select_stage_targets(view, push, begin, ranked))
+        try:
+            async with aclosing(relay.run(begin.index_bytes, (part.data async for part in requests))) as responses:
+                async for response in responses:
+                    yield response
+        except CloudlessError as error:
+            yield _to_fault(error)
 
     async def PushArtifact(
         self, requests: AsyncIterator[pb.PushArtifactRequest], context: Any
@@ -110,7 +133,7 @@ class ArtifactPushHandler:
         begin = await _read_begin(requests)
         push = _validate_push(begin)
         view = await self._access.read_view(ReadOptions(), context)
-        accepted = _select_first_node(view, push, set(begin.avoided_node_ids), begin.preferred_node_id)
+        accepted = _accept(view, push, _rank_nodes(view, push, begin))
         yield PushResponse(accepted=accepted)
         ref = pb.ArtifactRef(namespace=push.namespace, digest=push.digest)
         chunks = (request.data async for request in requests)
@@ -120,15 +143,13 @@ class ArtifactPushHandler:
                 missing = await delivery.send_index(chunks)
                 yield PushResponse(missing=missing.blobs)
                 stored = await delivery.send_blobs(chunks, missing.size_bytes)
-        except (InvalidSpec, TooLarge, Denied, Unauthenticated):
-            raise
-        except CloudlessError as error:  # the client can retry with another node
-            yield PushResponse(fault=str(error))
+        except CloudlessError as error:
+            yield _to_fault(error)
             return
         await self._access.write(
             WriteOptions(), b"", partial(self._record_version, push, accepted.node_id, stored), None
         )
-        async with aclosing(self._replicate(push, accepted.node_id)) as responses:
+        async with aclosing(self._replicate(push, accepted.node_id, begin.staged_node_ids)) as responses:
             async for response in responses:
                 yield response
 
@@ -157,13 +178,14 @@ class ArtifactPushHandler:
         )
         return WriteDecision(with_puts(change, event), {})
 
-    async def _replicate(self, push: _Push, source: str) -> AsyncGenerator[PushResponse, None]:
+    async def _replicate(self, push: _Push, source: str, staged: Sequence[str]) -> AsyncGenerator[PushResponse, None]:
         """Copy the pushed image or folder to a second node, and yield the result of the push.
 
         The copy is attempted even if the target node is already recorded as a holder.
         """
         view, errors = self._access.view, []
-        targets = [node_id for node_id in rank_targets(view, push.find(view), push.digest) if node_id != source]
+        ranked = rank_targets(view, push.find(view), push.digest, favored=staged)
+        targets = [node_id for node_id in ranked if node_id != source]
         for target in targets[:REPLICATION_ATTEMPTS_MAX]:
             yield PushResponse(copying_to=target)
             readable_images = push.list_readable_images(view, target)
@@ -188,6 +210,13 @@ class ArtifactPushHandler:
         yield PushResponse(
             pushed=PushResponse.Pushed(artifact=to_artifact(view, stored, map_uses(view)), warning=warning)
         )
+
+
+def _to_fault(error: CloudlessError) -> PushResponse:
+    """Return the response that lets the client retry with another node. Raise the error if no node would accept it."""
+    if isinstance(error, InvalidSpec | TooLarge | Denied | Unauthenticated):
+        raise error
+    return PushResponse(fault=str(error))
 
 
 def _record_holder(push: _Push, holder: ArtifactHolder, view: View) -> WriteDecision:
@@ -241,20 +270,38 @@ def _measure_layers(response: pb.FindImageLayersResponse) -> int:
     return sum({layer.diff_id: layer.size_bytes for layer in response.layers}.values())
 
 
-def _select_first_node(view: View, push: _Push, avoided: set[str], preferred: str) -> PushResponse.Accepted:
-    """Select the node that receives the first copy of a pushed image or folder.
+def _rank_nodes(view: View, push: _Push, begin: pb.PushArtifactRequest.Begin) -> list[str]:
+    """Return the nodes that can receive a pushed image or folder, best first.
 
     Raises Conflict if the cluster cannot accept the push.
     """
     require_level(view, "pushed images and folders", feature_gates.ARTIFACTS)
     require_pushable(view, push.namespace, push.kind, push.name)
     stored = push.find(view)
-    targets = [node_id for node_id in rank_targets(view, stored, push.digest, preferred) if node_id not in avoided]
+    favored, avoided = set(begin.staged_node_ids or begin.task_node_ids), set(begin.avoided_node_ids)
+    ranked = rank_targets(view, stored, push.digest, begin.preferred_node_id, favored)
+    targets = [node_id for node_id in ranked if node_id not in avoided]
     if not targets:
         raise Conflict(
             f"no node is available to store {stored.title}",
             hint=f"at least one reachable, undrained node with agent version {feature_gates.ARTIFACTS} or later is "
             "required; check with `cloudless node list`",
         )
+    return targets
+
+
+def _select_stage_targets(
+    view: View, push: _Push, begin: pb.PushArtifactRequest.Begin, ranked: Sequence[str]
+) -> list[StageTarget]:
+    """Select the nodes that will store or run an image. A node that has missed a stage gets no further stages."""
+    wanted = {ranked[0], *(begin.staged_node_ids or (*ranked[:COPIES], *begin.task_node_ids))}
+    return [
+        StageTarget(node_id, push.list_readable_images(view, node_id), preload=node_id in begin.task_node_ids)
+        for node_id in [node_id for node_id in ranked if node_id in wanted][:HOLDERS_MAX]
+    ]
+
+
+def _accept(view: View, push: _Push, targets: Sequence[str]) -> PushResponse.Accepted:
+    stored = push.find(view)
     previous = stored.newest.digest if stored.record.versions else ""
     return PushResponse.Accepted(node_id=targets[0], previous_digest=previous, has_others=len(targets) > 1)

@@ -8,7 +8,7 @@ coordinator neither parses nor stores the data. The receiving agent verifies it.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import aclosing, asynccontextmanager, suppress
 from typing import Any
 
@@ -88,7 +88,12 @@ class ArtifactTransfers:
 
     @asynccontextmanager
     async def deliver(
-        self, node_id: str, ref: pb.ArtifactRef, index_bytes: int, readable_images: Sequence[pb.ArtifactRef] = ()
+        self,
+        node_id: str,
+        ref: pb.ArtifactRef,
+        index_bytes: int,
+        readable_images: Sequence[pb.ArtifactRef] = (),
+        preload: bool = False,
     ) -> AsyncIterator[ArtifactUpload]:
         """Open a stream that uploads an image or folder to a node. The node reuses the blobs of `readable_images`.
 
@@ -96,7 +101,7 @@ class ArtifactTransfers:
         """
         store_id = await self.get_store_id()
         begin = pb.ReceiveArtifactRequest.Begin(
-            artifact=ref, index_bytes=index_bytes, store_id=store_id, readable_images=readable_images
+            artifact=ref, index_bytes=index_bytes, store_id=store_id, readable_images=readable_images, preload=preload
         )
         async with connect_to_node_agent(self._view, node_id, self._dialler) as channel:
             call = BidirectionalCall(_stub(channel).ReceiveArtifact())
@@ -137,7 +142,13 @@ class ArtifactTransfers:
         return response.layers
 
     async def copy(
-        self, namespace: str, digest: str, source: str, target: str, readable_images: Sequence[pb.ArtifactRef] = ()
+        self,
+        namespace: str,
+        digest: str,
+        source: str,
+        target: str,
+        readable_images: Sequence[pb.ArtifactRef] = (),
+        preload: bool = False,
     ) -> ArtifactHolder:
         """Copy an artifact from node `source` to node `target`, and return once the copy is on disk.
 
@@ -149,8 +160,8 @@ class ArtifactTransfers:
             async for chunk in chunks:
                 index += chunk
                 check_index_limits(0, len(index))
-        async with self.deliver(target, ref, len(index), readable_images) as delivery:
-            missing = await delivery.send_index(_to_async_iterator(rechunk([bytes(index)])))
+        async with self.deliver(target, ref, len(index), readable_images, preload) as delivery:
+            missing = await delivery.send_index(to_chunks(bytes(index)))
             async with aclosing(self.read(source, pb.SendArtifactRequest(artifact=ref, blobs=missing.blobs))) as blobs:
                 stored = await delivery.send_blobs(blobs, missing.size_bytes)
         return ArtifactHolder(node_id=target, agent_id=stored.agent_id)
@@ -160,6 +171,6 @@ def _stub(channel: grpc.aio.Channel) -> Any:
     return AgentArtifactServiceStub(channel)  # type: ignore[no-untyped-call]
 
 
-async def _to_async_iterator(chunks: Iterable[bytes]) -> AsyncIterator[bytes]:
-    for chunk in chunks:
+async def to_chunks(data: bytes) -> AsyncIterator[bytes]:
+    for chunk in rechunk([data]):
         yield chunk

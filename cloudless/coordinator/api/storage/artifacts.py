@@ -50,7 +50,7 @@ _KINDS = {ArtifactKind.IMAGE: objects_pb2.ARTIFACT_KIND_IMAGE, ArtifactKind.FOLD
 
 
 class ArtifactHandlers:
-    """Handle all RPCs of ArtifactService except PushArtifact."""
+    """Handle all RPCs of ArtifactService except the uploads."""
 
     def __init__(self, access: StateAccess, transfers: ArtifactTransfers) -> None:
         self._access = access

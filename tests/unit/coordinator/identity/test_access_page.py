@@ -220,7 +220,7 @@ def build_request(method, *, own):
         setattr(request, field, value)
     if method.full_name == f"{PACKAGE}AgentService.Session":
         request.hello.info.id = "m1" if own else "m2"
-    if method.name == "PushArtifact":
+    if method.name in ("PushArtifact", "StageImage"):
         request.begin.namespace = OWN if own else OTHER
     return request
 
