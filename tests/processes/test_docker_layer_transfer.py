@@ -263,11 +263,19 @@ async def test_a_large_layer_is_compressed_once_and_loaded_before_a_task_needs_i
     laptop.client.import_image_from_data(layer.getvalue(), repository=laptop.repository, tag="base", changes=changes)
     engine, read_bytes = Engine(docker_daemon.host), []
     async with serving(tmp_path, "0.12", n1=0) as cluster:
-        with ImagePusher(cluster.client, "default", list_task_nodes=lambda name: ["n1"]) as pusher:
+        with (
+            ImagePusher(cluster.client, "default", list_task_nodes=lambda name: ["n1"]) as pusher,
+            monkeypatch.context() as patch,
+        ):
             await asyncio.to_thread(pusher.push, laptop.build("1"))
-            monkeypatch.setattr(docker_save, "export_whole_image", lambda *_: pytest.fail("the image was read again"))
+            patch.setattr(docker_save, "export_whole_image", lambda *_: pytest.fail("the image was read again"))
             second = await asyncio.to_thread(pusher.push, laptop.build("2"))
         assert second.sent_bytes < SMALL_BYTES
+        with monkeypatch.context() as patch:  # A lost version is restored with the same digest.
+            lost = {(second.name, second.image_id): pb.Artifact(digest=second.digest)}
+            patch.setattr(ImagePusher, "_list_images", lambda _: lost)
+            patch.setattr(ImagePusher, "_find_layers", lambda *_: pb.FindImageLayersResponse(can_stage=True))
+            assert (await push(cluster, second.name)).digest == second.digest
         laptop.remove_images()
         laptop.client.prune_images()
         store = cluster.stores["n1"]

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import math
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -17,10 +18,11 @@ from pathlib import Path
 
 from loguru import logger
 
+from cloudless.adapters.host.disk_stats import measure_space
 from cloudless.agent.state.artifact_files import PART, ArtifactFiles, ArtifactRef
 from cloudless.agent.state.blob_writer import BlobWriter
 from cloudless.core.artifacts.file_index import Index
-from cloudless.core.artifacts.index_encoding import Blob, decode_index, digest_of, list_blobs
+from cloudless.core.artifacts.index_encoding import Blob, decode_index, digest_of, list_blobs, measure_index
 from cloudless.core.artifacts.names import shorten_digest
 from cloudless.errors import CloudlessError, ExecutorUnavailable, NoSpace, TemporaryError
 
@@ -28,7 +30,11 @@ GRACE_S = 120.0
 """A newly received artifact is kept for at least this long, because its record is written after the transfer."""
 PARTIAL_RETENTION_S = 86_400.0
 IDLE_TIMEOUT_S = 120.0
+STAGE_RETENTION_S = 900.0
+"""The stages of an image have no record, but must last until the push has ended and its tasks have started."""
 PRELOADS_MAX = 32
+PRELOAD_SPACE_FACTOR = 8
+"""Docker briefly needs two unpacked copies of a layer, each of about three times its compressed size."""
 
 ProgressCallback = Callable[[str], None]
 Fetch = Callable[[ArtifactRef, Callable[[int, int], None]], Awaitable[Index]]
@@ -77,7 +83,7 @@ class ArtifactStore:
         self._waiters: dict[ArtifactRef, _Waiters] = {}
         self._swept = False
         self._preloads: asyncio.Queue[ArtifactRef] = asyncio.Queue(PRELOADS_MAX)
-        self._incoming: list[ArtifactRef] = []
+        self._stages_until_s: dict[ArtifactRef, float] = {}
 
     async def load(self) -> None:
         """Remove temporary files that a previous agent process left behind."""
@@ -144,9 +150,13 @@ class ArtifactStore:
 
     # --- receiving artifacts ---
 
-    def request_preload(self, ref: ArtifactRef) -> None:
-        with suppress(asyncio.QueueFull):  # The image is then loaded when a task needs it.
-            self._preloads.put_nowait(ref)
+    async def add_stage(self, stage: IncomingArtifact, *, preload: bool) -> None:
+        """Keep a received stage of an image. If it is not preloaded, its layers are loaded when a task needs them."""
+        self._stages_until_s[stage.ref] = time.time() + STAGE_RETENTION_S
+        with suppress(OSError, asyncio.QueueFull):
+            space = await asyncio.to_thread(measure_space, self.files.root)
+            if preload and space.free_bytes - self._reserve_bytes > PRELOAD_SPACE_FACTOR * measure_index(stage.index):
+                self._preloads.put_nowait(stage.ref)
 
     async def start_receiving(
         self, ref: ArtifactRef, encoded: bytes, readable: Sequence[ArtifactRef] = ()
@@ -165,11 +175,9 @@ class ArtifactStore:
         NoSpace, TemporaryError.
         """
         try:
-            self._incoming.append(transfer.ref)
             try:
                 await _write_all(transfer.writer, chunks)
             finally:
-                self._incoming.remove(transfer.ref)
                 await asyncio.shield(asyncio.to_thread(transfer.writer.close))
             await asyncio.to_thread(self.files.finish, transfer.ref, transfer.encoded, list_blobs(transfer.index))
             if store_id:
@@ -198,6 +206,7 @@ class ArtifactStore:
         """
         if isinstance(error, OSError) and error.errno not in (errno.ENOSPC, errno.EDQUOT):
             return TemporaryError(f"cannot write to the node's disk: {error.strerror or error}")
+        self._stages_until_s.clear()
         with suppress(OSError):
             await asyncio.to_thread(self.files.remove, ref, PART, math.inf)
             await asyncio.to_thread(self.files.sweep)
@@ -214,9 +223,8 @@ class ArtifactStore:
         An artifact is unneeded if neither the store nor a local task references it. `asked_at_s` is the wall clock time
         just before the store was queried. Raises OSError.
         """
-        # The earlier stages of an image have no record, but must stay in Docker while the next stage arrives.
-        receiving = {ref.namespace for ref in self._incoming}
-        unneeded = [ref for ref in unneeded if ref.namespace not in receiving]
+        self._stages_until_s = {ref: end_s for ref, end_s in self._stages_until_s.items() if end_s > asked_at_s}
+        unneeded = [ref for ref in unneeded if ref not in self._stages_until_s]
         await asyncio.to_thread(self._collect_garbage, known, unneeded, store_id, asked_at_s)
 
     def _collect_garbage(

@@ -24,6 +24,7 @@ DOCUMENT_BYTES_MAX = 8 << 20
 LAYERS_MAX = 256
 LINKS_MAX = 8
 NESTING_MAX = 3
+ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
 
 
 @dataclass(frozen=True, slots=True)

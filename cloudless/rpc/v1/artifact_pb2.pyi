@@ -358,6 +358,9 @@ class FindStoredLayersRequest(_message.Message):
 
     IMAGES_FIELD_NUMBER: _builtins.int
     DIFF_IDS_FIELD_NUMBER: _builtins.int
+    WITHOUT_ZSTD_FIELD_NUMBER: _builtins.int
+    without_zstd: _builtins.bool
+    """Omit the zstd layers, because a node cannot load them. Since 0.12."""
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArtifactRef]: ...
     @_builtins.property
@@ -367,10 +370,11 @@ class FindStoredLayersRequest(_message.Message):
         *,
         images: _abc.Iterable[Global___ArtifactRef] | None = ...,
         diff_ids: _abc.Iterable[_builtins.str] | None = ...,
+        without_zstd: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["diff_ids", b"diff_ids", "images", b"images"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["diff_ids", b"diff_ids", "images", b"images", "without_zstd", b"without_zstd"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -801,6 +805,26 @@ class ReportArtifactsResponse(_message.Message):
 Global___ReportArtifactsResponse: _TypeAlias = ReportArtifactsResponse  # noqa: Y015
 
 @_typing.final
+class ImageStage(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PRELOAD_FIELD_NUMBER: _builtins.int
+    preload: _builtins.bool
+    """Load the layers into Docker in the background once they are stored."""
+    def __init__(
+        self,
+        *,
+        preload: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["preload", b"preload"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ImageStage: _TypeAlias = ImageStage  # noqa: Y015
+
+@_typing.final
 class ReceiveArtifactRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -812,17 +836,19 @@ class ReceiveArtifactRequest(_message.Message):
         INDEX_BYTES_FIELD_NUMBER: _builtins.int
         STORE_ID_FIELD_NUMBER: _builtins.int
         READABLE_IMAGES_FIELD_NUMBER: _builtins.int
-        PRELOAD_FIELD_NUMBER: _builtins.int
+        STAGE_FIELD_NUMBER: _builtins.int
         index_bytes: _builtins.int
         store_id: _builtins.str
         """See ReportArtifactsResponse.store_id."""
-        preload: _builtins.bool
-        """Load the image into Docker in the background once it is stored. Since 0.12."""
         @_builtins.property
         def artifact(self) -> Global___ArtifactRef: ...
         @_builtins.property
         def readable_images(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArtifactRef]:
             """Images that the pushing user may read. Their blobs do not have to be sent. Since 0.8."""
+
+        @_builtins.property
+        def stage(self) -> Global___ImageStage:
+            """Set if the artifact comes from StageImage. Since 0.12."""
 
         def __init__(
             self,
@@ -831,11 +857,11 @@ class ReceiveArtifactRequest(_message.Message):
             index_bytes: _builtins.int = ...,
             store_id: _builtins.str = ...,
             readable_images: _abc.Iterable[Global___ArtifactRef] | None = ...,
-            preload: _builtins.bool = ...,
+            stage: Global___ImageStage | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "stage", b"stage"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "index_bytes", b"index_bytes", "preload", b"preload", "readable_images", b"readable_images", "store_id", b"store_id"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "index_bytes", b"index_bytes", "readable_images", b"readable_images", "stage", b"stage", "store_id", b"store_id"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

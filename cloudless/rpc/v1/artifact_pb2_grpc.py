@@ -101,7 +101,7 @@ class ArtifactServiceServicer:
     def StageImage(self, request_iterator, context):
         """Upload the bottom layers of an image before it is pushed, as an image of their own. The messages are those of
         PushArtifact, but nothing is recorded, and `pushed` has only the IDs of the nodes that received the layers. These
-        nodes delete the layers after a few minutes unless a later upload contains them. Since 0.12.
+        nodes delete the layers after 15 minutes unless a later upload contains them. Since 0.12.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

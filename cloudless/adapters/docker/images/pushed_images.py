@@ -46,11 +46,9 @@ class PushedImages:
             return
         report(f"loading image {image}")
         saved = await asyncio.to_thread(read_image, self._artifacts, index)
-        # Images with the same bottom layer are loaded in turn, so that the later image can omit the common layers.
-        async with (
-            self._locks.setdefault(saved.layers[0].sha256 if saved.layers else digest, asyncio.Lock()),
-            self._slots,
-        ):
+        # A namespace's images with the same bottom layer are loaded in turn, so that common layers are sent once.
+        base_lock = self._locks.setdefault(f"{namespace}/{saved.diff_ids[:1]}", asyncio.Lock())
+        async with base_lock, self._locks.setdefault(digest, asyncio.Lock()), self._slots:
             if await inspect_image(self._engine, tag) is None:
                 await self._load(saved, tag, image)
 

@@ -16,12 +16,12 @@ from functools import cached_property
 from types import SimpleNamespace
 from typing import Any, NoReturn
 
+from cloudless.core.artifacts.docker_save_archive import ZSTD_MAGIC
 from cloudless.core.artifacts.index_encoding import CHUNK_BYTES, DIGEST_PATTERN, SIZE_BYTES_MAX, Blob
 from cloudless.errors import ImageMissing
 from cloudless.ports import ArtifactProvider
 
 _GZIP = 16 + zlib.MAX_WBITS
-_ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
 _ZSTD_HEADER_BYTES_MAX = 18
 _ZSTD_WINDOW_BYTES_MAX = 8 << 20
 
@@ -38,9 +38,9 @@ class StoredLayer:
     def content(self) -> Blob:
         """The hash and size of the data that `read` yields."""
         header = b""
-        with suppress(OSError), self._artifacts.blob_path(self._blob.sha256).open("rb") as file:
+        with suppress(FileNotFoundError), self._artifacts.blob_path(self._blob.sha256).open("rb") as file:
             header = file.read(_ZSTD_HEADER_BYTES_MAX)
-        if self._blob.sha256 == self._diff_id or not header.startswith(_ZSTD_MAGIC):
+        if self._blob.sha256 == self._diff_id or not header.startswith(ZSTD_MAGIC):
             return self._blob
         import zstandard
 

@@ -12,7 +12,7 @@ from cloudless.client.environment import copy_environment
 from cloudless.client.operations.artifacts.artifact_index import ROOT_ENTRY, Tree
 from cloudless.core.artifacts.cpu_architectures import ARCH_LABEL, list_incompatible_nodes
 from cloudless.core.artifacts.docker_save_archive import SavedImage, write_manifest
-from cloudless.core.artifacts.file_index import Entry, EntryKind
+from cloudless.core.artifacts.file_index import Entry, EntryKind, Index
 from cloudless.core.artifacts.index_encoding import Blob
 from cloudless.errors import NotFound, UserError
 
@@ -105,15 +105,23 @@ def build_image_tree(exported: ExportedImage, spool: Path) -> Tree:
     All other output of Docker is dropped, because it can differ between builds of the same image and would trigger a
     rollout.
     """
-    image = exported.image
-    text = write_manifest(image.config.sha256, [layer.sha256 for layer in image.layers], [])
-    manifest = save_blob(text, spool)
+    manifest = save_blob(_write_manifest(exported.image), spool)
+    return Tree(build_image_index(exported.image), {**exported.paths, manifest.sha256: spool / manifest.sha256})
+
+
+def build_image_index(image: SavedImage) -> Index:
+    text = _write_manifest(image)
+    manifest = Blob(hashlib.sha256(text).hexdigest(), len(text))
     files = {blob.sha256: blob for blob in (image.config, *image.layers)} | {"manifest.json": manifest}
     entries = (
         Entry(path=path, kind=EntryKind.FILE, sha256=blob.sha256, size_bytes=blob.size_bytes)
         for path, blob in files.items()
     )
-    return Tree((ROOT_ENTRY, *entries), {**exported.paths, manifest.sha256: spool / manifest.sha256})
+    return (ROOT_ENTRY, *entries)
+
+
+def _write_manifest(image: SavedImage) -> bytes:
+    return write_manifest(image.config.sha256, [layer.sha256 for layer in image.layers], [])
 
 
 def save_blob(content: bytes, spool: Path) -> Blob:

@@ -6,6 +6,7 @@ import shutil
 import tempfile
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
+from copy import deepcopy
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from pathlib import Path
@@ -31,7 +32,7 @@ from cloudless.client.transport.rpc_catalog import FIND_IMAGE_LAYERS, LIST_ARTIF
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.cpu_architectures import ARCH_LABEL, list_incompatible_nodes
 from cloudless.core.artifacts.docker_save_archive import LAYERS_MAX, SavedImage
-from cloudless.core.artifacts.index_encoding import Blob, digest_of, encode_index
+from cloudless.core.artifacts.index_encoding import Blob
 from cloudless.core.artifacts.names import parse_artifact_name
 from cloudless.core.model import ArtifactKind, ExecutorKind
 from cloudless.errors import CloudlessError, MethodNotAllowed, NotFound, TemporaryError, Unavailable
@@ -148,17 +149,19 @@ class ImagePusher:
 
         The digest depends on the compression of the layers, and another digest would start a rollout.
         """
+        from cloudless.client.operations.artifacts.lost_version import find_version, has_digest
+
         if existing.node_ids:
             begin.image_id = local.id
             with suppress(BlobNotExported, MethodNotAllowed, NotFound, TemporaryError, Unavailable):
-                return push_tree(
-                    self.client, begin, Tree(read_index(self.client, self._namespace, existing.digest), {})
-                )
-        for found in (pb.FindImageLayersResponse(), None):  # Try gzip layers, and then uncompressed layers.
-            export = self._export_image(local, found)
-            if digest_of(encode_index(build_image_tree(export.exported, export.spool).index)) == existing.digest:
-                return self._upload(begin, export)
-        return None
+                index = read_index(self.client, self._namespace, existing.digest)
+                return push_tree(self.client, deepcopy(begin), Tree(index, {}))
+        export = self._export_image(local, pb.FindImageLayersResponse())
+        if has_digest(export.image, existing.digest):
+            return self._upload(begin, export)
+        saved = self._read_layers(local, None, Path(tempfile.mkdtemp(dir=export.spool)))
+        exported = find_version(existing.digest, local.id, export.exported, saved, export.spool)
+        return None if exported is None else self._upload(begin, replace(export, exported=exported))
 
     def _inspect(self, name: str) -> LocalImage:
         local = inspect_local_image(name)

@@ -61,7 +61,7 @@ class StagedUpload:
         pending_bytes = 0
         with closing(BackgroundWorker()) as worker:
             jobs = {
-                layer: worker.submit("compress", partial(_compress, paths.pop(layer.sha256), layer.size_bytes))
+                layer: worker.submit("compress", partial(compress_layer, paths.pop(layer.sha256), layer.size_bytes))
                 for layer in new
                 if layer.sha256 in image.diff_ids
             }
@@ -93,7 +93,7 @@ class StagedUpload:
         self.sent_bytes += staged.sent_bytes
 
 
-def _compress(source: Path, size_bytes: int) -> tuple[Blob, Path]:
+def compress_layer(source: Path, size_bytes: int) -> tuple[Blob, Path]:
     """Replace a file with one zstd frame. The result does not depend on the number of threads."""
     import zstandard
 

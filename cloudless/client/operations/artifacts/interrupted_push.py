@@ -31,8 +31,12 @@ def assemble_image(details: Mapping[str, Any], known: KnownLayers, registry: Loo
     diff_ids = tuple(digest.removeprefix("sha256:") for digest in digests)
     if not blobs.keys() >= set(diff_ids):
         return None
-    document = {field.lower(): details[field] for field in _CONFIG_FIELDS if details.get(field)}
-    document["rootfs"] = {"type": "layers", "diff_ids": digests}
-    config = save_blob(json.dumps(document, sort_keys=True).encode(), registry.spool)
+    config = save_blob(build_config(details), registry.spool)
     image = SavedImage(config, tuple(blobs[diff_id] for diff_id in diff_ids), diff_ids, details["Architecture"])
     return ExportedImage(image, {**registry.paths, config.sha256: registry.spool / config.sha256})
+
+
+def build_config(details: Mapping[str, Any]) -> bytes:
+    document = {field.lower(): details[field] for field in _CONFIG_FIELDS if details.get(field)}
+    document["rootfs"] = {"type": "layers", "diff_ids": details["RootFS"].get("Layers", [])}
+    return json.dumps(document, sort_keys=True).encode()

@@ -12,6 +12,7 @@ zstd take over. If the cluster has them, they are not needed (`interrupted_push`
 from __future__ import annotations
 
 import json
+import shutil
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import closing
@@ -39,6 +40,8 @@ PUSHES_MAX = 3
 LARGE_BYTES = 8 << 20
 SAVE_SPEEDUP = 5
 """`docker save` reads an image about this many times faster than Docker compresses it."""
+SAVE_COPIES = 2.5
+"""The disk space that `docker save` and the compression need, relative to the size of the image."""
 _SHORT_ID_LENGTH = 12
 
 
@@ -168,7 +171,8 @@ class _LayerExport:
         return True
 
     def _is_save_faster(self, new_bytes: int) -> bool:
-        return new_bytes > LARGE_BYTES and new_bytes * SAVE_SPEEDUP > self._details["Size"]
+        is_faster = new_bytes > LARGE_BYTES and new_bytes * SAVE_SPEEDUP > self._details["Size"]
+        return is_faster and shutil.disk_usage(self._registry.spool).free > SAVE_COPIES * self._details["Size"]
 
     def _has_only_known_layers_left(self, progress: _PushProgress) -> bool:
         is_wasteful = progress.finished >= self._new_ids and progress.measure_layers(self._known_ids) > LARGE_BYTES

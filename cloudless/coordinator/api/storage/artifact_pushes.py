@@ -95,18 +95,19 @@ class ArtifactPushHandler:
         name = parse_artifact_name(ArtifactKind.IMAGE, namespace, request.name)
         push = _Push(namespace, ArtifactKind.IMAGE, name, digest="", image_id="")
         view = await self._access.read_view(request.read, context)
+        can_stage = can_stage_images(view)
 
         async def search(node_id: str) -> pb.FindImageLayersResponse:
             layers: Sequence[pb.StoredLayer] = ()
             if images := push.list_readable_images(view, node_id):
-                query = pb.FindStoredLayersRequest(images=images, diff_ids=request.diff_ids)
+                query = pb.FindStoredLayersRequest(images=images, diff_ids=request.diff_ids, without_zstd=not can_stage)
                 with suppress(CloudlessError):  # The push then sends the layers.
                     layers = await self._transfers.find_layers(node_id, query)
             return pb.FindImageLayersResponse(node_id=node_id if layers else "", layers=layers)
 
         responses = await asyncio.gather(*map(search, _list_nodes_to_search(view, push)))
         best = max(responses, key=_measure_layers, default=pb.FindImageLayersResponse())
-        best.can_stage = can_stage_images(view)
+        best.can_stage = can_stage
         return best
 
     async def StageImage(
@@ -296,7 +297,9 @@ def _select_stage_targets(
     """Select the nodes that will store or run an image. A node that has missed a stage gets no further stages."""
     wanted = {ranked[0], *(begin.staged_node_ids or (*ranked[:COPIES], *begin.task_node_ids))}
     return [
-        StageTarget(node_id, push.list_readable_images(view, node_id), preload=node_id in begin.task_node_ids)
+        StageTarget(
+            node_id, push.list_readable_images(view, node_id), pb.ImageStage(preload=node_id in begin.task_node_ids)
+        )
         for node_id in [node_id for node_id in ranked if node_id in wanted][:HOLDERS_MAX]
     ]
 

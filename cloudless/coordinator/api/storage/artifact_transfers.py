@@ -93,7 +93,7 @@ class ArtifactTransfers:
         ref: pb.ArtifactRef,
         index_bytes: int,
         readable_images: Sequence[pb.ArtifactRef] = (),
-        preload: bool = False,
+        stage: pb.ImageStage | None = None,
     ) -> AsyncIterator[ArtifactUpload]:
         """Open a stream that uploads an image or folder to a node. The node reuses the blobs of `readable_images`.
 
@@ -101,7 +101,7 @@ class ArtifactTransfers:
         """
         store_id = await self.get_store_id()
         begin = pb.ReceiveArtifactRequest.Begin(
-            artifact=ref, index_bytes=index_bytes, store_id=store_id, readable_images=readable_images, preload=preload
+            artifact=ref, index_bytes=index_bytes, store_id=store_id, readable_images=readable_images, stage=stage
         )
         async with connect_to_node_agent(self._view, node_id, self._dialler) as channel:
             call = BidirectionalCall(_stub(channel).ReceiveArtifact())
@@ -148,7 +148,7 @@ class ArtifactTransfers:
         source: str,
         target: str,
         readable_images: Sequence[pb.ArtifactRef] = (),
-        preload: bool = False,
+        stage: pb.ImageStage | None = None,
     ) -> ArtifactHolder:
         """Copy an artifact from node `source` to node `target`, and return once the copy is on disk.
 
@@ -160,7 +160,7 @@ class ArtifactTransfers:
             async for chunk in chunks:
                 index += chunk
                 check_index_limits(0, len(index))
-        async with self.deliver(target, ref, len(index), readable_images, preload) as delivery:
+        async with self.deliver(target, ref, len(index), readable_images, stage) as delivery:
             missing = await delivery.send_index(to_chunks(bytes(index)))
             async with aclosing(self.read(source, pb.SendArtifactRequest(artifact=ref, blobs=missing.blobs))) as blobs:
                 stored = await delivery.send_blobs(blobs, missing.size_bytes)

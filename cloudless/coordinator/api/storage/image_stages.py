@@ -18,6 +18,8 @@ from cloudless.rpc.v1 import artifact_pb2 as pb
 
 QUEUED_CHUNKS_MAX = 4
 STALL_TIMEOUT_S = 15.0
+CHUNK_DELAY_MAX_S = 0.5
+"""A node is left out once it has delayed the upload by `STALL_TIMEOUT_S` more than this time for each chunk."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +28,7 @@ class StageTarget:
 
     node_id: str
     readable_images: Sequence[pb.ArtifactRef]
-    preload: bool
+    stage: pb.ImageStage
 
 
 class StageRelay:
@@ -42,6 +44,7 @@ class StageRelay:
         self._index = bytearray()
         self._queues = {target.node_id: asyncio.Queue[bytes](QUEUED_CHUNKS_MAX) for target in self._others}
         self._tasks: dict[str, asyncio.Task[bool]] = {}
+        self._delays_s = dict.fromkeys(self._queues, 0.0)
         self._stored = asyncio.Event()
 
     async def run(
@@ -51,7 +54,7 @@ class StageRelay:
         first = self._first
         try:
             async with self._transfers.deliver(
-                first.node_id, self._ref, index_bytes, first.readable_images, first.preload
+                first.node_id, self._ref, index_bytes, first.readable_images, first.stage
             ) as delivery:
                 missing = await delivery.send_index(self._keep_index(chunks))
                 for target in self._others:
@@ -59,7 +62,12 @@ class StageRelay:
                 yield pb.PushArtifactResponse(missing=missing.blobs)
                 await delivery.send_blobs(self._broadcast(chunks), missing.size_bytes)
             self._stored.set()
-            node_ids = [first.node_id, *[node_id for node_id, task in self._tasks.items() if await task]]
+            if self._tasks:
+                await asyncio.wait(self._tasks.values(), timeout=STALL_TIMEOUT_S)
+            node_ids = [
+                first.node_id,
+                *(node_id for node_id, task in self._tasks.items() if task.done() and task.result()),
+            ]
         finally:
             for task in self._tasks.values():
                 task.cancel()
@@ -76,17 +84,20 @@ class StageRelay:
             yield chunk
 
     async def _enqueue(self, node_id: str, chunk: bytes) -> None:
+        loop = asyncio.get_running_loop()
+        started_s = loop.time() - self._delays_s[node_id]
         try:
-            async with asyncio.timeout(STALL_TIMEOUT_S):
+            async with asyncio.timeout_at(started_s + STALL_TIMEOUT_S):
                 if (queue := self._queues.get(node_id)) is not None:
                     await queue.put(chunk)
+            self._delays_s[node_id] = max(0.0, loop.time() - started_s - CHUNK_DELAY_MAX_S)
         except TimeoutError:
             self._close_queue(node_id)
             self._tasks.pop(node_id).cancel()
 
     async def _mirror(self, target: StageTarget, uploaded: pb.BlobList) -> bool:
         """Send the stage to another node, and return whether the node has stored it."""
-        ref, node_id, options = self._ref, target.node_id, (target.readable_images, target.preload)
+        ref, node_id, options = self._ref, target.node_id, (target.readable_images, target.stage)
         try:
             async with self._transfers.deliver(node_id, ref, len(self._index), *options) as delivery:
                 missing = await delivery.send_index(to_chunks(bytes(self._index)))

@@ -11,13 +11,15 @@ import pytest
 from cloudless.adapters.docker.images.image_loader import read_image
 from cloudless.adapters.docker.images.stored_layer import StoredLayer
 from cloudless.agent.state.artifact_files import ArtifactRef
-from cloudless.agent.state.artifacts import GRACE_S
+from cloudless.agent.state.artifacts import GRACE_S, STAGE_RETENTION_S
 from cloudless.client.operations.artifacts import image_push, image_upload
 from cloudless.client.operations.artifacts.image_export import ExportedImage, LocalImage, save_blob
 from cloudless.client.operations.artifacts.image_push import ImagePusher
 from cloudless.coordinator.api.storage import image_stages
+from cloudless.core import keys
 from cloudless.core.artifacts.docker_save_archive import SavedImage
 from cloudless.errors import TemporaryError
+from tests.harness.builders import build_node
 from tests.unit.coordinator.api.test_artifacts import FULL_MB, serving
 
 BASE, PACKAGES, CODE = (os.urandom(size) + bytes(size) for size in (2 << 20, 1 << 20, 1000))
@@ -67,6 +69,8 @@ async def test_layers_are_uploaded_once_and_reach_every_node_that_will_run_them(
         for store in map(cluster.stores.get, pushed.node_ids):
             stages = [ref for ref in await store.list_complete() if ref.digest != pushed.digest]
             await store.collect_garbage((), stages, "store-1", time.time() + GRACE_S + 1)
+            assert len(await store.list_digests()) == 3
+            await store.collect_garbage((), stages, "store-1", time.time() + STAGE_RETENTION_S + 1)
             assert await store.list_digests() == {pushed.digest}
             assert read_layers(store, pushed.digest) == [BASE, PACKAGES, CODE]
 
@@ -85,12 +89,14 @@ async def test_a_push_has_two_copies_although_a_node_is_full(tmp_path, push, ful
         assert (set(pushed.node_ids), pushed.warning) == (cluster.stores.keys() - {full}, "")
 
 
-async def test_a_stalled_node_is_left_out(tmp_path, push, monkeypatch):
+@pytest.mark.parametrize("queued_chunks", [1, 100])
+async def test_a_stalled_node_is_left_out(tmp_path, push, monkeypatch, queued_chunks):
     async def never_send(index):
         yield await asyncio.Event().wait()
 
     async with serving(tmp_path, "0.12", n1=0, n2=0) as cluster:
         monkeypatch.setattr(image_stages, "STALL_TIMEOUT_S", 0.01)
+        monkeypatch.setattr(image_stages, "QUEUED_CHUNKS_MAX", queued_chunks)
         monkeypatch.setattr(image_stages, "to_chunks", never_send)
         pushed = await push(cluster, ["n1"])
         assert await cluster.stores["n2"].list_digests() == {pushed.digest}
@@ -101,6 +107,13 @@ async def test_layers_stay_uncompressed_until_the_upgrade_is_finished(tmp_path, 
         pushed = await push(cluster, ["n1"])
         assert await cluster.stores["n1"].list_digests() == {pushed.digest}
         assert cluster.stores["n1"].blob_path(hashlib.sha256(BASE).hexdigest()).read_bytes() == BASE
+
+
+async def test_zstd_layers_are_not_reused_after_an_old_agent_has_joined(tmp_path, push):
+    async with serving(tmp_path, "0.12", n1=0) as cluster:
+        await push(cluster, layers=[BASE])
+        await cluster.cluster.put(keys.node_info("old"), build_node("old", capabilities=()))
+        assert (await push(cluster, layers=[BASE, CODE])).sent_bytes > len(BASE)
 
 
 @pytest.mark.parametrize("offset", [0, 5, 100])
