@@ -70,6 +70,12 @@ STANDBY_BUGS = (
         Patch(f"{_STANDBYS}.snapshot_cleanup:_is_superseded", "< standby.snapshot_id", "<= standby.snapshot_id"),
     ),
     _bug(
+        "the primary deletes the base of the next standby",
+        "BasesReused",
+        "shutdown",
+        Patch(f"{_STANDBYS}.base_snapshots:list_base_volume_ids", "record.node_id == primary_id", "False"),
+    ),
+    _bug(
         "the volumes of a group are captured separately",
         "SwitchesExact",
         "power-cut",

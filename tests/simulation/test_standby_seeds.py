@@ -38,7 +38,8 @@ def test_what_if_applies_the_same_lag_bound_as_the_leader():
     assert not result.failed, "\n".join(explain(result))
 
 
-def test_the_simulation_reaches_a_move_for_a_shutdown():
+def test_the_simulation_reaches_an_increment_after_a_move_for_a_shutdown():
     assert any(
-        "move for a shutdown" in run_seed(draw_with_outage(seed, "shutdown")).coverage for seed in range(1, 30, 2)
+        "increment after move for a shutdown" in run_seed(draw_with_outage(seed, "shutdown")).coverage
+        for seed in range(1, 30, 2)
     )

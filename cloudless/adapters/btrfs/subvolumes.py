@@ -14,6 +14,8 @@ from pathlib import Path
 _SUBVOL_CREATE, _SNAP_DESTROY, _SNAP_CREATE_V2 = 0x5000940E, 0x5000940F, 0x50009417
 _ARGUMENTS, _ARGUMENTS_V2 = struct.Struct("8x4088s"), struct.Struct("q8xQ32x4040s")
 _GET_SUBVOL_ROOTREF, _ROOTREF_ARGUMENTS = 0xD000943D, struct.Struct("4088xB7x")
+_GET_SUBVOL_INFO, _INFO_ARGUMENTS = 0x81F8943C, struct.Struct("296x16s192x")
+_SET_RECEIVED_SUBVOL, _RECEIVED_ARGUMENTS = 0xC0C89425, struct.Struct("16s184x")
 _READ_ONLY = 2
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _SUBVOLUME_INODE = 256
@@ -48,6 +50,13 @@ def create_snapshot(source: Path, target: Path, *, read_only: bool) -> None:
     with _open_directory(source) as source_fd:
         arguments = _ARGUMENTS_V2.pack(source_fd, _READ_ONLY if read_only else 0, os.fsencode(target.name))
         call_ioctl(target.parent, _SNAP_CREATE_V2, arguments)
+
+
+def create_received_alias(snapshot: Path, alias: Path) -> None:
+    """Create a subvolume that Btrfs treats as a received copy of a read-only snapshot. Nothing may write to it."""
+    (uuid,) = _INFO_ARGUMENTS.unpack(call_ioctl(snapshot, _GET_SUBVOL_INFO, bytes(_INFO_ARGUMENTS.size)))
+    create_snapshot(snapshot, alias, read_only=False)  # Btrfs rejects the next call for a read-only subvolume
+    call_ioctl(alias, _SET_RECEIVED_SUBVOL, _RECEIVED_ARGUMENTS.pack(uuid))
 
 
 def clone_recursively(source: Path, target: Path) -> None:

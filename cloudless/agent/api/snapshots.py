@@ -90,7 +90,9 @@ class AgentSnapshots:
         self._require_disk(request.agent_id)
         name = build_name(request.volume_id, request.snapshot_id)
         with self._convert_os_errors():
-            return await self.sender.create_offer(name, request.existing_ids, request.target_node_id)
+            return await self.sender.create_offer(
+                name, request.existing_ids, request.target_node_id, request.base_volume_id
+            )
 
     async def SendSnapshot(
         self, request: pb.SendSnapshotRequest, context: Any
@@ -110,7 +112,7 @@ class AgentSnapshots:
         async def receive(progress: pb.PoolProgress) -> None:
             chunks = download_chunks(self._dialer, start) if start.source_address else read_relayed_chunks(requests)
             on_copied = partial(setattr, progress, "copied_bytes")
-            await receive_snapshot(self._store, snapshot, start.offer.parent_id, chunks, on_copied)
+            await receive_snapshot(self._store, snapshot, start.offer, chunks, on_copied)
 
         self._transfers = {name: other for name, other in self._transfers.items() if not other.task.done()}
         if (transfer := self._transfers.get(snapshot.name)) is None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
-from contextlib import aclosing, closing, nullcontext, suppress
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, closing, nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -23,7 +23,7 @@ from cloudless.adapters.grpc.snapshot_calls import SILENCE_TIMEOUT_S, read_messa
 from cloudless.adapters.host.durable_files import sync_filesystem
 from cloudless.adapters.pki.bulk_socket import BATCH_BYTES, BulkSocket
 from cloudless.agent.snapshots.files import SUBVOLUME, StoredSnapshot, build_name
-from cloudless.agent.snapshots.store import SnapshotStore
+from cloudless.agent.snapshots.store import SnapshotStore, run_blocking
 from cloudless.agent.snapshots.stream_errors import convert_stream_errors
 from cloudless.core.discovery.addresses import split_address
 from cloudless.core.identity.identity_uri import IdentityKind, server_name
@@ -40,7 +40,11 @@ Chunks = AsyncGenerator[pb.SnapshotChunk | BulkSocket, None]
 
 
 async def receive_snapshot(
-    store: SnapshotStore, snapshot: StoredSnapshot, parent_id: str, chunks: Chunks, on_copied: Callable[[int], None]
+    store: SnapshotStore,
+    snapshot: StoredSnapshot,
+    offer: pb.SnapshotOffer,
+    chunks: Chunks,
+    on_copied: Callable[[int], None],
 ) -> None:
     """Return when the snapshot is complete and on disk."""
     async with aclosing(chunks), store.lock_volume(snapshot.volume_id):
@@ -48,13 +52,28 @@ async def receive_snapshot(
             return
         await store.pool.ensure()
         await store.clean_up()  # Btrfs finds the parent by its UUID, which an incomplete copy can have too
-        parent = store.use(build_name(snapshot.volume_id, parent_id)) if parent_id else nullcontext()
+        parent_volume_id, parent_id = offer.parent_volume_id or snapshot.volume_id, offer.parent_id
+        parent = _use_parent(store, build_name(parent_volume_id, parent_id)) if parent_id else nullcontext()
         async with parent, store.stage() as staging, aclosing(_read_data(store, chunks, on_copied)) as data:
             with convert_stream_errors(incremental=bool(parent_id)):
                 await _receive_with_writeback(staging, data)
                 await asyncio.to_thread(_require_single_subvolume, staging)
             await asyncio.to_thread(sync_filesystem, staging)
             await store.publish(staging, replace(snapshot, received=True))
+
+
+@asynccontextmanager
+async def _use_parent(store: SnapshotStore, name: str) -> AsyncIterator[None]:
+    """Retain the parent of an increment, and let `btrfs receive` find it even if this node has captured it.
+
+    Older versions of btrfs-progs, such as 6.2, look for the source of a reflink only among received subvolumes.
+    """
+    async with store.use(name) as path, AsyncExitStack() as stack:
+        if not (await store.get(name)).received:
+            alias = await stack.enter_async_context(store.stage()) / SUBVOLUME
+            with suppress(OSError):  # a stream that needs the alias then fails, and is repeated as a full copy
+                await run_blocking(lambda: subvolumes.create_received_alias(path, alias))
+        yield
 
 
 async def download_chunks(dialer: Dialer, start: pb.ReceiveSnapshotRequest.Start) -> Chunks:

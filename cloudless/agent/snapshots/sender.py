@@ -16,7 +16,7 @@ from pathlib import Path
 from cloudless.adapters.btrfs import streams
 from cloudless.adapters.grpc.snapshot_calls import HEARTBEAT_INTERVAL_S
 from cloudless.adapters.pki.bulk_socket import BulkSocket
-from cloudless.agent.snapshots.files import StoredSnapshot, build_name
+from cloudless.agent.snapshots.files import StoredSnapshot
 from cloudless.agent.snapshots.socket_sender import SocketSender
 from cloudless.agent.snapshots.store import SnapshotStore
 from cloudless.agent.snapshots.stream_errors import convert_stream_errors
@@ -31,7 +31,7 @@ SPACE_CHECK_INTERVAL_S = 1.0
 @dataclass(slots=True)
 class _Offer:
     snapshot: StoredSnapshot
-    parent_id: str
+    parent: StoredSnapshot | None
     target_node_id: str
     expires_at_s: float
     is_sending: bool = False
@@ -47,15 +47,19 @@ class SnapshotSender:
         self._clock = clock
         self._offers: dict[str, _Offer] = {}
 
-    async def create_offer(self, name: str, existing_ids: Collection[str], target_node_id: str) -> pb.SnapshotOffer:
+    async def create_offer(
+        self, name: str, existing_ids: Collection[str], target_node_id: str, base_volume_id: str = ""
+    ) -> pb.SnapshotOffer:
         """Offer a stream that is based on the newest snapshot that both nodes have."""
         snapshot = await self._store.get(name)
-        local_ids = {other.id for other in await self._store.list_snapshots() if other.volume_id == snapshot.volume_id}
-        parent_id = max(local_ids.intersection(existing_ids), default="")
+        common = (other for other in reversed(await self._store.list_snapshots()) if other.id in existing_ids)
+        parent = next((other for other in common if other.volume_id in (snapshot.volume_id, base_volume_id)), None)
         token = secrets.token_urlsafe()
         self._expire_offers()
-        self._offers[token] = _Offer(snapshot, parent_id, target_node_id, self._clock.monotonic_s() + OFFER_TTL_S)
-        return pb.SnapshotOffer(token=token, parent_id=parent_id)
+        self._offers[token] = _Offer(snapshot, parent, target_node_id, self._clock.monotonic_s() + OFFER_TTL_S)
+        if parent is None:
+            return pb.SnapshotOffer(token=token)
+        return pb.SnapshotOffer(token=token, parent_id=parent.id, parent_volume_id=parent.volume_id)
 
     def has_offer(self, node_id: str) -> bool:
         self._expire_offers()
@@ -65,7 +69,7 @@ class SnapshotSender:
         offer = self._accept_offer(token)
         async with AsyncExitStack() as stack:
             stack.callback(self._offers.pop, token)
-            stack.enter_context(convert_stream_errors(incremental=bool(offer.parent_id)))
+            stack.enter_context(convert_stream_errors(incremental=offer.parent is not None))
             path, parent = await self._use_snapshots(offer, stack)
             if allow_socket:
                 copy = partial(self._copy_to_socket, offer, path, parent)
@@ -95,9 +99,8 @@ class SnapshotSender:
 
     async def _use_snapshots(self, offer: _Offer, stack: AsyncExitStack) -> tuple[Path, Path | None]:
         path, parent = await stack.enter_async_context(self._store.use(offer.snapshot.name)), None
-        if offer.parent_id:
-            parent_name = build_name(offer.snapshot.volume_id, offer.parent_id)
-            parent = await stack.enter_async_context(self._store.use(parent_name))
+        if offer.parent is not None:
+            parent = await stack.enter_async_context(self._store.use(offer.parent.name))
         return path, parent
 
     async def _require_space(self, snapshot: StoredSnapshot) -> None:

@@ -10,6 +10,7 @@ from loguru import logger
 from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
 from cloudless.coordinator.standbys.unfinished_cycles import CycleStart
+from cloudless.core.standbys.base_snapshots import find_base_volume_id
 from cloudless.core.standbys.fallbacks import plan_fallback_removal
 from cloudless.core.standbys.groups import VolumeGroup
 from cloudless.core.standbys.snapshot_cleanup import index_by_volume, select_abandoned, select_obsolete
@@ -78,8 +79,9 @@ class Cycle:
         if not self._is_adopted:
             await storage.capture(self._source, snapshots)
         try:
-            for snapshot in snapshots:
-                await storage.transfer(self._source, self.target, snapshot, lambda copied_bytes: None)
+            for record, snapshot in zip(self._group.records, snapshots, strict=True):
+                base_volume_id = find_base_volume_id(self._context.view, record)
+                await storage.transfer(self._source, self.target, snapshot, lambda copied_bytes: None, base_volume_id)
         except CloudlessError as error:
             self.transfer_failed = True
             if isinstance(error, InsufficientDiskSpace):

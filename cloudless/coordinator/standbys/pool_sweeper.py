@@ -16,6 +16,7 @@ from cloudless.coordinator.state.job_runner import Job, describe_failure
 from cloudless.core.model import RetiredStandby, VolumeStandby
 from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS
 from cloudless.core.plan import Change
+from cloudless.core.standbys.base_snapshots import list_base_volume_ids
 from cloudless.core.standbys.failover import check_primary
 from cloudless.core.standbys.fallbacks import is_fallback
 from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby, list_protected_groups
@@ -98,11 +99,13 @@ class PoolSweeper:
         for group in list_protected_groups(context.view):
             if check_primary(context.view, group):
                 await self._record_newest(disk, group, snapshots)
+        base_ids = list_base_volume_ids(context.view, disk.node_id)
         kept = [
             former
             for standby, former in retired
             if must_keep(context.view, standby, former)
             or is_fallback(context.view, standby, former)
+            or former.source_id in base_ids  # Without its entry, it would be mistaken for an unrecorded standby.
             or not is_view_complete(context.view)
         ]
         if obsolete := select_obsolete(context.view, disk.node_id, snapshots, context.build_snapshot_id()):

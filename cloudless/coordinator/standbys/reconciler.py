@@ -15,6 +15,7 @@ from cloudless.coordinator.standbys.undo_snapshotter import UndoSnapshotter
 from cloudless.core import keys
 from cloudless.core.keys import Kind
 from cloudless.core.plan import Change
+from cloudless.core.standbys.base_snapshots import plan_base_expiry
 from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby, list_protected_groups
 from cloudless.core.standbys.standby_records import plan_retirements
 from cloudless.core.standbys.switch_records import list_active_switches
@@ -72,6 +73,7 @@ class StandbyReconciler:
             *self._moves.reconcile(self._groups),
             *self._undo.reconcile(self._groups),
             *plan_retirements(view),
+            *(plan_base_expiry(view, group, self._context.clock.wall_ms()) for group in self._groups),
         ]
 
     def _update_supervisors(self, groups: Sequence[VolumeGroup]) -> None:

@@ -2,7 +2,7 @@
 
 Cycles start at a fixed rate, so the duration of a transfer does not add to the interval. The previous standby stays
 recorded, and can be promoted, until its replacement is complete. A new leader first continues the unfinished cycle of
-its predecessor.
+its predecessor. A full copy is abandoned if a node returns that needs only an increment.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from __future__ import annotations
 import math
 from functools import partial
 
+from cloudless.coordinator.standbys.base_watch import find_unavailable_base, wait_for_base
 from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.cycle import Cycle
 from cloudless.coordinator.standbys.lag_tracker import LagTracker
@@ -19,12 +20,13 @@ from cloudless.coordinator.standbys.unfinished_cycles import find_unfinished_cyc
 from cloudless.coordinator.state.job_runner import Job, describe_failure
 from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import VolumeProtection, VolumeStandby
+from cloudless.core.standbys.base_snapshots import find_base_node_id
 from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby, is_moving, is_stopped_for_shutdown
 from cloudless.core.standbys.standby_choice import check_pool, check_workloads, choose_standby, is_disk_gone
 from cloudless.errors import Conflict
 
 REPLACE_AFTER_S = 120.0
-"""How long a complete standby may be unusable before it is replaced. A reboot should not cause a full copy."""
+"""How long a standby or its base may be unusable before it is replaced. A reboot should not cause a full copy."""
 REPLACE_RETRY_S = 30.0
 RETRY_DELAY_S = 1.0
 """The delay after the first failed cycle. It doubles up to the interval, or up to `FULL_COPY_DELAY_MAX_S`."""
@@ -43,6 +45,8 @@ class Replicator:
         self._lags = lags
         self._adoption: Job | None = None
         self._running: tuple[Cycle, Job] | None = None
+        self._base_watch: tuple[Disk, Job] | None = None
+        self._has_abandoned_copy = False
         self._started_s = -math.inf
         self._retry_at_s: float | None = None
         self._failures = 0
@@ -67,12 +71,13 @@ class Replicator:
             cycle, job = self._running
             outage = check_pool(self._context.view, cycle.target.node_id, cycle.target.agent_id)
             if not job.done() and not outage:
+                self._switch_to_returned_base(group)
                 return math.inf
             self._end_cycle(group, protection, cycle, outage or describe_failure(job))
         due_s = self._started_s + protection.interval_s if self._retry_at_s is None else self._retry_at_s
         if is_stopped_for_shutdown(self._context.view, group):
             due_s = min(due_s, self._started_s + SHUTDOWN_INTERVAL_S)
-        if due_s > now_s:
+        if due_s > now_s and not self._has_target_recovered(group):
             return due_s - now_s
         target = self._select_target(group, now_s)
         if target is None or _is_moving_to(group, target):
@@ -85,9 +90,9 @@ class Replicator:
     def cancel(self) -> None:
         if self._adoption is not None:
             self._adoption.cancel()
-        if self._running is not None:
-            self._running[1].cancel()
-            self._running = None
+        for _, job in filter(None, (self._running, self._base_watch)):
+            job.cancel()
+        self._running = self._base_watch = None
 
     async def _adopt(self, group: VolumeGroup) -> None:
         if unfinished := await find_unfinished_cycle(self._context, group):
@@ -96,12 +101,34 @@ class Replicator:
     def _start_cycle(self, group: VolumeGroup, cycle: Cycle) -> None:
         name = f"copying {group.describe()} to node {cycle.target.node_id}"
         self._running = (cycle, self._context.jobs.start(name, cycle.run()))
+        if not self._has_abandoned_copy and (disk := find_unavailable_base(self._context.view, group, cycle.target)):
+            name = f"looking for a snapshot of {group.describe()} on node {disk.node_id}"
+            self._base_watch = (disk, self._context.jobs.start(name, wait_for_base(self._context, group, disk)))
+
+    def _switch_to_returned_base(self, group: VolumeGroup) -> None:
+        """Abandon at most one full copy, so that a node that keeps failing cannot prevent a standby."""
+        if self._base_watch is None:
+            return
+        disk, job = self._base_watch
+        if job.done() and not describe_failure(job):
+            self.cancel()
+            self._has_abandoned_copy = True
+            self._start_cycle(group, Cycle(self._context, group, disk))
+
+    def _has_target_recovered(self, group: VolumeGroup) -> bool:
+        """Return whether the reported obstacle is gone, so that `node reboot` does not wait for a whole interval."""
+        view = self._context.view
+        if not self._target_problem or self._failures or (standby := find_newest_standby(view, group)) is None:
+            return False
+        outage = check_pool(view, standby.node_id, standby.agent_id)
+        return not outage and not check_workloads(view, group, standby.node_id)
 
     def _end_cycle(self, group: VolumeGroup, protection: VolumeProtection, cycle: Cycle, error: str) -> None:
         self.cancel()
         now_s, node_id = self._context.clock.monotonic_s(), cycle.target.node_id
         if not error:
             self._failed_node_ids.discard(node_id)
+            self._has_abandoned_copy = False
             self.error, self._retry_at_s, self._failures = self._target_problem, None, 0
             return
         if cycle.transfer_failed:
@@ -124,32 +151,34 @@ class Replicator:
         obstacle = outage or check_workloads(view, group, standby.node_id)
         if not obstacle and standby.node_id not in self._failed_node_ids:
             self._unusable_since_s = None
-        elif self._is_replacement_due(standby, obstacle, now_s) and (replacement := self._choose_target(group)):
+        elif self._is_replacement_due(group, standby, obstacle, now_s) and (replacement := self._choose_target(group)):
             return replacement
         if obstacle:
             self.error = self._target_problem = _describe_obstacle(obstacle)
         return None if outage else Disk(standby.node_id, standby.agent_id)
 
-    def _is_replacement_due(self, standby: VolumeStandby, obstacle: str, now_s: float) -> bool:
+    def _is_replacement_due(self, group: VolumeGroup, standby: VolumeStandby, obstacle: str, now_s: float) -> bool:
         if self._unusable_since_s is None:
             self._unusable_since_s = now_s
         if standby.error in (self.error, _describe_obstacle(obstacle)):  # An earlier leader may have reported it.
             self._unusable_since_s = min(self._unusable_since_s, now_s - self._lags.measure_error_age_s(standby))
-        if self._context.view.nodes[standby.node_id].spec.draining or (obstacle and not standby.snapshot_id):
+        has_data = standby.node_id == find_base_node_id(self._context.view, group)
+        if self._context.view.nodes[standby.node_id].spec.draining or (obstacle and not has_data):
             grace_s = 0.0
         else:
-            grace_s = REPLACE_AFTER_S if standby.snapshot_id else REPLACE_RETRY_S
+            grace_s = REPLACE_AFTER_S if has_data else REPLACE_RETRY_S
         return now_s >= max(self._unusable_since_s + grace_s, self._replace_at_s)
 
     def _choose_target(self, group: VolumeGroup) -> Disk | None:
+        view = self._context.view
         try:
-            node = choose_standby(self._context.view, group, avoid=self._failed_node_ids)
+            node = choose_standby(view, group, self._failed_node_ids, preferred_id=find_base_node_id(view, group))
         except Conflict as error:
             self.error = error.message
             return None
         if node.id in self._failed_node_ids:  # All candidates have failed, so each of them gets another attempt.
             self._failed_node_ids.clear()
-        if find_newest_standby(self._context.view, group) is None:
+        if find_newest_standby(view, group) is None:
             self.error = ""
         return Disk(node.id, node.agent_id)
 

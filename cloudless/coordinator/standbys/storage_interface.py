@@ -43,8 +43,12 @@ class StandbyStorage(Protocol):
     async def capture(self, disk: Disk, snapshots: Sequence[Snapshot], *, final: bool = False) -> None:
         """Take snapshots of several volumes at one instant. A `final` capture fails while a task uses a volume."""
 
-    async def transfer(self, source: Disk, target: Disk, snapshot: Snapshot, on_copied: Callable[[int], None]) -> None:
+    async def transfer(
+        self, source: Disk, target: Disk, snapshot: Snapshot, on_copied: Callable[[int], None], base_volume_id: str = ""
+    ) -> None:
         """Copy a snapshot to another node, incrementally if both nodes have an earlier snapshot of the volume.
+
+        The earlier snapshot may also be from `base_volume_id`, a previous directory of the volume.
 
         The transfer continues if this call is canceled, and a repeated call waits for it. It fails if the source's
         snapshot is deleted, or if the target starts to receive another snapshot of the volume.

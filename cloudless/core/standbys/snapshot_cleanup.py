@@ -12,6 +12,7 @@ from typing import Protocol
 
 from cloudless.core import keys
 from cloudless.core.model import RetiredStandby, VolumeRecord, VolumeStandby
+from cloudless.core.standbys.base_snapshots import list_base_volume_ids
 from cloudless.core.standbys.fallbacks import is_fallback, is_primary_down
 from cloudless.core.standbys.groups import VolumeGroup, find_directory, is_moving
 from cloudless.core.standbys.snapshot_ids import is_cycle_snapshot
@@ -42,6 +43,7 @@ def select_obsolete(
         for former in standby.retired
         if must_keep(view, standby, former) or (former.node_id == node_id and is_fallback(view, standby, former))
     }
+    pending_ids |= list_base_volume_ids(view, node_id)
     protected_names = {(record.namespace, record.name) for record in records.values() if record.protection}
     is_complete = is_view_complete(view)
 
@@ -87,7 +89,7 @@ def index_by_volume(snapshots: Iterable[ListedSnapshot]) -> Mapping[str, Sequenc
 
 def must_keep(view: View, standby: VolumeStandby, former: RetiredStandby) -> bool:
     """Return whether a retired standby must become a copy of its volume instead of being deleted."""
-    if is_fallback(view, standby, former) and is_primary_down(view, standby):
+    if is_fallback(view, standby, former) and is_primary_down(view, standby) and not _has_original(view, former):
         return True
     return former.keep and is_only_data(view, former.source_id)
 
@@ -96,6 +98,12 @@ def is_view_complete(view: View) -> bool:
     """Return whether a directory without a record is certain to be unused."""
     is_unreadable = any(key.startswith((keys.VOLUMES, keys.VOLUME_STANDBYS)) for key in view.quarantined)
     return not is_unreadable and not list_stale_nodes(view)
+
+
+def _has_original(view: View, former: RetiredStandby) -> bool:
+    """Return whether a node keeps the directory itself as a copy, as the old primary does after a failover."""
+    directory = find_directory(view, former.node_id, former.source_id)
+    return directory is not None and directory.id not in view.nodes[former.node_id].spec.deleted_volumes
 
 
 def _is_superseded(view: View, record: VolumeRecord, snapshot: ListedSnapshot) -> bool:

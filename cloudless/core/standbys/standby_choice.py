@@ -18,16 +18,16 @@ from cloudless.core.volumes.names import NODE_VOLUMES_MAX
 from cloudless.errors import Conflict
 
 
-def choose_standby(view: View, group: VolumeGroup, avoid: Collection[str] = ()) -> NodeInfo:
+def choose_standby(view: View, group: VolumeGroup, avoid: Collection[str] = (), preferred_id: str = "") -> NodeInfo:
     """Return the best node for a new standby. Raises Conflict with the reason why each node is unsuitable.
 
-    Nodes in another zone come first, and then nodes with few standbys. Nodes that are in `avoid` or have a full pool
-    are the last resort.
+    Nodes in another zone come first, then the preferred node, and then nodes with few standbys. Nodes that are in
+    `avoid` or have a full pool are the last resort.
     """
     capacity = FreeCapacity(view)
     requests = build_dependent_requests(view, capacity, group.namespace, group.names)
     reasons = []
-    for info in _rank_nodes(view, group, avoid):
+    for info in _rank_nodes(view, group, avoid, preferred_id):
         reason = (
             check_pool(view, info.id, info.agent_id)
             or _check_filters(capacity, info.id, requests)
@@ -80,16 +80,18 @@ def check_workloads(view: View, group: VolumeGroup, node_id: str, *, needs_room:
     return reason or (_check_room(capacity, node_id, requests, group) if needs_room else "")
 
 
-def _rank_nodes(view: View, group: VolumeGroup, avoid: Collection[str]) -> list[NodeInfo]:
+def _rank_nodes(view: View, group: VolumeGroup, avoid: Collection[str], preferred_id: str) -> list[NodeInfo]:
     infos = {node_id: node.info for node_id, node in view.nodes.items() if node.info is not None}
     primary = infos.pop(group.node_id, None)
     zone = (primary.region, primary.zone) if primary is not None else None
     records = (entry.record for entry in view.entries_of(VolumeStandby).values())
     counts = Counter(record.node_id for record in records if record.source_id not in group.ids)
     avoid = {*avoid, *(info.id for info in infos.values() if any(c.kind == POOL_FULL for c in info.conditions))}
-    return sorted(
-        infos.values(), key=lambda info: (info.id in avoid, (info.region, info.zone) == zone, counts[info.id], info.id)
-    )
+
+    def rank(info: NodeInfo) -> tuple[bool, bool, bool, int, str]:
+        return info.id in avoid, (info.region, info.zone) == zone, info.id != preferred_id, counts[info.id], info.id
+
+    return sorted(infos.values(), key=rank)
 
 
 def _check_filters(capacity: FreeCapacity, node_id: str, requests: Sequence[PlacementRequest]) -> str:

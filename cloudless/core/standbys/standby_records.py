@@ -34,7 +34,7 @@ def build_current_standby(view: View, record: VolumeRecord) -> VolumeStandby:
     return replace(retire(standby, keep=is_only_data(view, standby.source_id)), source_id=record.id)
 
 
-def retire(standby: VolumeStandby, *, keep: bool = False) -> VolumeStandby:
+def retire(standby: VolumeStandby, *, keep: bool = False, base_for: str = "") -> VolumeStandby:
     """Return the record with its standby moved to the list of retired standbys."""
     former = RetiredStandby(
         source_id=standby.source_id,
@@ -42,6 +42,7 @@ def retire(standby: VolumeStandby, *, keep: bool = False) -> VolumeStandby:
         agent_id=standby.agent_id,
         snapshot_id=standby.snapshot_id,
         keep=keep,
+        base_for=base_for,
     )
     retired = (*standby.retired, former) if former.node_id and former not in standby.retired else standby.retired
     cleared = replace(standby, source_id="", node_id="", agent_id="", snapshot_id="", captured_at_ms=0, age_ms=0)

@@ -18,8 +18,9 @@ from cloudless.core.model import (
 )
 from cloudless.core.orchestration.restores.steps import write_records
 from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.standbys.fallbacks import retire_for_switch
 from cloudless.core.standbys.groups import VolumeGroup, list_group_tasks
-from cloudless.core.standbys.standby_records import build_current_standby, retire, write_standbys
+from cloudless.core.standbys.standby_records import write_standbys
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.deletions import schedule_deletion
 from cloudless.core.volumes.standby_state import find_switch, mark_switch_failed
@@ -91,7 +92,7 @@ def complete_switch(view: View, group: VolumeGroup, now_ms: int) -> Change:
     node = view.nodes[switch.node_id]
     changes = [
         write_group(group, records, f"{_describe(group, switch)} is complete on node {node.id}"),
-        write_standbys(view, [retire(build_current_standby(view, record)) for record in group.records], ""),
+        write_standbys(view, [retire_for_switch(view, record, get_switch(record)) for record in group.records], ""),
         Change(preconditions=(Precondition(keys.node_info(node.id), node.info_revision),)),
     ]
     if switch.kind is SwitchKind.FAILOVER:

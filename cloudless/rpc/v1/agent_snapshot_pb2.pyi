@@ -236,14 +236,17 @@ class OfferSnapshotRequest(_message.Message):
     SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
     EXISTING_IDS_FIELD_NUMBER: _builtins.int
     TARGET_NODE_ID_FIELD_NUMBER: _builtins.int
+    BASE_VOLUME_ID_FIELD_NUMBER: _builtins.int
     agent_id: _builtins.str
     volume_id: _builtins.str
     snapshot_id: _builtins.str
     target_node_id: _builtins.str
     """The node that may call `SendSnapshot` while the token is valid."""
+    base_volume_id: _builtins.str
+    """A previous directory of the volume, whose snapshots can also be the parent. Since 0.12."""
     @_builtins.property
     def existing_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The snapshots of the volume that the receiver already has."""
+        """The snapshots of `volume_id` and `base_volume_id` that the receiver already has."""
 
     def __init__(
         self,
@@ -253,10 +256,11 @@ class OfferSnapshotRequest(_message.Message):
         snapshot_id: _builtins.str = ...,
         existing_ids: _abc.Iterable[_builtins.str] | None = ...,
         target_node_id: _builtins.str = ...,
+        base_volume_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "existing_ids", b"existing_ids", "snapshot_id", b"snapshot_id", "target_node_id", b"target_node_id", "volume_id", b"volume_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "base_volume_id", b"base_volume_id", "existing_ids", b"existing_ids", "snapshot_id", b"snapshot_id", "target_node_id", b"target_node_id", "volume_id", b"volume_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -268,18 +272,22 @@ class SnapshotOffer(_message.Message):
 
     TOKEN_FIELD_NUMBER: _builtins.int
     PARENT_ID_FIELD_NUMBER: _builtins.int
+    PARENT_VOLUME_ID_FIELD_NUMBER: _builtins.int
     token: _builtins.str
     parent_id: _builtins.str
     """The snapshot that an incremental stream is based on. Empty for a full copy."""
+    parent_volume_id: _builtins.str
+    """The directory that the parent was taken from. If empty, it is the snapshot's own directory. Since 0.12."""
     def __init__(
         self,
         *,
         token: _builtins.str = ...,
         parent_id: _builtins.str = ...,
+        parent_volume_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["parent_id", b"parent_id", "token", b"token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["parent_id", b"parent_id", "parent_volume_id", b"parent_volume_id", "token", b"token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

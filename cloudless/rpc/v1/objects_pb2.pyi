@@ -2165,12 +2165,15 @@ class RetiredStandby(_message.Message):
     AGENT_ID_FIELD_NUMBER: _builtins.int
     SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
     KEEP_FIELD_NUMBER: _builtins.int
+    BASE_FOR_FIELD_NUMBER: _builtins.int
     source_id: _builtins.str
     node_id: _builtins.str
     agent_id: _builtins.str
     snapshot_id: _builtins.str
     keep: _builtins.bool
     """Whether the snapshot may be the only remaining data of the directory."""
+    base_for: _builtins.str
+    """The directory whose standby can start from these snapshots. Since 0.12."""
     def __init__(
         self,
         *,
@@ -2179,10 +2182,11 @@ class RetiredStandby(_message.Message):
         agent_id: _builtins.str = ...,
         snapshot_id: _builtins.str = ...,
         keep: _builtins.bool = ...,
+        base_for: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "keep", b"keep", "node_id", b"node_id", "snapshot_id", b"snapshot_id", "source_id", b"source_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "base_for", b"base_for", "keep", b"keep", "node_id", b"node_id", "snapshot_id", b"snapshot_id", "source_id", b"source_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

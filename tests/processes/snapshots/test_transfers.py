@@ -1,6 +1,7 @@
 """Capture and transfer snapshots between real Btrfs pools, over gRPC with mutual TLS."""
 
 import asyncio
+import hashlib
 import os
 import shutil
 import subprocess
@@ -13,7 +14,7 @@ from cloudless import errors
 from cloudless.adapters.btrfs import streams, subvolumes
 from cloudless.adapters.pki import bulk_socket
 from cloudless.agent.pool import pool_space
-from cloudless.agent.snapshots.receiver import download_chunks
+from cloudless.agent.snapshots.receiver import download_chunks, receive_snapshot
 from cloudless.agent.snapshots.space_guard import SpaceGuard
 from cloudless.coordinator.api.storage.standby_storage import AgentStandbyStorage
 from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
@@ -175,6 +176,86 @@ async def test_an_unusable_parent_causes_a_full_copy(pair, route):
     await pair.storage.capture(pair.source.disk, [Snapshot(volume_id="v1", id="s1")])
     assert await pair.replicate("s2") > len(TABLE)
     assert pair.read_standby("s2") == TABLE
+
+
+def read_tree(root):
+    return {
+        path.relative_to(root): (path.stat().st_mode, path.is_file() and hashlib.sha256(path.read_bytes()).digest())
+        for path in root.rglob("*")
+    }
+
+
+def change_files(volume, name):
+    """Overwrite, reflink, create and rename files."""
+    with (volume / "table").open("r+b") as table, (volume / f"{name}-reflink").open("wb") as reflink:
+        os.copy_file_range(table.fileno(), reflink.fileno(), len(TABLE))
+        os.pwrite(table.fileno(), os.urandom(8192), 40_960)
+    (volume / name).mkdir()
+    (volume / f"{name}-reflink").rename(volume / name / "reflink")
+
+
+async def clone_volume(pair, node, volume_id, snapshot_id, new_id):
+    directory = HeldVolume(id=new_id, namespace="default", name="db.v1.0")
+    await pair.storage.clone(node.disk, volume_id, snapshot_id, directory)
+    change_files(node.data_dir / "volumes" / new_id, new_id)
+
+
+async def rebuild_standby(pair, source, target, snapshot, base_volume_id):
+    """Run one cycle, compare the standby with the volume, and return the size of the stream."""
+    sizes = []
+    await pair.storage.capture(source.disk, [snapshot])
+    await pair.storage.transfer(source.disk, target.disk, snapshot, sizes.append, base_volume_id)
+    standby = target.store.get_path(f"{snapshot.volume_id}@{snapshot.id}") / "volume"
+    assert read_tree(standby) == read_tree((source.data_dir / "volumes" / snapshot.volume_id).resolve()) != {}
+    return sizes[-1]
+
+
+async def test_repeated_failovers_send_increments_and_leave_the_old_primary_unchanged(pair):
+    await pair.replicate("s1")
+    change_files(pair.volume, "lost")
+    displaced, old, new = read_tree(pair.volume), pair.source, pair.target
+    for number in (1, 2, 3):
+        volume_id, snapshot = f"v{number}", Snapshot(volume_id=f"v{number + 1}", id=f"s{number + 1}")
+        await clone_volume(pair, new, volume_id, f"s{number}", snapshot.volume_id)
+        assert await rebuild_standby(pair, new, old, snapshot, volume_id) < len(TABLE) / 100
+        for node in (old, new):
+            await pair.storage.delete_snapshots(node.disk, {volume_id: [f"s{number}"]})
+        old, new = new, old
+    assert read_tree(pair.volume) == displaced
+    assert list_entries(old) == list_entries(new) == ["v4@s4"]
+
+
+async def test_an_increment_after_a_revert_undoes_the_later_writes(pair):
+    os.truncate(pair.volume / "table", len(TABLE) + 32_768)
+    (pair.volume / "dropped").write_bytes(b"rows")
+    await pair.storage.capture(pair.source.disk, [Snapshot(volume_id="v1", id="s1", undo=True)])
+    change_files(pair.volume, "migrated")
+    (pair.volume / "dropped").unlink()
+    with (pair.volume / "table").open("r+b") as table:
+        for offset in (0, len(TABLE) + 8192, len(TABLE) + 32_768):  # existing data, a hole and the end
+            os.pwrite(table.fileno(), b"migrated", offset)
+    await pair.replicate("s2")
+    await clone_volume(pair, pair.source, "v1", "s1", "v2")
+    snapshot = Snapshot(volume_id="v2", id="s3")
+    assert await rebuild_standby(pair, pair.source, pair.target, snapshot, "v1") < len(TABLE) / 10
+
+
+@pytest.mark.parametrize("fault", ["missing", "different", "older receiver"])
+async def test_an_unusable_base_causes_a_full_copy(pair, monkeypatch, fault):
+    async def receive_without_new_field(store, snapshot, offer, *arguments):
+        offer.ClearField("parent_volume_id")
+        await receive_snapshot(store, snapshot, offer, *arguments)
+
+    await pair.replicate("s1")
+    await clone_volume(pair, pair.target, "v1", "s1", "v2")
+    if fault == "older receiver":
+        monkeypatch.setattr("cloudless.agent.api.snapshots.receive_snapshot", receive_without_new_field)
+    else:
+        await pair.storage.delete_snapshots(pair.source.disk, {"v1": ["s1"]})
+    if fault == "different":
+        (pair.volume / "table").write_bytes(TABLE[::-1])
+        await pair.storage.capture(pair.source.disk, [Snapshot(volume_id="v1", id="s1")])
+    assert await rebuild_standby(pair, pair.target, pair.source, Snapshot(volume_id="v2", id="s2"), "v1") > len(TABLE)
 
 
 async def test_a_damaged_stream_leaves_the_last_copy_intact(pair, route, monkeypatch):

@@ -23,7 +23,7 @@ from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
 from cloudless.core.model import HeldVolume
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state import View
-from cloudless.errors import AgentUnreachable, CloudlessError
+from cloudless.errors import AgentUnreachable, CloudlessError, NotFound
 from cloudless.rpc import codec
 from cloudless.rpc.call_cancellation import BidirectionalCall, CallEnded
 from cloudless.rpc.v1 import agent_snapshot_pb2 as pb
@@ -79,14 +79,20 @@ class AgentStandbyStorage:
         async with self._connect(disk, OPERATION_TIMEOUT_S) as agent:
             await _wait_until_done(disk, agent.DeletePoolSnapshots(request))
 
-    async def transfer(self, source: Disk, target: Disk, snapshot: Snapshot, on_copied: OnCopied) -> None:
+    async def transfer(
+        self, source: Disk, target: Disk, snapshot: Snapshot, on_copied: OnCopied, base_volume_id: str = ""
+    ) -> None:
         """Copy a snapshot. `on_copied` receives the number of bytes that the current attempt has copied so far."""
-        existing = await self.list_snapshots(target)
-        existing_ids = [other.id for other in existing if other.volume_id == snapshot.volume_id]
+        volume_ids = (snapshot.volume_id, base_volume_id)
+        existing = [other for other in await self.list_snapshots(target) if other.volume_id in volume_ids]
+        if any((other.volume_id, other.id) == (snapshot.volume_id, snapshot.id) for other in existing):
+            return
         try:
-            await self._copy(source, target, snapshot, existing_ids, on_copied)
+            await self._copy(source, target, snapshot, existing, on_copied)
         except CloudlessError as error:
-            if not ReasonCode.INCREMENT_FAILED.matches(error.message, error.reason_code):
+            # An older agent looks for the parent only among the snapshots of the same directory.
+            is_base_missing = base_volume_id and existing and isinstance(error, NotFound)
+            if not is_base_missing and not ReasonCode.INCREMENT_FAILED.matches(error.message, error.reason_code):
                 raise
             logger.warning(
                 "sending volume {} to node {node} in full: {}", snapshot.volume_id, error, node=target.node_id
@@ -94,20 +100,18 @@ class AgentStandbyStorage:
             await self._copy(source, target, snapshot, (), on_copied)
 
     async def _copy(
-        self, source: Disk, target: Disk, snapshot: Snapshot, existing_ids: Sequence[str], on_copied: OnCopied
+        self, source: Disk, target: Disk, snapshot: Snapshot, existing: Sequence[Snapshot], on_copied: OnCopied
     ) -> None:
         async def attempt(source_address: str) -> None:
             start = pb.ReceiveSnapshotRequest.Start(
                 agent_id=target.agent_id,
                 snapshot=_encode(snapshot),
-                offer=await self._request_offer(source, target, snapshot, existing_ids),
+                offer=await self._request_offer(source, target, snapshot, existing),
                 source_node_id=source.node_id,
                 source_address=source_address,
             )
             await (self._receive if source_address else self._relay)(source, target, start, on_copied)
 
-        if snapshot.id in existing_ids:
-            return
         try:
             await attempt(self._find_direct_address(source, target))
         except AgentUnreachable as error:
@@ -125,13 +129,14 @@ class AgentStandbyStorage:
         return node.info.address
 
     async def _request_offer(
-        self, source: Disk, target: Disk, snapshot: Snapshot, existing_ids: Sequence[str]
+        self, source: Disk, target: Disk, snapshot: Snapshot, existing: Sequence[Snapshot]
     ) -> pb.SnapshotOffer:
         request = pb.OfferSnapshotRequest(
             agent_id=source.agent_id,
             volume_id=snapshot.volume_id,
             snapshot_id=snapshot.id,
-            existing_ids=existing_ids,
+            existing_ids=[other.id for other in existing],
+            base_volume_id=next((other.volume_id for other in existing if other.volume_id != snapshot.volume_id), ""),
             target_node_id=target.node_id,
         )
         async with self._connect(source, QUERY_TIMEOUT_S) as agent:

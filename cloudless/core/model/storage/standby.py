@@ -56,6 +56,8 @@ class RetiredStandby(Evolving):
     agent_id: str
     snapshot_id: str = ""
     keep: bool = False
+    base_for: str = ""
+    """The directory whose standby can start from these snapshots (see `core.standbys.base_snapshots`)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

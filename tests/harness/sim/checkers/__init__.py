@@ -20,7 +20,14 @@ from tests.harness.sim.checkers.revisions import Forward, NeverServedBack, SameD
 from tests.harness.sim.checkers.rollouts import DeadlineKept, PauseKept, RolledBackOnce, SurgeKept
 from tests.harness.sim.checkers.schedules import DueTimesKept, RunsExecutedOnce
 from tests.harness.sim.checkers.secrets import SecretsKept
-from tests.harness.sim.checkers.standbys import CopiesKept, LossBounded, NewestPromoted, OneWriter, SwitchesExact
+from tests.harness.sim.checkers.standbys import (
+    BasesReused,
+    CopiesKept,
+    LossBounded,
+    NewestPromoted,
+    OneWriter,
+    SwitchesExact,
+)
 from tests.harness.sim.checkers.tasks import (
     FloorKept,
     HealthyTasksStay,
@@ -69,7 +76,16 @@ OF_ROLLOUTS: tuple[type[Checker], ...] = (SurgeKept, PauseKept, RolledBackOnce, 
 def checkers_for(options: Options) -> tuple[type[Checker], ...]:
     """Return what watches a run under these options."""
     if options.standbys:
-        return (OneWriter, NewestPromoted, LossBounded, SwitchesExact, CopiesKept, StartedOnce, JournalFirst)
+        return (
+            OneWriter,
+            NewestPromoted,
+            LossBounded,
+            SwitchesExact,
+            CopiesKept,
+            BasesReused,
+            StartedOnce,
+            JournalFirst,
+        )
     if options.schedules:
         of_replicas = (SlotsFilledOnce, HealthyTasksStay, FloorKept, MovesKept, OneEffect, AcknowledgedSurvive)
         return (DueTimesKept, RunsExecutedOnce, *(checker for checker in ALL if checker not in of_replicas))

@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from cloudless.core.model import VolumeRecord, VolumeStandby
+from cloudless.core.standbys.snapshot_ids import is_cycle_snapshot
 from tests.harness.sim.checkers.checker import Checker
 from tests.harness.sim.events import Looked, Stored
 from tests.harness.sim.standbys.data import Capture, measure_loss_s
-from tests.harness.sim.standbys.events import Mounted, Switched
+from tests.harness.sim.standbys.events import Mounted, SendStarted, Switched
 
 BLACKOUT_WAIT_S = 295.0
 """Five minutes on a fast clock."""
@@ -94,6 +95,41 @@ class SwitchesExact(Checker):
             raise self.refuse(f"the {switched.describe()} of {name} does not use snapshot {switch.snapshot_id}")
         elif self._instants_s.setdefault(switch.order, origin.at_s) != origin.at_s:
             raise self.refuse(f"the {switched.describe()} takes {name} to another instant than the rest of its group")
+
+
+class BasesReused(Checker):
+    """The first standby after a switch is not copied in full to a node that still has the common snapshot."""
+
+    def __init__(self, world: Any) -> None:
+        super().__init__(world)
+        self._standbys: dict[str, VolumeStandby] = {}
+        self._bases: dict[str, tuple[str, Capture, Switched]] = {}
+
+    def on_Stored(self, stored: Stored) -> None:
+        for standby in (transition.after for transition in stored.transitions):
+            if isinstance(standby, VolumeStandby) and standby.snapshot_id:
+                self._standbys[standby.source_id] = standby
+                self._bases.pop(standby.source_id, None)
+
+    def on_Switched(self, switched: Switched) -> None:
+        before, after = switched.before, switched.after
+        self._bases.pop(before.id, None)
+        node_id, base = before.node_id, switched.new.origin
+        if node_id == after.node_id and (standby := self._standbys.get(before.id)):
+            node_id, base = standby.node_id, self.world.pools[node_id].captures.get((before.id, standby.snapshot_id))
+        if base is not None and after.protection:
+            self._bases[after.id] = (node_id, base, switched)
+
+    def on_SendStarted(self, send: SendStarted) -> None:
+        if send.snapshot.volume_id not in self._bases or not is_cycle_snapshot(send.snapshot.id):
+            return
+        node_id, base, switched = self._bases[send.snapshot.volume_id]
+        if send.parent is not None:
+            if send.parent.snapshot.volume_id not in (switched.before.id, switched.after.id):
+                raise self.refuse(f"{send.snapshot} is based on the unrelated {send.parent.snapshot}")
+            self.world.coverage.add(f"increment after {switched.describe()}")
+        elif send.target_id == node_id and base in send.existing.values():
+            raise self.refuse(f"{send.snapshot} is sent in full, although {node_id} has {base.snapshot}")
 
 
 class CopiesKept(Checker):

@@ -2,10 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 
+from cloudless.coordinator.standbys.storage_interface import Snapshot
 from cloudless.core.model import SwitchKind, TaskDesired, VolumeRecord, VolumeSwitch
-from tests.harness.sim.standbys.data import Directory
+from tests.harness.sim.standbys.data import Capture, Directory
+
+
+@dataclass(frozen=True, slots=True)
+class SendStarted:
+    """A node starts to send a snapshot to a node that has the `existing` snapshots. A full copy has no `parent`."""
+
+    snapshot: Snapshot
+    target_id: str
+    existing: Mapping[tuple[str, str], Capture]
+    parent: Capture | None
 
 
 @dataclass(frozen=True, slots=True)

@@ -62,6 +62,7 @@ class StandbyScenario:
         await self._complete(self._users.deploy_neighbors())
         await self._sleep_until(self._healed_s + recovery_s + CALM_S)
         await self._wait_for("Convergence", self._find_unrecovered, RECOVERY_MAX_S)
+        await self._wait_for("Convergence", self._find_leftover_base, RECOVERY_MAX_S)
         await self._verify_prediction()
         return recovery_s
 
@@ -103,6 +104,19 @@ class StandbyScenario:
     def _find_unrecovered(self) -> str:
         offline = [node.id for node in self._world.truth.nodes.values() if not node.reachable]
         return f"{offline} are offline" if offline else self._find_unprotected() or find_trouble(self._world)
+
+    def _find_leftover_base(self) -> str:
+        """Find a snapshot of a previous directory on a node that no longer needs it to rebuild a standby."""
+        world = self._world
+        current_ids = {volume.id for volume in world.list_volumes()}
+        for standby in filter(None, map(world.find_standby, world.list_volumes())):
+            if any(former.base_for for former in standby.retired):
+                return f"a base is still recorded: {standby}"
+        for volume in world.list_volumes():
+            for snapshot in (capture.snapshot for capture in world.pools[volume.node_id].captures.values()):
+                if snapshot.volume_id not in current_ids and not snapshot.undo:
+                    return f"node {volume.node_id} still has {snapshot}"
+        return ""
 
     def _find_unrecorded(self) -> str:
         """Find a snapshot whose record could be committed after the power cut, which would outdate the prediction."""

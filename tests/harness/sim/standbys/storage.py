@@ -21,6 +21,7 @@ from cloudless.core.model import HeldVolume
 from cloudless.errors import AgentUnreachable, CloudlessError, Conflict, NoSpace, NotFound, TemporaryError, Unavailable
 from tests.harness.sim.connections.streams import call_unary
 from tests.harness.sim.standbys.data import Capture, Directory, Pool
+from tests.harness.sim.standbys.events import SendStarted
 from tests.harness.sim.surroundings import Surroundings
 from tests.harness.sim.trace import Trace
 from tests.harness.sim.volumes import SIZE_BYTES
@@ -66,14 +67,16 @@ class SimStandbyStorage:
 
         await self._call(disk, capture, f"captures {[(item.volume_id, item.id) for item in snapshots]}, final={final}")
 
-    async def transfer(self, source: Disk, target: Disk, snapshot: Snapshot, on_copied: Callable[[int], None]) -> None:
+    async def transfer(
+        self, source: Disk, target: Disk, snapshot: Snapshot, on_copied: Callable[[int], None], base_volume_id: str = ""
+    ) -> None:
         async def attach(agent: Any) -> asyncio.Task[Any]:
             if (running := agent.transfers.get(snapshot.volume_id)) and not running[1].done():
                 if running[0] == snapshot.id:
                     self._coverage.add("adopted transfer")
                     return running[1]
                 running[1].cancel()
-            started = asyncio.create_task(self._download(agent, source, snapshot))
+            started = asyncio.create_task(self._download(agent, source, snapshot, base_volume_id))
             agent.transfers[snapshot.volume_id] = (snapshot.id, started)
             return started
 
@@ -91,18 +94,21 @@ class SimStandbyStorage:
             on_copied(0)
         on_copied(SIZE_BYTES)
 
-    async def _download(self, target: Any, source: Disk, snapshot: Snapshot) -> CloudlessError | None:
+    async def _download(
+        self, target: Any, source: Disk, snapshot: Snapshot, base_volume_id: str
+    ) -> CloudlessError | None:
         """Return the error instead of raising it, because no leader may be left to collect it."""
         key = (snapshot.volume_id, snapshot.id)
 
         async def send(agent: Any) -> Capture:
-            has_parent = any(other[0] == snapshot.volume_id and other in agent.pool.captures for other in existing)
+            parent = _find_parent(agent.pool, existing, (snapshot.volume_id, base_volume_id))
+            self._world.tell(SendStarted(snapshot, target.id, existing, parent))
             await asyncio.sleep(agent.pool.send_delay_s)
             capture = _get_capture(agent.pool, *key)
-            await asyncio.sleep(self._random.uniform(0, INCREMENT_MAX_S if has_parent else FULL_COPY_MAX_S))
+            await asyncio.sleep(self._random.uniform(0, INCREMENT_MAX_S if parent else FULL_COPY_MAX_S))
             return capture
 
-        if key in (existing := list(target.pool.captures)):
+        if key in (existing := dict(target.pool.captures)):
             return None
         try:
             sent = await self._call(source, send, caller_id=target.id)
@@ -170,6 +176,13 @@ class SimStandbyStorage:
             )
         except TimeoutError as error:
             raise AgentUnreachable(f"node {disk.node_id} does not respond") from error
+
+
+def _find_parent(pool: Pool, existing: Mapping[tuple[str, str], Capture], volume_ids: Sequence[str]) -> Capture | None:
+    """Return the newest common snapshot. Like Btrfs, reject a different snapshot that has the same name."""
+    common = [key for key in existing if key[0] in volume_ids and key in pool.captures]
+    newest = max(common, key=lambda key: key[1], default=None)
+    return existing[newest] if newest and existing[newest] is pool.captures[newest] else None
 
 
 def _get_capture(pool: Pool, volume_id: str, snapshot_id: str) -> Capture:

@@ -11,7 +11,7 @@ from cloudless.coordinator.controllers.workload_scheduler import WorkloadSchedul
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, FailoverMode, HeldVolume, TaskState, VolumeProtection
-from cloudless.core.model.node_condition import SHUTTING_DOWN, NodeCondition
+from cloudless.core.model.node_condition import POOL_FULL, SHUTTING_DOWN, NodeCondition
 from cloudless.core.standbys.groups import find_complete_standby, find_volume_group, list_volume_records
 from cloudless.core.standbys.standby_status import list_standby_statuses
 from cloudless.core.volumes.standby_state import find_standby
@@ -42,6 +42,8 @@ class Pools:
         self.offline, self.failing = set(), set()
         self.delay_s = 0.2
         self.transfer_ends_s = {}
+        self.full_copy_s = 0
+        self.full_copy_targets = []
 
     def _check(self, disk, *subjects):
         if disk.node_id in self.offline:
@@ -61,7 +63,11 @@ class Pools:
         self.captures_s.append(CLOCK.monotonic_s())
         self.snapshots[disk.node_id].update({(snapshot.volume_id, snapshot.id): snapshot for snapshot in snapshots})
 
-    async def transfer(self, source, target, snapshot, on_copied):
+    async def transfer(self, source, target, snapshot, on_copied, base_volume_id=""):
+        common = self.snapshots[source.node_id].keys() & self.snapshots[target.node_id].keys()
+        if not any(volume_id in (snapshot.volume_id, base_volume_id) for volume_id, _ in common):
+            self.full_copy_targets.append(target.node_id)
+            await CLOCK.sleep(self.full_copy_s)
         transfer, now_s = (target.node_id, snapshot.volume_id, snapshot.id), CLOCK.monotonic_s()
         await CLOCK.sleep(max(0, self.transfer_ends_s.setdefault(transfer, now_s + self.delay_s) - now_s))
         self._check(source)
@@ -91,12 +97,12 @@ class Pools:
 
 
 class ProtectedCluster(Serving):
-    def __init__(self, cluster):
+    def __init__(self, cluster, build_pools=Pools):
         super().__init__(cluster)
         self.view = cluster.replica.machine
-        self.pools = Pools(self.view)
+        self.pools = build_pools(self.view)
         self.leader = None
-        self.shutting_down = set()
+        self.shutting_down, self.full_pools = set(), set()
         self._terms, self._sequences = count(1), count(1)
 
     @property
@@ -185,15 +191,17 @@ class ProtectedCluster(Serving):
         info = replace(info, agent_id=f"disk-{node_id}", zone=ZONES[node_id], volumes=volumes)
         if node_id in self.shutting_down:
             info = replace(info, conditions=(NodeCondition(kind=SHUTTING_DOWN, message="rebooting"),))
+        if node_id in self.full_pools:
+            info = replace(info, conditions=(NodeCondition(kind=POOL_FULL, message="full"),))
         if info != node.info:
             await self.cluster.put(keys.node_info(node_id), info)
 
 
 @asynccontextmanager
-async def protected_cluster(protection=AUTO, volumes=(DATA,), **spec):
+async def protected_cluster(protection=AUTO, volumes=(DATA,), build_pools=Pools, **spec):
     """Yield a cluster whose task runs on n1. With a protection, the standby on n3 is complete."""
     async with leading() as store:
-        cluster = ProtectedCluster(store)
+        cluster = ProtectedCluster(store, build_pools)
         await store.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.12"))
         for node_id in ZONES:
             await store.set_reachable(node_id, node_id == "n1")

@@ -116,10 +116,10 @@ async def test_a_former_standby_makes_room_for_the_new_standby():
     async with protected_cluster() as cluster:
         transfer = cluster.pools.transfer
 
-        async def transfer_if_empty(source, target, snapshot, on_copied):
+        async def transfer_if_empty(source, target, snapshot, *arguments):
             if any(volume_id != snapshot.volume_id for volume_id, _ in cluster.pools.snapshots[target.node_id]):
                 raise InsufficientDiskSpace("the volume pool is full")
-            await transfer(source, target, snapshot, on_copied)
+            await transfer(source, target, snapshot, *arguments)
 
         cluster.pools.transfer = transfer_if_empty
         await revert(cluster)

@@ -42,7 +42,7 @@ async def test_a_shutdown_moves_the_volumes_without_a_failover(leader_changes):
         await cluster.wait_for_task("n3", within_s=1)
         assert [cluster.pools.origins[id] for id in cluster.group.ids] == [final_id] * 2
         assert not cluster.volume.failovers
-        await cluster.wait_for_standby("n2")
+        await cluster.wait_for_standby("n2", within_s=135)
 
 
 @virtually
