@@ -1,6 +1,7 @@
 """The cost of protecting a PostgreSQL volume: the first copy, an incremental cycle, and the write throughput.
 
-Two processes run the agent's snapshot service with mutual TLS, and the benchmark calls them as the leader does.
+Two processes run the agent's snapshot service with mutual TLS, and the benchmark calls them as the leader does. The
+cost of a reboot is measured by `tests.bench.standby_reboots`.
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot, Sta
 from tests.bench.bench import Bench, Lacking
 from tests.bench.figures import Figure, at_most, ratio
 from tests.bench.postgres import Postgres, find_programs
+from tests.bench.standby_reboots import measure_reboots
 from tests.snapshot_node import SnapshotLeader, SnapshotNode
 
 PGBENCH_SCALE = 40
@@ -36,6 +38,7 @@ INTERVAL_S = 10
 STEADY_TPS = 50
 STEADY_INTERVALS, PEAK_INTERVALS = 3, 2
 RATIO_MAX = 1.5
+REBOOT_RATIO_MAX, REBOOT_RATIO_GOAL = 0.05, 0.01
 SOURCE, TARGET = Disk("a", "a"), Disk("b", "b")
 VOLUME_ID = "v1"
 MEASUREMENTS = {
@@ -47,8 +50,27 @@ MEASUREMENTS = {
     "peak_cycle": ("time for an incremental cycle at peak load", "s"),
     "peak_cycle_size": ("size of an increment at peak load", "MB"),
     "unprotected": ("pgbench transactions on an unprotected volume", "1/s"),
+    "pooled": ("pgbench transactions in the pool, without snapshots", "1/s"),
+    "captured": ("pgbench transactions in the pool, with snapshots but no standby", "1/s"),
     "protected": ("pgbench transactions on a protected volume", "1/s"),
+    "reboot_volume_size": ("size of the volume whose host reboots", "MB"),
+    "reboot_written": ("data written during a reboot", "MB"),
+    "reboot_sent": ("data sent until the volume has a standby again after a reboot", "MB"),
 }
+_RATIOS = (
+    ("full_to_plain", "first copy relative to plain Btrfs", "full", "plain", at_most(RATIO_MAX)),
+    ("throughput", "pgbench, protected relative to unprotected", "protected", "unprotected", None),
+    ("pool_throughput", "pgbench, in the pool relative to unprotected", "pooled", "unprotected", None),
+    ("snapshot_throughput", "pgbench, with snapshots relative to the pool alone", "captured", "pooled", None),
+    ("standby_throughput", "pgbench, with a standby relative to snapshots alone", "protected", "captured", None),
+    (
+        "reboot_to_size",
+        "data sent after a reboot relative to the volume's size",
+        "reboot_sent",
+        "reboot_volume_size",
+        at_most(REBOOT_RATIO_MAX, REBOOT_RATIO_GOAL),
+    ),
+)
 _FREE_BYTES_MIN = 20 * 10**9
 
 
@@ -58,19 +80,27 @@ async def measure(bench: Bench) -> list[Figure]:
         root, leader = Path(directory), SnapshotLeader()
         if check_pool_support(root) or shutil.disk_usage(root).free < _FREE_BYTES_MIN:
             raise Lacking("needs root, Btrfs, and 20 GB of free space in the temporary directory")
-        async with _run_node(leader, root / SOURCE.node_id), _run_node(leader, root / TARGET.node_id):
-            run = _Run(bench, root, leader.storage)
-            await run.measure()
+        run = _Run(bench, root, leader.storage)
+        if bench.wants("pgbench"):
+            async with _run_node(leader, root / SOURCE.node_id), _run_node(leader, root / TARGET.node_id):
+                await run.measure()
+        if bench.wants("reboot"):
+            await measure_reboots(bench, root, run.record)
     return build_figures(run.values)
 
 
 def build_figures(values: Mapping[str, Sequence[float]]) -> list[Figure]:
     return [
-        *(Figure(name, text, unit, tuple(values[name])) for name, (text, unit) in MEASUREMENTS.items()),
-        ratio(
-            "full_to_plain", "first copy relative to plain Btrfs", values["full"], values["plain"], at_most(RATIO_MAX)
+        *(
+            Figure(name, text, unit, tuple(values[name]))
+            for name, (text, unit) in MEASUREMENTS.items()
+            if name in values
         ),
-        ratio("throughput", "pgbench, protected relative to unprotected", values["protected"], values["unprotected"]),
+        *(
+            ratio(name, text, values[over], values[under], bar)
+            for name, text, over, under, bar in _RATIOS
+            if over in values
+        ),
     ]
 
 
@@ -94,8 +124,22 @@ class _Run:
             await self._measure_cycles(protected, "cycle", STEADY_INTERVALS, f"--rate={STEADY_TPS}")
             async with Postgres(self._root / "unprotected").serve(scale) as unprotected:
                 for _ in range(min(2, self._bench.rounds)):
-                    self._record("unprotected", await unprotected.measure_tps(PEAK_INTERVALS * self._interval_s))
-                    self._record("protected", await self._measure_cycles(protected, "peak_cycle", PEAK_INTERVALS))
+                    self.record("unprotected", await unprotected.measure_tps(PEAK_INTERVALS * self._interval_s))
+                    self.record("protected", await self._measure_cycles(protected, "peak_cycle", PEAK_INTERVALS))
+                    await self._measure_without_standby(protected)
+
+    async def _measure_without_standby(self, database: Postgres) -> None:
+        """Remove the standby and then the snapshots, to separate their costs from the cost of the pool."""
+        await self._delete_latest(TARGET)
+        self.record("captured", await self._measure_cycles(database, "capture", PEAK_INTERVALS, has_standby=False))
+        await self._delete_latest(SOURCE)
+        self.record("pooled", await database.measure_tps(PEAK_INTERVALS * self._interval_s))
+        await self._run_cycle("warm-up", has_standby=True)
+
+    async def _delete_latest(self, disk: Disk) -> None:
+        await self._storage.delete_snapshots(disk, {VOLUME_ID: [self._latest.id]})
+        pool = self._root / disk.node_id / POOL
+        await _run_script('btrfs filesystem sync "$1"; btrfs subvolume sync "$1"; sync -f "$1"', pool)
 
     def _expose_volume(self) -> Path:
         """Allow the database's user to reach the volume, which a task would get as a bind mount."""
@@ -110,8 +154,8 @@ class _Run:
         snapshot = self._root / SOURCE.node_id / SNAPSHOTS / build_name(VOLUME_ID, self._latest.id) / SUBVOLUME
         pool = self._root / TARGET.node_id / POOL
         for method in ("full", "plain") if round_number % 2 else ("plain", "full"):
-            await self._storage.delete_snapshots(TARGET, {VOLUME_ID: [self._latest.id]})
-            await _prepare_copy(snapshot, pool)
+            await self._delete_latest(TARGET)
+            await asyncio.to_thread(_drop_cache, snapshot)
             if method == "full":
                 with self._time(method):
                     await self._transfer("full_size")
@@ -120,47 +164,46 @@ class _Run:
                     await _run_script('btrfs -q send "$1" | btrfs -q receive "$2"; sync -f "$2"', snapshot, pool)
                 await _run_script('btrfs subvolume delete "$1"', pool / SUBVOLUME)
 
-    async def _measure_cycles(self, database: Postgres, name: str, intervals: int, *options: str) -> float:
+    async def _measure_cycles(
+        self, database: Postgres, name: str, intervals: int, *options: str, has_standby: bool = True
+    ) -> float:
         """Run pgbench with a cycle in the middle of each interval. Return the transactions per second."""
         started_s = time.monotonic()
         async with asyncio.TaskGroup() as tasks:
             load = tasks.create_task(database.measure_tps(intervals * self._interval_s, *options))
             for number in range(intervals):
                 await asyncio.sleep(started_s + (number + 0.5) * self._interval_s - time.monotonic())
-                await self._run_cycle(name if number else "warm-up")  # the first increment covers half an interval
+                # The first increment covers half an interval.
+                await self._run_cycle(name if number else "warm-up", has_standby=has_standby)
         return load.result()
 
-    async def _run_cycle(self, name: str) -> None:
+    async def _run_cycle(self, name: str, *, has_standby: bool) -> None:
         previous, self._latest = self._latest, next(self._snapshots)
         with self._time(name):
             await self._storage.capture(SOURCE, [self._latest])
-            await self._transfer(f"{name}_size")
+            if has_standby:
+                await self._transfer(f"{name}_size")
         for disk in (SOURCE, TARGET):
             await self._storage.delete_snapshots(disk, {VOLUME_ID: [previous.id]})
 
     async def _transfer(self, size_name: str) -> None:
         sizes: list[int] = []
         await self._storage.transfer(SOURCE, TARGET, self._latest, sizes.append)
-        self._record(size_name, sizes[-1] / 10**6)
+        self.record(size_name, sizes[-1] / 10**6)
 
     @contextmanager
     def _time(self, name: str) -> Iterator[None]:
         started_s = time.monotonic()
         yield
-        self._record(name, time.monotonic() - started_s)
+        self.record(name, time.monotonic() - started_s)
 
-    def _record(self, name: str, value: float) -> None:
+    def record(self, name: str, value: float) -> None:
         self.values[name].append(value)
         self._bench.say(f"{name}: {value:.2f}")
 
 
-async def _prepare_copy(snapshot: Path, pool: Path) -> None:
-    """Free the space of the previous copy, and empty the page cache of the snapshot, as it is after a capture."""
-    await _run_script('btrfs filesystem sync "$1"; btrfs subvolume sync "$1"; sync -f "$1"', pool)
-    await asyncio.to_thread(_drop_cache, snapshot)
-
-
 def _drop_cache(snapshot: Path) -> None:
+    """Empty the page cache of a snapshot, as it is after a capture."""
     for path in filter(Path.is_file, snapshot.rglob("*")):
         with path.open("rb") as file:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
