@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from cloudless.core.model import VolumeRecord, VolumeStandby
+from cloudless.core.standbys.base_snapshots import BASE_TTL_MS
 from cloudless.core.standbys.snapshot_ids import is_cycle_snapshot
 from tests.harness.sim.checkers.checker import Checker
 from tests.harness.sim.events import Looked, Stored
@@ -104,8 +105,11 @@ class BasesReused(Checker):
         super().__init__(world)
         self._standbys: dict[str, VolumeStandby] = {}
         self._bases: dict[str, tuple[str, Capture, Switched]] = {}
+        self._may_have_expired = False
 
     def on_Stored(self, stored: Stored) -> None:
+        if any(abs(clock.wall_offset_ms) >= BASE_TTL_MS / 2 for clock in self.world.clocks.values()):
+            self._may_have_expired = True  # A jump of a wall clock can make a base expire early.
         for standby in (transition.after for transition in stored.transitions):
             if isinstance(standby, VolumeStandby) and standby.snapshot_id:
                 self._standbys[standby.source_id] = standby
@@ -128,7 +132,7 @@ class BasesReused(Checker):
             if send.parent.snapshot.volume_id not in (switched.before.id, switched.after.id):
                 raise self.refuse(f"{send.snapshot} is based on the unrelated {send.parent.snapshot}")
             self.world.coverage.add(f"increment after {switched.describe()}")
-        elif send.target_id == node_id and base in send.existing.values():
+        elif send.target_id == node_id and base in send.existing.values() and not self._may_have_expired:
             raise self.refuse(f"{send.snapshot} is sent in full, although {node_id} has {base.snapshot}")
 
 
