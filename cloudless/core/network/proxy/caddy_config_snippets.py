@@ -64,4 +64,5 @@ def redirect(location: str) -> Json:
 
 
 def has_file(folder: str, name: str) -> Json:
-    return {"file": {"root": f"{HOME}/{folder}", "try_files": [f"/{name}"]}}
+    """Match if a file exists. The path is relative, because resolving `HOME` would slow down every request."""
+    return {"file": {"root": folder, "try_files": [f"/{name}"]}}

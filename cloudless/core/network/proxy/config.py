@@ -68,7 +68,8 @@ _LOG = {
     "level": "WARN",
     "exclude": [ACCESS_LOGGER],
     "writer": {"output": "file", "filename": f"{HOME}/{caddy_config_snippets.LOG}", "roll_size_mb": 4, "roll_keep": 1},
-    "encoder": {"format": "filter", "wrap": {"format": "json"}, "fields": {"request>headers": {"filter": "delete"}}},
+    # Caddy would otherwise encode every request twice for this log, even if it writes no line.
+    "encoder": {"format": "filter", "wrap": {"format": "json"}, "fields": {"request": {"filter": "delete"}}},
     "sampling": {"first": 10, "thereafter": 1000},
 }
 
@@ -148,7 +149,7 @@ def _server(
             _CLOSE_ON_SHUTDOWN,
             _CHALLENGE,
             _HEALTH,
-            *build_client_routes(ports, secure=secure),
+            *build_client_routes(ports, secure=secure, trusts_proxies=bool(balancers.trusted_proxies)),
             *([build_console_route(console, may_be_secure=may_be_secure)] if console else []),
             build_escape_route(),
             *build_routes(

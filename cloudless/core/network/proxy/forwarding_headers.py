@@ -44,7 +44,7 @@ def build_server_options(balancers: LoadBalancers) -> Json:
     return options
 
 
-def build_client_routes(ports: ProxyPorts, *, secure: bool) -> list[Json]:
+def build_client_routes(ports: ProxyPorts, *, secure: bool, trusts_proxies: bool) -> list[Json]:
     """Return the Caddy routes that delete untrusted forwarding headers and set the variables for redirects."""
     direct = {
         "handler": "vars",
@@ -52,6 +52,8 @@ def build_client_routes(ports: ProxyPorts, *, secure: bool) -> list[Json]:
         "http_port": "" if ports.http == 80 else f":{ports.http}",
         "https_port": "" if ports.https == 443 else f":{ports.https}",
     }
+    if not trusts_proxies:
+        return [always(direct, _delete_headers([*_OTHER_HEADERS, *_STANDARD_HEADERS]))]
     schemes = (
         when({"header_regexp": {"X-Forwarded-Proto": {"pattern": pattern}}}, {"handler": "vars", "scheme": scheme})
         for scheme, pattern in _SCHEME_PATTERNS.items()
