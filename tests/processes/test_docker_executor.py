@@ -13,6 +13,7 @@ import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, closing, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +22,7 @@ import pytest
 from docker.errors import APIError
 
 from cloudless.adapters.docker import DockerExecutor, Engine, EngineLimits
+from cloudless.adapters.docker.running_container.container_id_files import ContainerIdFiles
 from cloudless.adapters.docker.volume_drivers import find_drivers
 from cloudless.adapters.host.tmpfs_files import find_memory_dir, remove_files
 from cloudless.core.model import (
@@ -587,6 +589,19 @@ async def test_a_container_that_never_started_is_not_adopted_but_its_attempt_con
     assert (await agent.start("exit 0", task_id="t1")).task_id == "t1"
     assert [one.task_id for one in await agent.executor.adopt()] == ["t0", "t1"]
     assert "cloudless-t2-1" not in agent.states()
+
+
+async def test_the_ids_of_new_and_existing_containers_are_recorded(agent, tmp_path):
+    await agent.end()
+    agent.build = partial(DockerExecutor, id_files=ContainerIdFiles(tmp_path))
+    agent.begin()
+    labels = {"cloudless.task": "t1", "cloudless.attempt": "1", "cloudless.agent_id": "agent-1"}
+    with agent.daemon.client() as client:
+        client.create_container(IMAGE, ["true"], name="cloudless-t1-1", labels=labels)
+    for task_id in ("t1", "t2"):
+        await agent.start("exit 0", task_id=task_id)
+    recorded = {path.name: path.read_text() for path in (tmp_path / "container-ids").iterdir()}
+    assert recorded == {row["Labels"]["cloudless.task"]: row["Id"] for row in agent.daemon.containers()}
 
 
 async def test_a_later_attempt_ends_an_earlier_one_and_only_the_newest_are_kept(agent: Agent) -> None:

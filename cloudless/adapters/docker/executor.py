@@ -434,8 +434,9 @@ class DockerExecutor:
             if existing is None:
                 with tracing.child("create container"):
                     await self._create(name, document)
+            else:
+                await self._record_container_id(request.task_id, existing.id)
             await self._inherit_files(request, name, document)
-            await self._record_container_id(request.task_id, name)
             with tracing.child("start container"):
                 await self._start_container(name, document, request.networks)
             started = await self._find_owned(name)
@@ -446,10 +447,10 @@ class DockerExecutor:
             raise TemporaryError(f"the container of task {request.task_id} disappeared right after it was started")
         return await self._resolve_exit_reason(name, started)
 
-    async def _record_container_id(self, task_id: str, name: str) -> None:
+    async def _record_container_id(self, task_id: str, container_id: str) -> None:
         """Record every container for the watchdog, because a task can get a volume fence while it is running."""
-        if self._id_files is not None and (document := await self._inspect(name)):
-            await asyncio.to_thread(self._id_files.write, task_id, document["Id"])
+        if self._id_files is not None:
+            await asyncio.to_thread(self._id_files.write, task_id, container_id)
 
     async def _inherit_files(self, request: StartRequest, name: str, document: dict[str, Any]) -> None:
         """Copy the files that a task wrote in its previous container into its new container. If the copy fails, the
@@ -480,13 +481,18 @@ class DockerExecutor:
 
     async def _create(self, name: str, document: dict[str, Any]) -> None:
         try:
-            await self._engine.call(lambda client: client.create_container_from_config(document, name), about=name)
+            created = await self._engine.call(
+                lambda client: client.create_container_from_config(document, name), about=name
+            )
+            container_id = created["Id"]
         except EngineApiError as refused:
             # An earlier request that got no response has created the container for the same attempt.
-            if refused.status == 409 and await self._find_owned(name) is not None:
-                return
-            snap = (await self._features.describe()).snap
-            raise classify_start_error(refused, 0, _command(document), snap=snap) from refused
+            existing = await self._find_owned(name) if refused.status == 409 else None
+            if existing is None:
+                snap = (await self._features.describe()).snap
+                raise classify_start_error(refused, 0, _command(document), snap=snap) from refused
+            container_id = existing.id
+        await self._record_container_id(document["Labels"][LABEL_TASK], container_id)
 
     async def _start_container(
         self, name: str, document: dict[str, Any], networks: Mapping[str, tuple[str, ...]]
