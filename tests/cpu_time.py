@@ -1,7 +1,7 @@
 """Check how the CPU time of a function grows with the size of its input.
 
 Two sizes are compared in one run, and only the CPU time of the calling thread counts. The result therefore depends
-neither on the speed of the machine nor on its load. Absolute figures come from `scripts/bench inputs`.
+neither on the speed of the machine nor on its load.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""`scripts/bench`: measure cloudless beside raw etcd and empty gRPC calls, in one run, on this machine's loopback.
+"""`scripts/bench`: measure cloudless and its baselines in one run on this machine.
 
 Sections are modules of `tests.bench.sections` with `measure(bench) -> list[Figure]`. The result is JSON; with
 `--write-docs` it becomes docs/results/bench.json and what `tests.bench.docs` makes of that.
@@ -12,7 +12,6 @@ import importlib
 import json
 import signal
 import sys
-import tempfile
 import time
 import traceback
 from dataclasses import replace
@@ -25,9 +24,7 @@ from tests.bench.bench import QUICK, Bench, Lacking
 from tests.bench.docs import RESULT, page_of, report_of
 from tests.bench.figures import SCHEMA
 from tests.bench.headlines import write_readme
-from tests.bench.hotspots import show_hotspots
 from tests.bench.machine import machine_facts, versions
-from tests.bench.plots import draw
 from tests.bench.results import Result, merge, section_name
 from tests.bench.table import table_of
 
@@ -35,46 +32,28 @@ SECTIONS = {
     "deploy": "time to deploy a code change, compared with Docker Compose; needs root and Docker",
     "first_deploy": "time to deploy a new image, compared with `docker save` over SSH; needs root, Docker and sshd",
     "peers": "comparison with Docker Swarm on the same three Docker engines; needs root and Docker",
-    "transport": "maximum throughput of gRPC with asyncio on this machine",
-    "writes": "durable writes, compared with raw etcd puts and empty gRPC calls",
-    "metrics": "overhead that metrics and the HTTP API add to durable writes",
-    "reads": "reads at each consistency level, and lists compared with etcd range requests",
-    "watch": "state replica lag at 5,000 changes per second, and event delivery to 1,000 watchers",
-    "following": "lag of API watchers at 5,000 changes per second",
-    "startup": "startup time of a coordinator with 100,000 tasks, a development cluster and the CLI",
-    "failover": "write pauses after faults, compared with a leader failure in plain etcd",
-    "memory": "memory use of each process when idle and after one minute of writes",
-    "agents": "task placement on 1,000 simulated agents, and leader failover with 5,000 agents",
-    "growth": "resource use and response times with 100 to 10,000 workloads and 3 to 1,000 nodes",
-    "scheduler": "task placements per second on 1,000 to 10,000 nodes",
-    "services": "200 services with 1,000 endpoints, compared with plain nftables and plain Caddy",
+    "starts": "time to start 100 containers, compared with release 0.8.0; needs root, Docker and the git history",
+    "memory": "memory use of an idle coordinator and an idle agent",
+    "growth": "resource use and response times with 200 simulated nodes and 5,000 tasks",
+    "scheduler": "time for one scheduling decision on 5,000 nodes",
+    "services": "200 services with 1,000 endpoints, compared with plain nftables and plain Caddy; needs root and wrk",
     "reactions": "how quickly an agent fails over and enforces stopAfter",
     "detection": "how soon a cluster reacts to a stopped leader, a dead node and a dead task",
     "engine": "an agent's other work while Docker hangs; needs root and Docker",
     "console": "how soon the web console loads its home page and shows a failed leader; needs Chromium",
     "backup": "backup and restore of 1 GB and 5 GB, compared with plain restic; needs root and restic",
     "volumes": "standby copies and pgbench on a protected volume; needs root, Btrfs and PostgreSQL",
-    "inputs": "CPU time for the largest manifests, JSON bodies and log lines",
 }
-STEPS = {
-    "peers": ("road", "one", "many", "list", "tables", "failover"),
-    "memory": ("budget", "usage"),
-    "agents": ("placing", "holding"),
-    "growth": ("workloads", "nodes"),
-}
+STEPS = {"peers": ("one", "many", "list", "failover")}
 """The steps that can be measured and stored separately."""
-PROFILED_S = 8.0
 PAGE = ROOT / "docs/reference/performance.md"
 REPORT = ROOT / "docs/results/benchmarks.md"
-PLOTS = ROOT / "docs/plots"
 
 
 def main() -> int:
     # Ended from outside, a section still takes down what it started.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     options = _parse()
-    if options.profile:
-        return _profile(options)
     if options.redraw:
         _write_docs(json.loads(RESULT.read_text(encoding="utf-8")))
         return 0
@@ -137,23 +116,6 @@ def _write_docs(result: dict[str, Any]) -> None:
     PAGE.write_text(page_of(result), encoding="utf-8")
     REPORT.write_text(report_of(result), encoding="utf-8")
     write_readme(result)
-    draw(result, PLOTS)
-
-
-def _profile(options: argparse.Namespace) -> int:
-    """Measure one section with its busiest process under cProfile, which slows that down to a half or less.
-
-    What was profiled is shown also if the section fails at that.
-    """
-    with tempfile.TemporaryDirectory(prefix="cloudless-profile-") as folder:
-        plain = _bench(options)
-        slice_s = plain.slice_s if options.quick else PROFILED_S
-        bench = replace(plain, profile_dir=Path(folder), rounds=1, slice_s=slice_s)
-        with asyncio.Runner() as runner:
-            measured = _measured_or_failed(runner, options.profile, bench)
-        print(table_of(measured))
-        show_hotspots(Path(folder))
-    return 1 if "failed" in measured else 0
 
 
 async def _measured(name: str, bench: Bench) -> dict[str, Any]:
@@ -165,12 +127,8 @@ async def _measured(name: str, bench: Bench) -> dict[str, Any]:
 
 def _bench(options: argparse.Namespace) -> Bench:
     settings: dict[str, Any] = {**(QUICK if options.quick else {})}
-    if options.rounds:
-        settings["failovers"] = options.rounds
     if options.repeat:
         settings["rounds"] = options.repeat
-    if options.nodes:
-        settings["nodes"] = options.nodes
     if options.only:
         settings["only"] = tuple(options.only)
     return Bench(**settings, verbose=options.verbose)
@@ -179,7 +137,7 @@ def _bench(options: argparse.Namespace) -> Bench:
 def _parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="scripts/bench",
-        description="Benchmark cloudless against Docker Compose, Docker Swarm, plain etcd and empty gRPC calls.",
+        description="Benchmark cloudless against Docker Compose, Docker Swarm, plain Caddy and plain restic.",
         epilog="sections:\n"
         + "\n".join(f"  {name:<10} {text}" for name, text in SECTIONS.items())
         + "\n\nsteps:\n"
@@ -194,18 +152,8 @@ def _parse() -> argparse.Namespace:
     )
     parser.add_argument("--json", type=Path, metavar="FILE", help="write all results to this JSON file")
     parser.add_argument("--quick", action="store_true", help="run a few short rounds to check that the benchmark works")
-    parser.add_argument(
-        "--rounds", type=int, metavar="N", help="number of failovers for each kind of fault (default: 10)"
-    )
-    parser.add_argument("--repeat", type=int, metavar="N", help="rounds of most other measurements (default: 5)")
+    parser.add_argument("--repeat", type=int, metavar="N", help="rounds of most measurements (default: 5)")
     parser.add_argument("--verbose", action="store_true", help="print the output of the commands that `deploy` runs")
-    parser.add_argument("--nodes", type=int, metavar="N", help="override the number of simulated agents")
-    parser.add_argument(
-        "--profile",
-        metavar="SECTION",
-        choices=[*SECTIONS],
-        help="profile this section and print the functions that use the most CPU time",
-    )
     parser.add_argument(
         "--only",
         action="append",
@@ -225,8 +173,8 @@ def _parse() -> argparse.Namespace:
     options = parser.parse_args()
     if unknown := [key for key in options.sections if section_name(key) not in SECTIONS]:
         parser.error(f"unknown section {unknown[0]!r}; choose from {', '.join(SECTIONS)}")
-    if options.write_docs and (options.only or options.nodes or options.quick):
-        parser.error("--write-docs needs complete measurements, so you cannot use --only, --nodes or --quick")
+    if options.write_docs and (options.only or options.quick):
+        parser.error("--write-docs needs complete measurements, so you cannot use --only or --quick")
     for name, _, steps in (key.partition(":") for key in options.sections):
         if steps and not set(steps.split(",")) <= set(STEPS.get(name, ())):
             parser.error(f"cannot select {steps!r}; the steps of {name} are: {', '.join(STEPS.get(name, ['none']))}")

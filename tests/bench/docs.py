@@ -11,7 +11,6 @@ from typing import Any
 
 from tests.architecture.tree import ROOT
 from tests.bench.layout import LAYOUTS, Layout, Table, figure_name
-from tests.bench.plots import PLOTS
 from tests.bench.results import Result, section_name
 from tests.bench.summary import SUMMARY
 from tests.bench.table import number
@@ -32,7 +31,7 @@ Comparisons are therefore more meaningful than absolute times. Repeated measurem
 _REPORT_INTRODUCTION = """\
 # Benchmark report
 
-This generated report adds the project's goals, internal costs and large clusters to the
+This generated report adds the project's goals, CPU costs and a large cluster to the
 [performance page](../reference/performance.md). All processes share [one machine](#test-environment), and repeated
 measurements show the median. Each figure comes from the latest run of its benchmark, which can predate this release.
 """
@@ -63,14 +62,12 @@ def report_of(result: Result) -> str:
 
 
 def _section(layout: Layout, result: Result) -> Iterator[str]:
-    figures, plot = layout.figures(result), layout.sections[0]
+    figures = layout.figures(result)
     tables = [line for table in layout.tables for line in _table(table, figures)]
     if not tables:
         return
     yield from (f"## {layout.title}", "")
     yield from _paragraph(layout.text)
-    if plot in PLOTS:
-        yield from (f"![Bar chart: {PLOTS[plot].title}](../plots/{plot}.svg)", "")
     yield from tables
     yield from _paragraph(layout.method)
 
@@ -117,7 +114,7 @@ def _summarize_environment(result: Result) -> Iterator[str]:
         yield from _paragraph(machine if len(by_machine) == 1 else f"{listed}: {machine}")
     yield from _paragraph(
         f"The figures are from cloudless {versions}. The [benchmark report](../results/benchmarks.md) has the version "
-        "and date of each run, and results for large clusters. To repeat the measurements, check the "
+        "and date of each run, and results for a large cluster. To repeat the measurements, check the "
         "[requirements](../results/README.md#run-the-benchmarks) and run this command in a clone of the repository:"
     )
     yield from ("```sh", f"scripts/bench {' '.join(names)}", "```", "")

@@ -41,8 +41,6 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from typing import Any, Literal
 
-from cloudless.cli.fault_drill.report import percentile
-
 SCHEMA = 2
 
 
@@ -97,8 +95,8 @@ class Figure:
         }
 
 
-def at_least(value: float) -> Bar:
-    return Bar("at_least", value)
+def at_least(value: float, stretch: float | None = None) -> Bar:
+    return Bar("at_least", value, stretch)
 
 
 def at_most(value: float, stretch: float | None = None) -> Bar:
@@ -108,14 +106,6 @@ def at_most(value: float, stretch: float | None = None) -> Bar:
 def ratio(name: str, text: str, over: Sequence[float], under: Sequence[float], bar: Bar | None = None) -> Figure:
     """Return a figure whose values are `over / under`, calculated separately for each round."""
     return Figure(name, text, "ratio", tuple(a / b for a, b in zip(over, under, strict=True)), bar)
-
-
-def spread(name: str, text: str, unit: str, values: Sequence[float]) -> list[Figure]:
-    """Return the p50 and p99 of `values` as two figures. Their `n` is 1, regardless of the sample size."""
-    return [
-        Figure(f"{name}_p50", f"{text}, p50", unit, (percentile(values, 0.5),)),
-        Figure(f"{name}_p99", f"{text}, p99", unit, (percentile(values, 0.99),)),
-    ]
 
 
 def _rounded(value: float) -> float:

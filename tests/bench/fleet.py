@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import signal
 import subprocess
 import sys
 import tempfile
@@ -14,17 +13,14 @@ from contextlib import contextmanager
 from dataclasses import asdict
 from pathlib import Path
 
-import psutil
-
 from cloudless.client.transport.rpc_catalog import LIST_NODES
 from cloudless.coordinator.bootstrap.process_tuning import raise_coordinator_priority
 from cloudless.etcd.binary_lookup import SearchOptions, find
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest, Node
 from tests.architecture.tree import ROOT
 from tests.bench.bench import Bench
-from tests.bench.children import PROFILED
 from tests.harness.fleet.messages import FleetConfig, FleetStatus
-from tests.integration.cluster import LocalCluster, Loopback
+from tests.integration.cluster import LocalCluster
 from tests.integration.timers import PRODUCTION
 from tests.integration.trusted import Trusted
 
@@ -55,10 +51,6 @@ class Fleet:
         self._reading = threading.Thread(target=self._read, daemon=True)
         self._reading.start()
 
-    @property
-    def pid(self) -> int:
-        return self._child.pid
-
     def until(self, look: Callable[[FleetStatus], bool], what: str, timeout_s: float) -> FleetStatus:
         """Return the first news for which `look` is true. Raises RuntimeError after `timeout_s`."""
         deadline_s = time.monotonic() + timeout_s
@@ -86,24 +78,12 @@ class Fleet:
             self.now = FleetStatus(**json.loads(line))
 
 
-class _Profiled(Loopback):
-    """All coordinators ready to be profiled: which one will lead is not known before."""
-
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
-
-    def command_at(self, name: str, argv: list[str]) -> list[str]:
-        program, _, module, *words = argv
-        return [program, str(PROFILED), str(self._folder / f"{name}.prof"), "later", module, *words]
-
-
 @contextmanager
-def trusted_cluster(profile_to: Path | None = None) -> Iterator[LocalCluster]:
+def trusted_cluster() -> Iterator[LocalCluster]:
     """Run three coordinators until the block is left; then everything of them is gone."""
     with tempfile.TemporaryDirectory(prefix="cloudless-bench-") as root:
-        place = _Profiled(profile_to) if profile_to else Loopback()
         cluster = LocalCluster(
-            Path(root), Path(find(SearchOptions()).path), place, Trusted(Path(root)), preloaded=False, timers=PRODUCTION
+            Path(root), Path(find(SearchOptions()).path), trust=Trusted(Path(root)), preloaded=False, timers=PRODUCTION
         )
         try:
             cluster.add_coordinators()
@@ -114,8 +94,6 @@ def trusted_cluster(profile_to: Path | None = None) -> Iterator[LocalCluster]:
             cluster.wait_ready()
             cluster.trust.begin(cluster.coordinators)
             yield cluster
-            if profile_to:
-                cluster.stop(*(process.name for process in cluster.coordinators if process.lives))
         finally:
             cluster.close()
 
@@ -134,12 +112,6 @@ def fleet_of(cluster: LocalCluster, count: int) -> Iterator[Fleet]:
         yield fleet
     finally:
         fleet.close()
-
-
-def start_profiles(cluster: LocalCluster) -> None:
-    """Profile every coordinator from now on; only for a cluster made with `profile_to`."""
-    for process in cluster.coordinators:
-        cluster.signal(process.name, signal.SIGUSR1)
 
 
 def await_agents(bench: Bench, cluster: LocalCluster, fleet: Fleet, count: int) -> None:
@@ -166,18 +138,3 @@ def list_nodes(cluster: LocalCluster) -> Iterator[Node]:
                 return
     finally:
         client.close()
-
-
-def processor_shares(cluster: LocalCluster, fleet: Fleet, seconds: float) -> dict[str, float]:
-    """Return what each kind of process takes of one processor while nothing happens but heartbeats."""
-    coordinators = [psutil.Process(process.pid) for process in cluster.coordinators]
-    etcds = [psutil.Process(found.pid) for one in cluster.coordinators if (found := cluster.etcd_of(one.name))]
-    groups = {"coordinators": coordinators, "etcd": etcds, "agents": [psutil.Process(fleet.pid)]}
-    before = {name: sum(map(_cpu_s, group)) for name, group in groups.items()}
-    time.sleep(seconds)
-    return {name: (sum(map(_cpu_s, group)) - before[name]) / seconds for name, group in groups.items()}
-
-
-def _cpu_s(process: psutil.Process) -> float:
-    times = process.cpu_times()
-    return float(times.user + times.system)

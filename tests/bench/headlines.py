@@ -1,7 +1,4 @@
-"""Generate the block of README.md that shows the main results of the site scorecard and the benchmarks.
-
-`python -m tests.bench.headlines` updates only the README, and therefore does not need matplotlib.
-"""
+"""Generate the block of README.md that shows the main results of the site scorecard and the benchmarks."""
 
 from __future__ import annotations
 
@@ -12,7 +9,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from tests.architecture.tree import ROOT
-from tests.bench.docs import RESULT, WIDTH, format_quantity
+from tests.bench.docs import WIDTH, format_quantity
 from tests.bench.results import Result, section_name
 
 README = ROOT / "README.md"
@@ -65,7 +62,3 @@ def _format_headlines(result: Result) -> Iterator[str]:
         values = {figure["name"]: format_quantity(figure["median"], figure["unit"]) for figure in figures}
         if values.keys() >= set(re.findall(r"\{(\w+)\}", template)):
             yield template.format_map(values)
-
-
-if __name__ == "__main__":
-    write_readme(json.loads(RESULT.read_text(encoding="utf-8")))

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import platform
 import subprocess
-import time
 from pathlib import Path
 from typing import Any
 
@@ -14,8 +13,6 @@ import grpc
 
 import cloudless
 from cloudless.etcd.binary_lookup import find
-
-_ADDITIONS = 1_000_000
 
 
 def machine_facts() -> dict[str, Any]:
@@ -27,14 +24,6 @@ def machine_facts() -> dict[str, Any]:
         "system": platform.freedesktop_os_release().get("PRETTY_NAME", platform.system()),
         "load_1min_at_start": round(os.getloadavg()[0], 2),
     }
-
-
-def additions_per_s() -> float:
-    """Return how fast a processor counts in Python right now; where others share it, that changes by the minute."""
-    began_s, total = time.thread_time(), 0
-    for number in range(_ADDITIONS):
-        total += number
-    return _ADDITIONS / (time.thread_time() - began_s)
 
 
 def versions() -> dict[str, str]:

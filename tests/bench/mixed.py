@@ -30,7 +30,6 @@ from cloudless.core.model import (
     WorkloadRecord,
     WorkloadTerm,
 )
-from cloudless.core.scheduling import PlacementRequest
 from cloudless.core.state import StateMachine
 from cloudless.core.tasks.task_template import build_task_spec
 from tests.harness.builders import SMALL, build_node, build_stored, build_workload
@@ -73,23 +72,6 @@ def mixed_workload(number: int, replicas: int) -> WorkloadRecord:
 
 def labels_of(number: int) -> dict[str, str]:
     return {"tier": str(number % 50)}
-
-
-def mixed_asks(workloads: Iterable[WorkloadRecord]) -> list[list[PlacementRequest]]:
-    return [
-        [
-            PlacementRequest(
-                namespace=record.namespace,
-                workload=record.name,
-                seed=f"{record.name}-{slot}",
-                requests=record.spec.requests,
-                placement=record.spec.placement,
-                labels=record.labels,
-            )
-            for slot in range(record.spec.replicas)
-        ]
-        for record in workloads
-    ]
 
 
 def mixed_view(nodes: int, workloads: Iterable[WorkloadRecord], running: int = 0) -> StateMachine:

@@ -58,7 +58,8 @@ SUMMARY = (
     )),
     Layout(("services",), "Service addresses and HTTPS",
         "Three nodes run 200 services with one route each and 1,000 tasks in total. The baselines are a single "
-        "nftables rule for connections, and a standalone Caddy server for HTTPS.", (
+        "nftables rule for connections, and for HTTPS a standalone Caddy server with one route that writes the same "
+        "request log.", (
         Table(("Measurement", "Result", "Relative to the baseline"), (
             ("New connections to a service address", "connections", "connections_to_plain%"),
             ("HTTPS GET requests", "gets", "gets_to_plain%"),
@@ -66,6 +67,9 @@ SUMMARY = (
             ("Longest time until all proxies use a started task", "new_proxy_max"),
             ("Longest time until no proxy uses a removed task", "gone_proxy_max"),
         )),
+    ), method=(
+        "The proxy opens a new connection to the task for each POST request, so that it can retry safely. The "
+        "standalone server reuses its connections."
     )),
     Layout(("volumes",), "Protected volumes",
         "A PostgreSQL database in a pool file is replicated to a standby every 10 seconds over mutual TLS.", (

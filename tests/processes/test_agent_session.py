@@ -19,11 +19,11 @@ import psutil
 import pytest
 
 from cloudless.agent.config import AgentLimits
+from cloudless.cli.dev.processes import rss_mb
 from cloudless.core.model import Desired, Port, RestartCondition, RestartPolicy
 from cloudless.rpc.v1 import agent_pb2
 from cloudless.rpc.v1.agent_pb2_grpc import AgentLogServiceStub
-from tests.bench.footprint import footprint_of
-from tests.bench.memory_budget import BUDGETS_MB
+from tests.bench.sections.memory import BUDGETS_MB
 from tests.processes.agent_process import (
     AgentProcess,
     Pair,
@@ -439,4 +439,4 @@ async def test_metrics_show_sessions_and_tasks_and_the_agent_is_small(agent: Age
     assert 'cloudless_agent_sessions{role="primary"} 1.0' in text
     assert 'cloudless_agent_sessions{role="warm"} 1.0' in text
     assert re.search(r"cloudless_agent_asyncio_tasks [1-9]", text)
-    assert footprint_of(agent.pid).resident_mb < BUDGETS_MB["agent"]
+    assert rss_mb(agent.pid) < BUDGETS_MB["agent"]

@@ -1,6 +1,6 @@
 """What strangers send costs time in proportion to its size, whatever is in it and wherever it was cut off.
 
-`tests.cpu_time` compares two sizes in one run. `scripts/bench inputs` reports the absolute times.
+`tests.cpu_time` compares two sizes in one run.
 """
 
 import json

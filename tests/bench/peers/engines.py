@@ -6,16 +6,14 @@ nothing while containers start, and is the same for all.
 
 from __future__ import annotations
 
-import json
 import os
-import signal
 import subprocess
 import threading
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -33,7 +31,6 @@ OF_DOCKER = ("docker", "containerd", "runc", "sleep")
 """How the names of the processes of Docker, and in its containers, begin."""
 _KINDS = {"coordinator run": "coordinators", "agent run": "agents", "cloudless-names": "agents", "etcd ": "etcd"}
 _SHARED_DIRS = ("/run/containerd", "/run/docker", "/run/cloudless", "/dev/shm")
-_RELOAD_S = 0.5
 _IDLE_SAMPLE_S = 0.4
 _IDLE_CPUS = 0.35
 _IDLE_WAIT_MAX_S = 30.0
@@ -87,26 +84,6 @@ class Engines:
     def pids(self) -> list[int]:
         return [daemon.process.pid for daemon in self.daemons.values() if daemon.process]
 
-    @contextmanager
-    def counting_calls(self) -> Iterator[Counter[str]]:
-        """Count what all engines are asked meanwhile, by method and path. They log it, which slows them down."""
-        calls: Counter[str] = Counter()
-        self._set_debug(True)
-        logs = [daemon.root / "dockerd.log" for daemon in self.daemons.values()]
-        sizes = [log.stat().st_size for log in logs]
-        yield calls
-        for log, size in zip(logs, sizes, strict=True):
-            lines = log.read_bytes()[size:].decode(errors="replace").splitlines()
-            calls.update(_kind_of(line) for line in lines if 'msg="Calling ' in line)
-        self._set_debug(False)
-
-    def _set_debug(self, debug: bool) -> None:
-        for daemon in self.daemons.values():
-            assert daemon.process
-            _settings_of(daemon).write_text(json.dumps({"debug": debug}))
-            daemon.process.send_signal(signal.SIGHUP)
-        time.sleep(_RELOAD_S)
-
     def _observe(self, events: Iterator[dict[str, Any]]) -> None:
         with suppress(OSError):  # the engine was killed
             for event in events:
@@ -150,10 +127,3 @@ def _classify(process: psutil.Process) -> str:
 
 def _settings_of(daemon: DockerDaemon) -> Path:
     return daemon.root / "daemon.json"
-
-
-def _kind_of(line: str) -> str:
-    """Return `GET containers/json` for a logged `Calling GET /v1.41/containers/json?all=1`; a name becomes `*`."""
-    method, url = line.partition('msg="Calling ')[2].rstrip('"').split()[:2]
-    parts = [part for part in url.partition("?")[0].split("/")[1:] if not part.startswith("v1.")]
-    return f"{method} {'/'.join([parts[0], '*', parts[-1]] if len(parts) > 2 else parts)}"

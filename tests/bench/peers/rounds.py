@@ -11,7 +11,7 @@ from itertools import product
 from typing import Protocol
 
 from tests.bench.bench import Bench
-from tests.bench.peers.engines import NODES, Engines, read_processor_s, wait_until_idle
+from tests.bench.peers.engines import NODES, Engines, wait_until_idle
 
 MANY = (30, 100)
 SETTLE_S = 0.5
@@ -114,25 +114,21 @@ class Rounds:
             self._time_start("one", f"{self._peer.name}-one-{number}", 1)
 
     def time_many(self) -> None:
-        """Start many containers at once on empty engines. CPU time and memory are recorded for the larger number."""
+        """Start many containers at once on empty engines. Memory is recorded for the larger number."""
         for number, full in product(range(self._bench.size(_MANY_ROUNDS)), MANY) if self.wants("many") else ():
             self.remove_all()
             wait_until_idle()
-            before_s = read_processor_s()
             self._time_start(f"many_{full}", f"{self._peer.name}-many-{full}-{number}", self._bench.size(full))
             if full == MANY[-1]:
-                for kind, used_s in (read_processor_s() - before_s).items():
-                    self.note(f"{kind}_processor", used_s)
                 for kind, size_mb in self._peer.weigh().items():
                     self.note(f"{kind}_memory", size_mb)
 
-    def time_in_turns(self, commands: Mapping[str, Command], rounds: int) -> None:
-        """Run each command once unmeasured, then all of them round after round."""
-        for command in commands.values():
-            command.run()
-        for _ in range(rounds):
-            for name, command in commands.items():
-                self.note(name, command.time_s())
+    def time_listing(self) -> None:
+        if self.wants("list"):
+            command = self._peer.listing()
+            command.run()  # Warm up the caches.
+            for _ in range(3 * self._bench.rounds):
+                self.note("list", command.time_s())
 
     def time_failovers(self, name: str, find_leader: Callable[[], str]) -> None:
         for _ in range(self._bench.size(_FAILOVERS)) if self.wants("failover") else ():

@@ -3,7 +3,8 @@
 Three coordinators and three agents have a network namespace each, and every endpoint is a real process. A change is
 timed until the last node's kernel, or proxy, has been seen to go by it: an endpoint's end from before its `apply`, a
 new one from when its process was started. Placing the task is no part of that, and is shown apart, from `apply` on.
-Rates are wrk's, in turns against the same task on another node. Needs root.
+wrk measures the rates in alternating order, against the same task on another node. The plain Caddy writes the same
+request log as the proxy, and otherwise has its default settings. Needs root.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from functools import partial
@@ -27,10 +28,13 @@ from pathlib import Path
 import psutil
 
 from cloudless.adapters.caddy.binary_lookup import find_caddy
+from cloudless.adapters.caddy.proxy_directory import DIRECTORY_NAME
+from cloudless.core.network.proxy.caddy_config_snippets import Json, when
+from cloudless.core.network.proxy.request_log import ACCESS_LOGGER, LOG_PAGE, REQUEST_LOG, REQUEST_LOG_CONFIG
 from cloudless.etcd.binary_lookup import SearchOptions, find
 from tests.architecture.tree import ROOT
 from tests.bench.bench import Bench, Lacking
-from tests.bench.figures import Figure, at_most, ratio
+from tests.bench.figures import Figure, at_least, at_most, ratio
 from tests.faults.rig import sandbox
 from tests.faults.rig.net import Net
 from tests.faults.rig.tasks import wait_running
@@ -52,10 +56,11 @@ _CHANGES = {
 }
 _REQUESTS = {
     "connections": ("new connections", "a plain nftables rule"),
-    "gets": ("GET requests over HTTPS", "a plain Caddy server"),
-    "posts": ("POST requests over HTTPS", "a plain Caddy server"),
+    "gets": ("GET requests over HTTPS", "a plain Caddy server that writes the same log"),
+    "posts": ("POST requests over HTTPS", "a plain Caddy server that writes the same log"),
 }
 """The description and the baseline of each throughput measurement."""
+_GOALS = {"gets": at_least(0.85, stretch=0.95)}
 _PROCESSES = {"agent": "the agent", "proxy": "the proxy", "names": "the DNS server", "plain": "a plain Caddy server"}
 
 
@@ -165,13 +170,17 @@ def _compare(bench: Bench, site: Site, caddy: Path) -> list[Figure]:
     }
     figures = []
     for name, commands in steps.items():
-        ours, theirs = zip(*([_rate(bench, one) for one in commands] for _ in range(bench.rounds)), strict=True)
+        ours, theirs = _measure_in_turns(bench, commands)
         text, baseline = _REQUESTS[name]
         figures += [
             Figure(name, f"{text} through cloudless", "1/s", ours),
             Figure(f"{name}_plain", f"{text} through {baseline}", "1/s", theirs),
-            ratio(f"{name}_to_plain", f"{text} through cloudless, relative to {baseline}", ours, theirs),
+            ratio(
+                f"{name}_to_plain", f"{text} through cloudless, relative to {baseline}", ours, theirs, _GOALS.get(name)
+            ),
         ]
+    for directory in (site.cluster.root, site.cluster.processes[node].data_dir / DIRECTORY_NAME):
+        assert '"route"' in (directory / REQUEST_LOG).read_text(), f"no request was logged in {directory}"
     processes = {"agent": site.cluster.processes[node].pid, **_find_parts(site, node), "plain": plain.pid}
     figures += [
         Figure(
@@ -195,7 +204,7 @@ def _run_backend(site: Site, caddy: Path) -> tuple[str, str]:
 
 
 def _start_plain(site: Site, caddy: Path, endpoint: str) -> subprocess.Popen:
-    """Give a host one rule and a Caddy as its manual shows it, both leading to `endpoint`."""
+    """Set up a host with one nftables rule and a plain Caddy, which both forward to `endpoint`."""
     net, root = site.net, site.cluster.root
     must(run_cli(site.cluster, "network", "set", "--trusted-ranges", f"{net.host_of(PLAIN)}/32"))
     rule = f"ip daddr {PLAIN_ADDRESS} tcp dport 80 dnat to {endpoint}"
@@ -205,19 +214,40 @@ def _start_plain(site: Site, caddy: Path, endpoint: str) -> subprocess.Popen:
         f"127.0.0.1 localhost\n{net.host_of(NODES[0])} fast.test\n{net.host_of(PLAIN)} plain.test\n"
     )
     subprocess.run(["mount", "--bind", root / "hosts", "/etc/hosts"], check=True)  # for the sandbox alone
-    (root / "Caddyfile").write_text(
-        f"{{\nadmin off\nskip_install_trust\n}}\nplain.test {{\ntls internal\nreverse_proxy {endpoint}\n}}\n"
-    )
+    (root / "caddy.json").write_text(json.dumps(build_plain_config(endpoint)))
     with (root / "plain.log").open("wb") as log:
-        command = net.command_at(PLAIN, ["env", "-i", f"HOME={root}", str(caddy), "run"])
+        command = net.command_at(PLAIN, ["env", "-i", f"HOME={root}", str(caddy), "run", "--config", "caddy.json"])
         process = subprocess.Popen(command, cwd=root, stdout=log, stderr=log)
     site.cluster.until(lambda: "obtained successfully" in (root / "plain.log").read_text(), "plain Caddy serves")
     site.cluster.until(lambda: net.call_at(PLAIN, partial(post_plain, PLAIN_ADDRESS, 80)), "the plain rule works")
     return process
 
 
+def build_plain_config(endpoint: str) -> Json:
+    log_route = {"handler": "log_append", "key": "route", "value": "0" * 16, "early": True}
+    route = when({"host": ["plain.test"]}, log_route, {"handler": "reverse_proxy", "upstreams": [{"dial": endpoint}]})
+    return {
+        "admin": {"disabled": True},
+        "logging": {"logs": {"default": {"exclude": [ACCESS_LOGGER]}, "requests": REQUEST_LOG_CONFIG}},
+        "apps": {
+            "http": {"servers": {"plain": {"listen": [":443"], "routes": [LOG_PAGE, route], "logs": {}}}},
+            "tls": {"automation": {"policies": [{"issuers": [{"module": "internal"}]}]}},
+            "pki": {"certificate_authorities": {"local": {"install_trust": False}}},
+        },
+    }
+
+
+def _measure_in_turns(bench: Bench, commands: Sequence[list[str]]) -> list[tuple[float, ...]]:
+    """Return the rates of each command. Every round runs the commands forward and then backward."""
+    rates: list[list[float]] = [[] for _ in commands]
+    order = range(len(commands))
+    for index in (*order, *reversed(order)) * bench.rounds:
+        rates[index].append(_rate(bench, commands[index]))
+    return list(map(tuple, rates))
+
+
 def _rate(bench: Bench, command: list[str]) -> float:
-    said = subprocess.check_output([*command, "-t1", "-c16", f"-d{max(1, round(2 * bench.slice_s))}s"], text=True)
+    said = subprocess.check_output([*command, "-t1", "-c16", f"-d{max(1, round(bench.slice_s))}s"], text=True)
     if "Non-2xx" in said or "Socket errors" in said:
         raise RuntimeError(f"requests were lost: {' '.join(said.split())}")
     return float(re.search(r"Requests/sec: +([\d.]+)", said)[1])

@@ -1,33 +1,27 @@
-"""Test that the benchmark's figures, page and plots match the measured results."""
+"""Test that the benchmark's figures and pages match the measured results."""
 
 from __future__ import annotations
 
-import asyncio
-import importlib.util
 import json
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.architecture.tree import ROOT
-from tests.bench import memory_budget
 from tests.bench.docs import page_of, report_of
 from tests.bench.figures import Figure, at_least, at_most, ratio
 from tests.bench.headlines import SCORES, update_readme
 from tests.bench.layout import LAYOUTS
-from tests.bench.load import Step, run_load, take_turns
 from tests.bench.machine import machine_facts
-from tests.bench.plots import PLOTS, draw
 from tests.bench.results import merge
-from tests.bench.sections import backup, deploy, volumes
+from tests.bench.sections import backup, deploy, memory, starts, volumes
 from tests.bench.summary import SUMMARY
 from tests.bench.table import bar_text, number
 
 STORED = ROOT / "docs/results/bench.json"
 
 
-def build_result(*figures: Figure, key: str = "reads", version: str = "0.1.0", date: str = "2026-01-02T03:04Z") -> Any:
+def build_result(*figures: Figure, key: str = "growth", version: str = "0.1.0", date: str = "2026-01-02T03:04Z") -> Any:
     machine = {
         "cpus": 2, "cpu_model": "some processor", "memory_mb": 24 * 1024, "kernel": "6.1", "system": "some Linux",
         "load_1min_at_start": 0.1,
@@ -49,7 +43,7 @@ def build_deploy_figures() -> list[Figure]:
 
 
 def build_budget_figures() -> list[Figure]:
-    return list(memory_budget.build_figures({"coordinator": 129, "agent": 96}))
+    return list(memory.build_figures({"coordinator": 129, "agent": 96}))
 
 
 def build_backup_figures() -> list[Figure]:
@@ -80,16 +74,16 @@ def test_a_bar_is_met_by_reaching_it_and_by_not_exceeding_it(bar: Any, value: fl
 
 def test_each_goal_is_listed_once_as_met_or_missed() -> None:
     good = Figure("good", "a good one", "1/s", (1000.0, 3000.0, 2000.0), at_least(1000))
-    bad = Figure("stale_to_echo", "a bad one", "ratio", (0.45,), at_most(0.3, stretch=0.2))
+    bad = Figure("list", "a bad one", "ratio", (0.45,), at_most(0.3, stretch=0.2))
     page = report_of(build_result(good, bad))
-    assert "| A good one | `reads` | 2,000 per second | at least 1,000" in read_section(page, "Goals that are met")
-    assert "| A bad one | `reads` | 0.45 | at most 0.3 | at most 0.2 |" in read_section(page, "Missed goals")
-    assert "empty gRPC calls | 45% |" in read_section(page, "Read throughput")
+    assert "| A good one | `growth` | 2,000 per second | at least 1,000" in read_section(page, "Goals that are met")
+    assert "| A bad one | `growth` | 0.45 | at most 0.3 | at most 0.2 |" in read_section(page, "Missed goals")
+    assert "all workloads | 0.45 |" in read_section(page, "200 nodes and 5,000 tasks")
     assert (page.count("at most 0.3"), page.count("at least 1,000")) == (1, 1)
 
 
 def test_the_report_links_to_a_figure_that_the_performance_page_shows() -> None:
-    result = build_result(*build_budget_figures(), key="memory:budget")
+    result = build_result(*build_budget_figures(), key="memory")
     assert "129 MB" in page_of(result)
     assert "129 MB" not in report_of(result)
     assert "performance.md#memory-use) | at most 130 MB" in report_of(result)
@@ -97,7 +91,7 @@ def test_the_report_links_to_a_figure_that_the_performance_page_shows() -> None:
 
 def test_the_deploy_table_comes_first_and_has_plain_values() -> None:
     result = merge(
-        build_result(Figure("stale_to_echo", "x", "ratio", (1.0,))), build_result(*build_deploy_figures(), key="deploy")
+        build_result(Figure("list", "x", "ratio", (1.0,))), build_result(*build_deploy_figures(), key="deploy")
     )
     page = page_of(result)
     assert "goal" not in page.lower()
@@ -114,27 +108,33 @@ def test_the_deploy_goals_apply_to_the_ratios() -> None:
     }
 
 
+def test_container_starts_are_compared_with_the_baseline_of_the_same_round():
+    current, baseline = (
+        [dict.fromkeys(starts.MEASUREMENTS, time_s) for time_s in times_s] for times_s in ((12, 30, 10), (10, 20, 20))
+    )
+    (goal,) = (figure for figure in starts.build_figures(current, baseline) if figure.bar)
+    assert (goal.values, goal.bar, goal.met) == ((1.2, 1.5, 0.5), at_most(1.1, stretch=0.9), False)
+
+
 def test_idle_memory_is_compared_with_the_budget() -> None:
     figures = {figure.name: (round(figure.median), figure.met) for figure in build_budget_figures()}
     assert figures == {
-        "coordinator_budget": (130, None),
         "coordinator_idle_tls": (129, True),
-        "agent_budget": (95, None),
         "agent_idle_tls": (96, False),
     }
 
 
 def test_a_section_measured_again_is_merged_with_its_own_date_and_machine() -> None:
-    old = merge(build_result(key="writes"), build_result(Figure("old", "old", "s", (1.0,), at_most(0))))
+    old = merge(build_result(key="starts"), build_result(Figure("old", "old", "s", (1.0,), at_most(0))))
     new = build_result(Figure("new", "new", "s", (1.0,), at_most(0)), version="0.1.1", date="2026-02-03T04:05Z")
     new["machine"]["cpus"] = 64
     page = report_of(merge(old, new))
     assert ("| Old |" in page, "| New |" in page) == (False, True)
     order = (
         "64 CPUs",
-        "| `reads` | 2026-02-03 04:05 | 0.1.1 | abc |",
+        "| `growth` | 2026-02-03 04:05 | 0.1.1 | abc |",
         " 2 CPUs",
-        "| `writes` | 2026-01-02 03:04 | 0.1.0",
+        "| `starts` | 2026-01-02 03:04 | 0.1.0",
     )
     assert sorted(order, key=page.index) == list(order)
 
@@ -151,9 +151,9 @@ def test_steps_replace_only_their_own_figures() -> None:
 
 def test_figures_of_an_older_version_are_shown_with_that_version() -> None:
     old = build_result(Figure("old", "old", "s", (1.0,), at_most(0)), version="0.9.0")
-    page = report_of(merge(old, build_result(key="writes", version="0.12.0")))
+    page = report_of(merge(old, build_result(key="starts", version="0.12.0")))
     assert "| Old |" in page
-    assert "| 0.9.0 |" in next(line for line in page.splitlines() if line.startswith("| `reads` |"))
+    assert "| 0.9.0 |" in next(line for line in page.splitlines() if line.startswith("| `growth` |"))
 
 
 def test_the_page_in_the_repository_is_what_the_stored_result_gives() -> None:
@@ -162,8 +162,6 @@ def test_the_page_in_the_repository_is_what_the_stored_result_gives() -> None:
     assert page == page_of(stored), "regenerate the page with scripts/bench --redraw"
     report = (ROOT / "docs/results/benchmarks.md").read_text(encoding="utf-8")
     assert report == report_of(stored), "regenerate the report with scripts/bench --redraw"
-    drawn = {name for name in PLOTS if f"../plots/{name}.svg" in report}
-    assert {file.stem for file in (ROOT / "docs/plots").glob("*.svg")} == drawn
 
 
 def test_the_readme_matches_the_stored_results() -> None:
@@ -190,7 +188,7 @@ def test_what_the_page_has_a_place_for_is_measured() -> None:
     """Without this check, a renamed figure would silently disappear from its table."""
     stored = json.loads(STORED.read_text(encoding="utf-8"))
     stored = merge(stored, build_result(*build_deploy_figures(), key="deploy"))
-    stored = merge(stored, build_result(*build_budget_figures(), key="memory:budget"))
+    stored = merge(stored, build_result(*build_budget_figures(), key="memory"))
     stored = merge(stored, build_result(*build_backup_figures(), key="backup"))
     volume_figures = volumes.build_figures(dict.fromkeys(volumes.MEASUREMENTS, (1.0,)))
     stored = merge(stored, build_result(*volume_figures, key="volumes"))
@@ -201,63 +199,16 @@ def test_what_the_page_has_a_place_for_is_measured() -> None:
 
 
 def test_a_section_that_could_not_be_measured_is_reported_as_failed() -> None:
-    result = build_result(key="writes")
-    result["sections"]["writes"]["failed"] = "Unavailable: nobody answers"
+    result = build_result(key="starts")
+    result["sections"]["starts"]["failed"] = "Unavailable: nobody answers"
     page = report_of(result)
     assert "could not be measured: Unavailable: nobody answers" in page
-    assert "plots/writes.svg" not in page
 
 
 def test_the_machine_is_described_without_its_name() -> None:
     described = {"cpus", "cpu_model", "memory_mb", "kernel", "system", "load_1min_at_start"}
     assert set(machine_facts()) == described
     assert set(json.loads(STORED.read_text(encoding="utf-8"))["machine"]) == described
-
-
-@pytest.mark.skipif(importlib.util.find_spec("matplotlib") is None, reason="plots need the extra `bench`")
-def test_plots_are_the_same_bytes_each_time_they_are_drawn(tmp_path: Path) -> None:
-    result = build_result(Figure("echo_64", "one", "1/s", (1.0, 2.0), at_least(1.0)), Figure("other", "x", "s", (1.0,)))
-    draw(result, tmp_path / "a")
-    draw(result, tmp_path / "b")
-    assert sorted(p.name for p in (tmp_path / "a").iterdir()) == ["reads.svg"]
-    for file in (tmp_path / "a").iterdir():
-        assert file.read_bytes() == (tmp_path / "b" / file.name).read_bytes()
-
-
-def test_a_load_counts_every_call_and_what_each_is_worth() -> None:
-    calls: list[int] = []
-
-    async def call(caller: int) -> None:
-        calls.append(caller)
-        await asyncio.sleep(0.001)
-
-    load = asyncio.run(run_load(Step(call, in_flight=3, worth=10), duration_s=0.05))
-    assert set(calls) == {0, 1, 2}
-    assert load.count == len(calls)
-    assert load.p50_ms >= 1.0
-    assert load.rate_per_s > 10 * load.count
-
-
-def test_a_call_that_fails_ends_the_measurement() -> None:
-    async def call(_: int) -> None:
-        raise OSError("gone")
-
-    with pytest.raises(ExceptionGroup):
-        asyncio.run(run_load(Step(call, in_flight=2), duration_s=0.05))
-
-
-def test_turns_are_taken_forwards_and_backwards_and_the_first_does_not_count() -> None:
-    order: list[str] = []
-
-    def step(name: str) -> Step:
-        async def call(_: int) -> None:
-            order.append(name)
-
-        return Step(call, in_flight=1)
-
-    loads = asyncio.run(take_turns({"a": step("a"), "b": step("b")}, 2, 0.0001, lambda _: None))
-    assert [name for name, before in zip(order, ["", *order], strict=False) if name != before] == ["b", "a", "b", "a"]
-    assert {name: len(found) for name, found in loads.items()} == {"a": 2, "b": 2}
 
 
 def test_numbers_are_written_as_people_read_them() -> None:
