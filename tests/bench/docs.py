@@ -25,7 +25,7 @@ _INTRODUCTION = """\
 This page shows how fast cloudless is and how much memory it uses in a small cluster. For the downtime that visitors see
 during releases and failures, see the [site scorecard](faults.md#site-scorecard).
 
-All hosts run on [one machine](#test-environment) and compete for its CPUs, with no network latency or bandwidth limit.
+All hosts run on [one machine](#test-environment) and compete for its CPUs, with no network latency.
 Comparisons are therefore more meaningful than absolute times. Repeated measurements show the median.
 """
 _REPORT_INTRODUCTION = """\

@@ -8,7 +8,7 @@ from tests.bench.layout import Layout, Table
 SUMMARY = (
     Layout(("deploy",), "Deploying a code change",
         "The benchmark changes one line, runs `compose up -d --build`, and waits until three services run the new "
-        "code. The first deployment is slower, because cloudless must transfer the base image to the nodes.", (
+        "code.", (
         Table(("Measurement", "cloudless on three nodes", "Docker Compose on the build host"), tuple(
             (label, f"{name}_cloudless", f"{name}_compose") for label, name in (
                 ("Code change, 50 MB base image", "change_small"),
@@ -16,10 +16,6 @@ SUMMARY = (
                 ("Code change, 2 GB base image", "change_large"),
                 ("Time until the command returns, 450 MB", "command_medium"),
                 ("Downtime of a single replica, 450 MB", "downtime_medium"),
-                ("First deployment, 50 MB", "initial_small"),
-                ("First deployment, 450 MB", "initial_medium"),
-                ("First deployment, 2 GB", "initial_large"),
-                ("First code change after that, 450 MB", "first_change_medium"),
             )
         )),
     ), method=(
@@ -27,7 +23,15 @@ SUMMARY = (
         "SIGTERM. The tools take turns, use the same BuildKit, and stop the old container first. The idle cluster "
         "keeps running while Docker Compose is measured. Every 20 ms, a prober requests a file from the last image "
         "layer. Downtime is the gap between old and new responses when only one service is deployed. No deployment "
-        "is discarded. The last four rows were measured once."
+        "is discarded."
+    )),
+    Layout(("first_deploy",), "First deployment",
+        "The same project is deployed with a new 450 MB base image, which all three nodes must load. The baseline is "
+        "`docker save | ssh docker load`, which starts no container.", (
+        Table(("Link of the build host", "cloudless on three nodes", "Baseline"), (
+            ("Unlimited; the baseline loads two hosts, one after the other", "fast_cloudless", "fast_pipe"),
+            ("50 Mbit/s; the baseline loads one host through gzip", "slow_cloudless", "slow_pipe"),
+        )),
     )),
     Layout(("peers",), "Comparison with Docker Swarm",
         "Both clusters have three nodes and three coordinators or managers. They use TLS and the same Docker engines, "
@@ -75,16 +79,18 @@ SUMMARY = (
         "A PostgreSQL database in a pool file is replicated to a standby every 10 seconds over mutual TLS.", (
         Table(("Measurement", "Result", "Transferred data"), (
             ("Transactions on an unprotected volume", "unprotected"),
+            ("Transactions in the pool, without snapshots or a standby", "pooled"),
             ("Transactions on a protected volume", "protected"),
             ("First copy", "full", "full_size"),
             ("First copy with plain `btrfs send` and `btrfs receive`", "plain"),
             ("Incremental copy at 50 transactions per second", "cycle", "cycle_size"),
             ("Incremental copy at peak load", "peak_cycle", "peak_cycle_size"),
+            ("New standby of a 5 GB volume after a reboot", "", "reboot_sent"),
         )),
     ), method=(
         "pgbench runs with 8 clients at scale 40. The standby shares the database's disk and CPUs, so the protected "
         "throughput includes the cost of both nodes. First copies start with an empty page cache and include the "
-        "flush to disk."
+        "flush to disk. The reboot uses simulated tasks that write about 25 MB."
     )),
     Layout(("backup",), "Volume backups",
         "An agent backs up the volume of a running task to an empty repository on the same disk, and restores it.", (

@@ -532,7 +532,8 @@ _ROWS: tuple[tuple[str, tuple[tuple[int, str, str], ...]], ...] = (
                 83,
                 "The leader's host, which has a volume with automatic failover, loses power",
                 "The task writes to the standby within 45 s, and at most 15 s of writes are lost. When the host "
-                "returns, its data is kept as a copy, and the old task does not start.",
+                "returns, its data is kept as a copy, and the old task does not start. After a later reboot, the "
+                "standby needs no full copy.",
             ),
             (
                 84,
