@@ -13,7 +13,8 @@ import zstandard
 
 from cloudless.adapters.docker import Engine
 from cloudless.adapters.docker.images.image_puller import Images
-from cloudless.adapters.docker.images.pushed_images import PushedImages, list_tags, pushed_image_tag
+from cloudless.adapters.docker.images.pushed_images import PushedImages, list_tags, pushed_image_tag, remove_tags
+from cloudless.adapters.docker.images.stored_layer import StoredLayer
 from cloudless.agent.state.artifacts import GRACE_S, ArtifactStore
 from cloudless.client.operations.artifacts.docker_save import read_archive
 from cloudless.core.model import ImagePullPolicy
@@ -24,10 +25,10 @@ from tests.unit.agent.test_artifacts import give
 pytestmark = pytest.mark.docker
 
 
-def write_oci(diff_id, layer):
+def write_oci(diff_id, layer, **settings):
     """Return an archive in the layout of Docker 25 and later that claims the tag of the person's own image."""
     rootfs = {"type": "layers", "diff_ids": [diff_id]}
-    config = json.dumps({"os": "linux", "architecture": "amd64", "config": {}, "rootfs": rootfs}).encode()
+    config = json.dumps({"os": "linux", "architecture": "amd64", "config": settings, "rootfs": rootfs}).encode()
     files = {f"blobs/sha256/{hashlib.sha256(content).hexdigest()}": content for content in (config, layer)}
     config_path, layer_path = files
     files["manifest.json"] = json.dumps([{"Config": config_path, "RepoTags": [IMAGE], "Layers": [layer_path]}]).encode()
@@ -77,3 +78,19 @@ async def test_an_agent_sets_and_removes_only_its_own_tags(docker_daemon, tmp_pa
         await pushed.remove_unused()
         assert set(client.images(quiet=True)) == before
         assert client.inspect_image(IMAGE)["RepoTags"] == own["RepoTags"]
+
+
+async def test_a_zstd_layer_is_loaded_and_then_omitted(docker_daemon, tmp_path, monkeypatch):
+    store, engine, layer = ArtifactStore(tmp_path), Engine(docker_daemon.host), image_layer("zstd")
+    diff_id = f"sha256:{hashlib.sha256(layer).hexdigest()}"
+    with closing(docker_daemon.client()) as client:
+        for command in ("true", "false"):
+            archive = write_oci(diff_id, zstandard.compress(layer), Cmd=[command])
+            ref, _ = await give(store, read_archive(io.BytesIO(archive), tmp_path))
+            await PushedImages(engine, "a3", store).ensure(ref.namespace, "web", ref.digest, lambda message: None)
+            monkeypatch.setattr(StoredLayer, "read", None)
+        container = client.create_container(pushed_image_tag("a3", ref.digest), network_disabled=True)
+        client.start(container)
+        assert client.wait(container)["StatusCode"] == 1
+        client.remove_container(container)
+    await remove_tags(engine, await list_tags(engine, "a3"))
