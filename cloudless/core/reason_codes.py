@@ -58,6 +58,8 @@ class ReasonCode(StrEnum):
     NAMESPACE_FORBIDDEN = "namespace-forbidden"
     INCREMENT_FAILED = "increment-failed"
     """A snapshot transfer has failed, but may succeed as a full copy."""
+    SOURCE_POOL_FULL = "source-pool-full"
+    """A snapshot transfer has failed for lack of space on the sending node."""
     SOURCE_UNREACHABLE = "source-unreachable"
     """A snapshot transfer has failed, but may succeed if a coordinator relays it."""
     TARGET_DATA_MISSING = "target-data-missing"

@@ -20,7 +20,8 @@ from cloudless.agent.snapshots.files import StoredSnapshot
 from cloudless.agent.snapshots.socket_sender import SocketSender
 from cloudless.agent.snapshots.store import SnapshotStore
 from cloudless.agent.snapshots.stream_errors import convert_stream_errors
-from cloudless.errors import Denied
+from cloudless.core.reason_codes import ReasonCode
+from cloudless.errors import Denied, InsufficientDiskSpace
 from cloudless.ports import Clock
 from cloudless.rpc.v1 import agent_snapshot_pb2 as pb
 
@@ -106,7 +107,10 @@ class SnapshotSender:
     async def _require_space(self, snapshot: StoredSnapshot) -> None:
         """End a transfer that retains the overwritten data of a running volume in a pool that is almost full."""
         if not snapshot.final and not snapshot.received:
-            await self._store.require_space()
+            try:
+                await self._store.require_space()
+            except InsufficientDiskSpace as error:
+                raise error.with_reason(ReasonCode.SOURCE_POOL_FULL) from None
 
     def _accept_offer(self, token: str) -> _Offer:
         self._expire_offers()

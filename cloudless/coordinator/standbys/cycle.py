@@ -10,6 +10,7 @@ from loguru import logger
 from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
 from cloudless.coordinator.standbys.unfinished_cycles import CycleStart
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.standbys.base_snapshots import find_base_volume_id
 from cloudless.core.standbys.fallbacks import plan_fallback_removal
 from cloudless.core.standbys.groups import VolumeGroup
@@ -84,7 +85,7 @@ class Cycle:
                 await storage.transfer(self._source, self.target, snapshot, lambda copied_bytes: None, base_volume_id)
         except CloudlessError as error:
             self.transfer_failed = True
-            if isinstance(error, InsufficientDiskSpace):
+            if isinstance(error, InsufficientDiskSpace) and error.reason_code != ReasonCode.SOURCE_POOL_FULL:
                 await self._context.jobs.commit(
                     plan_fallback_removal(self._context.view, self._group, self.target.node_id)
                 )

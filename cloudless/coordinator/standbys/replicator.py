@@ -112,7 +112,7 @@ class Replicator:
         disk, job = self._base_watch
         if job.done() and not describe_failure(job):
             self.cancel()
-            self._has_abandoned_copy = True
+            self._has_abandoned_copy, self._unusable_since_s, self.error = True, None, ""
             self._start_cycle(group, Cycle(self._context, group, disk))
 
     def _has_target_recovered(self, group: VolumeGroup) -> bool:
@@ -152,6 +152,8 @@ class Replicator:
         if not obstacle and standby.node_id not in self._failed_node_ids:
             self._unusable_since_s = None
         elif self._is_replacement_due(group, standby, obstacle, now_s) and (replacement := self._choose_target(group)):
+            if obstacle and not standby.snapshot_id:  # The obstacle does not apply to the replacement.
+                self.error = ""
             return replacement
         if obstacle:
             self.error = self._target_problem = _describe_obstacle(obstacle)

@@ -7,7 +7,9 @@ import pytest
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, NodeSpec
 from cloudless.core.model.node import REBOOT_LABEL
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.standbys import base_snapshots
+from cloudless.errors import InsufficientDiskSpace
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.standbys.protected_cluster import AUTO, DATA, LOG, protected_cluster
@@ -147,3 +149,25 @@ async def test_a_second_failure_adds_no_older_copy_beside_the_data_of_the_first_
         await cluster.set_online("n1", True)
         await CLOCK.sleep(10)
         assert list(cluster.pools.directories["n1"]) == [old_id]
+
+
+@virtually
+async def test_the_full_copy_after_a_slow_reboot_is_not_reported_as_broken():
+    async with protected_cluster() as cluster:
+        full_copies = track_full_copies(cluster)
+        await power_off(cluster, "n1")
+        await eventually(lambda: full_copies, within_s=135)
+        await CLOCK.sleep(5)
+        assert (cluster.status.node_id, cluster.status.state.name) == ("n2", "PREPARING")
+
+
+@virtually
+async def test_a_full_pool_on_the_primary_does_not_delete_the_other_copy():
+    async def fail(*arguments):
+        raise InsufficientDiskSpace("the volume pool is full").with_reason(ReasonCode.SOURCE_POOL_FULL)
+
+    async with protected_cluster() as cluster:
+        cluster.pools.transfer = fail
+        await revert(cluster)
+        await CLOCK.sleep(20)
+        assert len(cluster.pools.snapshots["n3"]) == 1
