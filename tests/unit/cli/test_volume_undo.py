@@ -70,6 +70,7 @@ def test_a_revert_waits_for_the_workloads_that_mount_the_volume(coordinator, fin
     result = run(coordinator, "volume", "revert", "shop/db", "3", "-y", "--wait")
     assert (result.exit_code, summaries, network_waits) == (0, [], [True])
     assert ("workload explain shop/postgres" in result.stderr) == warns
+    assert ("shop/postgres is ready" in result.stderr) != warns
 
 
 def test_a_drain_waits_for_a_protected_volume_whose_task_has_stopped(coordinator):

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from cloudless.client.operations.polling import wait_for, wait_for_network
 from cloudless.client.operations.workloads.queries import list_workloads
-from cloudless.client.progress import warn
+from cloudless.client.progress import report, warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.project_workloads import mounts_volume
 from cloudless.errors import WaitTimeout
@@ -40,8 +40,12 @@ def wait_for_workloads(client: Client, volumes: Sequence[PersistentVolume], time
         wait_for_network(client, namespace, (workload.record.name for workload in workloads))
     except WaitTimeout as error:
         warn(error.message)
-    for name in (f"{namespace}/{workload.record.name}" for workload in workloads if not _is_ready(workload)):
-        warn(f"workload {name} is not ready; run `cloudless workload explain {name}` to see why")
+    for workload in workloads:
+        name = f"{namespace}/{workload.record.name}"
+        if not _is_ready(workload):
+            warn(f"workload {name} is not ready; run `cloudless workload explain {name}` to see why")
+        elif workload.summary.ready:
+            report(f"workload {name} is ready")
 
 
 def _is_ready(workload: Workload) -> bool:
