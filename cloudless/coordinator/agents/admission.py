@@ -27,6 +27,7 @@ from cloudless.core.identity.duplicate_agents import find_duplicate_identifier
 from cloudless.core.model import NodeInfo
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import feature_level_of
+from cloudless.core.tasks.node_features import FIELD_FEATURES
 from cloudless.core.versions import has_reached
 from cloudless.errors import BootstrapRefused, CloudlessError, NodeIdInUse, NoSpace, Unavailable
 from cloudless.ports import Clock
@@ -140,7 +141,20 @@ class AgentAdmission:
         if self._replica.machine.cluster is None:
             raise Unavailable("the cluster has not been initialized yet")
         self._reject_foreign_agent(hello, info)
-        await self.enroll(info, moved=hello.moved)
+        if hello.moved or not self._is_registered(info):
+            await self.enroll(info, moved=hello.moved)
+
+    def _is_registered(self, info: NodeInfo) -> bool:
+        """Return whether this agent process has already registered its node.
+
+        Its hello is then not stored, because it can be older than the last update from its primary session. Older
+        agents may not send an update when they change that session, so their hello is always stored.
+        """
+        node = self._replica.machine.nodes.get(info.id)
+        if node is None or (stored := node.info) is None or not info.incarnation:
+            return False
+        is_same_process = (stored.agent_id, stored.incarnation) == (info.agent_id, info.incarnation)
+        return is_same_process and stored.address == info.address and FIELD_FEATURES[-1] in info.capabilities
 
     def _reject_foreign_agent(self, hello: pb.AgentHello, info: NodeInfo) -> None:
         cluster = self._replica.machine.cluster
