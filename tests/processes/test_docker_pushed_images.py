@@ -1,5 +1,6 @@
 """Pushed images in a real engine: they get an agent's tag only, and give nobody what is another's."""
 
+import errno
 import gzip
 import hashlib
 import io
@@ -7,6 +8,7 @@ import json
 import tarfile
 import time
 from contextlib import closing
+from unittest.mock import Mock
 
 import pytest
 import zstandard
@@ -18,7 +20,7 @@ from cloudless.adapters.docker.images.stored_layer import StoredLayer
 from cloudless.agent.state.artifacts import GRACE_S, ArtifactStore
 from cloudless.client.operations.artifacts.docker_save import read_archive
 from cloudless.core.model import ImagePullPolicy
-from cloudless.errors import ImageMissing
+from cloudless.errors import ImageMissing, TemporaryError
 from tests.docker_engine import IMAGE, image_layer
 from tests.unit.agent.test_artifacts import give
 
@@ -94,3 +96,12 @@ async def test_a_zstd_layer_is_loaded_and_then_omitted(docker_daemon, tmp_path, 
         assert client.wait(container)["StatusCode"] == 1
         client.remove_container(container)
     await remove_tags(engine, await list_tags(engine, "a3"))
+
+
+async def test_a_disk_error_during_a_load_is_temporary(docker_daemon, tmp_path):
+    store = ArtifactStore(tmp_path)
+    ref, _ = await give(store, read_archive(io.BytesIO(write_oci("sha256:0", b"layer")), tmp_path))
+    store.read_blob = Mock(side_effect=OSError(errno.EIO, "Input/output error"))
+    images = PushedImages(Engine(docker_daemon.host), "a4", store)
+    with pytest.raises(TemporaryError, match="cannot read image web from the node's disk: Input/output error"):
+        await images.ensure(ref.namespace, "web", ref.digest, lambda message: None)

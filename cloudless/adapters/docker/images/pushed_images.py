@@ -45,7 +45,10 @@ class PushedImages:
         if await inspect_image(self._engine, tag) is not None:
             return
         report(f"loading image {image}")
-        saved = await asyncio.to_thread(read_image, self._artifacts, index)
+        try:
+            saved = await asyncio.to_thread(read_image, self._artifacts, index)
+        except OSError as error:
+            raise TemporaryError(f"cannot read image {image} from the node's disk: {error.strerror}") from error
         # A namespace's images with the same bottom layer are loaded in turn, so that common layers are sent once.
         base_lock = self._locks.setdefault(f"{namespace}/{saved.diff_ids[:1]}", asyncio.Lock())
         async with base_lock, self._locks.setdefault(digest, asyncio.Lock()), self._slots:
