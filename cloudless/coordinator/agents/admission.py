@@ -141,8 +141,7 @@ class AgentAdmission:
         if self._replica.machine.cluster is None:
             raise Unavailable("the cluster has not been initialized yet")
         self._reject_foreign_agent(hello, info)
-        if hello.moved or not self._is_registered(info):
-            await self.enroll(info, moved=hello.moved)
+        await self.enroll(info, moved=hello.moved, is_hello=True)
 
     def _is_registered(self, info: NodeInfo) -> bool:
         """Return whether this agent process has already registered its node.
@@ -164,7 +163,7 @@ class AgentAdmission:
                 hint="to move the node to this cluster, start its agent with an empty CLOUDLESS_DATA_DIR",
             )
 
-    async def enroll(self, info: NodeInfo, *, moved: bool = False) -> None:
+    async def enroll(self, info: NodeInfo, *, moved: bool = False, is_hello: bool = False) -> None:
         """Save the node information that an agent reported, if it has changed.
 
         While the store is full, the write is deferred for an agent that is already enrolled. Rejecting that agent would
@@ -173,14 +172,16 @@ class AgentAdmission:
         Raises NodeIdInUse if another agent of the same node is alive.
         """
         async with self._write_lock(info.id):
-            await self._store(info, moved=moved)
+            await self._store(info, moved=moved, is_hello=is_hello)
 
-    async def _store(self, reported: NodeInfo, *, moved: bool) -> None:
+    async def _store(self, reported: NodeInfo, *, moved: bool, is_hello: bool = False) -> None:
         info = self._select_storable(reported)
         while True:
             node = self._replica.machine.nodes.get(info.id)
             stored = node.info if node else None
             self._reject_duplicate_agent(stored, info, moved)
+            if is_hello and self._is_registered(info):
+                return
             self._deferred.pop(info.id, None)
             if _has_withheld_fields(reported, info):
                 self._awaiting_feature_level[info.id] = reported

@@ -472,6 +472,19 @@ async def test_finishing_an_upgrade_does_not_store_the_outdated_hello_of_a_stand
             assert cluster.replica.machine.nodes["n1"].info.zone == "newer"
 
 
+@pytest.mark.parametrize(("incarnation", "zone"), [(7, "stored"), (8, "hello")])
+@virtually
+async def test_a_hello_replaces_the_node_information_only_after_an_agent_restart(incarnation, zone):
+    async with serving() as (cluster, sessions), running(sessions.run(), sessions.maps.run()):
+        await cluster.put(keys.node_info("n1"), build_node("n1", zone="stored", incarnation=7))
+        info = to_message(build_node("n1", zone="hello", incarnation=incarnation), objects_pb2.NodeInfo)
+        agent = Agent(sessions)
+        agent.said_first(agent_pb2.AgentMessage(hello={"info": info, "role": agent_pb2.SESSION_ROLE_WARM}))
+        async with running(agent.run()):
+            await eventually(lambda: "welcome" in agent.heard)
+            assert cluster.replica.machine.nodes["n1"].info.zone == zone
+
+
 @virtually
 async def test_node_information_that_a_full_store_deferred_does_not_replace_newer_information() -> None:
     async with serving() as (cluster, sessions), running(sessions.run(), sessions.maps.run()):
