@@ -8,6 +8,8 @@ start of the task.
 
 from __future__ import annotations
 
+import errno
+import os
 import random
 import socket
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -18,6 +20,9 @@ from cloudless.core.network.port_ranges import TRANSFER_PORTS
 from cloudless.errors import PortTaken
 
 ResolvePorts = Callable[[Sequence[Port], Mapping[str, int], Collection[int], AgentLimits], dict[str, int]]
+RESERVATIONS_MAX = 64
+_reservations: dict[int, int] = {}
+"""The file descriptor that reserves each recently chosen port, oldest first."""
 
 
 def resolve_ports(
@@ -62,10 +67,25 @@ def is_free(port: int, protocol: PortProtocol = PortProtocol.TCP) -> bool:
     return True
 
 
+def _reserve(port: int) -> bool:
+    """Keep other agents on this host, as in a development cluster, from choosing a port before its task listens."""
+    if port in _reservations:
+        return True
+    with socket.socket(socket.AF_UNIX) as lock:
+        try:
+            lock.bind(f"\0cloudless-task-port-{port}")
+        except OSError as error:
+            return error.errno != errno.EADDRINUSE
+        _reservations[port] = lock.detach()
+    if len(_reservations) > RESERVATIONS_MAX:
+        os.close(_reservations.pop(next(iter(_reservations))))
+    return True
+
+
 def _choose(busy: Collection[int], port: Port, limits: AgentLimits) -> int:
     for _ in range(limits.port_tries_max):
         number = random.randint(limits.port_lowest, limits.port_highest)
-        if number not in busy and number not in TRANSFER_PORTS and is_free(number, port.protocol):
+        if number not in busy and number not in TRANSFER_PORTS and is_free(number, port.protocol) and _reserve(number):
             return number
     raise PortTaken(
         f"cannot find a free host port between {limits.port_lowest} and {limits.port_highest} for task port {port.name}"

@@ -24,4 +24,5 @@ def test_a_transfer_skips_ports_that_are_in_use(monkeypatch):
 def test_a_task_gets_no_transfer_port(monkeypatch):
     monkeypatch.setattr("random.randint", Mock(side_effect=[TRANSFER_PORTS[0], 20000]))
     monkeypatch.setattr(port_allocator, "is_free", lambda *_: True)
+    monkeypatch.setattr(port_allocator, "_reserve", lambda *_: True)
     assert port_allocator.resolve_ports([Port(name="http")], {}, (), AgentLimits()) == {"http": 20000}

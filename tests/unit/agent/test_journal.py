@@ -231,6 +231,14 @@ def test_ports_are_kept_chosen_or_refused_by_name(monkeypatch: pytest.MonkeyPatc
         resolve_ports((Port(name="a"),), {}, range(65536), replace(limits, port_tries_max=3))
 
 
+def test_two_agents_on_one_host_do_not_choose_the_same_port(monkeypatch):
+    ports = (Port(name="a"),)
+    number = resolve_ports(ports, {}, (), AgentLimits())["a"]
+    monkeypatch.setattr("cloudless.agent.tasks.port_allocator._reservations", {})  # as in another process
+    with pytest.raises(PortTaken):
+        resolve_ports(ports, {}, (), AgentLimits(port_lowest=number, port_highest=number))
+
+
 def test_a_data_directory_has_one_owner(tmp_path: Path) -> None:
     import os
 
