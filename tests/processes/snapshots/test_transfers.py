@@ -7,6 +7,7 @@ import shutil
 import subprocess
 from contextlib import aclosing
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -346,20 +347,34 @@ async def test_an_interrupted_group_capture_is_repeated_for_all_volumes(pair):
     assert (pair.volume / "table").read_bytes() == b"third"
 
 
-async def test_low_space_drops_snapshots_and_pauses_replication_but_allows_a_move(pair, monkeypatch):
-    await pair.replicate("s1")
-    for snapshot_id in ("s2", "s3"):
-        await pair.storage.capture(pair.source.disk, [Snapshot(volume_id="v1", id=snapshot_id, undo=True)])
-
-    async def check_with_free_space(node, headroom_fraction):
+@pytest.fixture
+def check_with_free_space(monkeypatch):
+    async def check(node, headroom_fraction):
         space = await node.store.pool.grow()
 
         async def grow(needed_bytes=0):
             return replace(space, file=replace(space.disk, free_bytes=int(space.headroom_bytes * headroom_fraction)))
 
         monkeypatch.setattr(node.store.pool, "grow", grow)
-        await SpaceGuard(node.store, node.volumes).check()
+        await SpaceGuard(node.store, node.volumes, node.runner).check()
         return list_entries(node)
+
+    return check
+
+
+async def test_low_space_drops_a_promoted_standby_once_a_task_uses_the_new_volume(pair, check_with_free_space):
+    await pair.replicate("s1")
+    await clone_volume(pair, pair.target, "v1", "s1", "v2")
+    assert await check_with_free_space(pair.target, 0.1) == ["v1@s1"]
+    pair.target.runner.tasks["db"] = SimpleNamespace(desired=SimpleNamespace(volume_ids={"data": "v2"}))
+    assert await check_with_free_space(pair.target, 0.9) == ["v1@s1"]
+    assert await check_with_free_space(pair.target, 0.1) == []
+
+
+async def test_low_space_drops_snapshots_and_pauses_replication_but_allows_a_move(pair, check_with_free_space):
+    await pair.replicate("s1")
+    for snapshot_id in ("s2", "s3"):
+        await pair.storage.capture(pair.source.disk, [Snapshot(volume_id="v1", id=snapshot_id, undo=True)])
 
     assert await check_with_free_space(pair.source, 1) == ["v1@s1", "v1@s2", "v1@s3"]
     assert await check_with_free_space(pair.source, 0.9) == ["v1@s1", "v1@s3"]
