@@ -46,8 +46,8 @@ class Reachability:
         self.cordoned = cordoned
         if cordoned:
             logger.warning(
-                "this node is cordoned or drained and will not receive new tasks until you run `cloudless node "
-                "uncordon {}`",
+                "this node is cordoned or drained and will not receive new tasks until its planned reboot ends or "
+                "you run `cloudless node uncordon {}`",
                 self._node_id,
             )
         else:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from contextlib import suppress
 
 from cloudless.coordinator.standbys.context import StandbyContext
@@ -16,13 +17,13 @@ from cloudless.errors import Conflict, NotFound
 POLL_PERIOD_S = 2.0
 
 
-def find_unavailable_base(view: View, group: VolumeGroup, target: Disk) -> Disk | None:
-    """Return a disk other than `target` that would need only an increment, but cannot store the standby now."""
+def find_other_base(view: View, group: VolumeGroup, target: Disk, failed_node_ids: Collection[str]) -> Disk | None:
+    """Return a disk other than `target` that would need only an increment, unless it fails while it is available."""
     node = view.nodes.get(find_base_node_id(view, group))
     if node is None or node.info is None or node.id == target.node_id:
         return None
     disk = Disk(node.id, node.info.agent_id)
-    return None if _is_best_target(view, group, disk) else disk
+    return None if node.id in failed_node_ids and _is_best_target(view, group, disk) else disk
 
 
 async def wait_for_base(context: StandbyContext, group: VolumeGroup, disk: Disk) -> None:

@@ -60,7 +60,7 @@ class PoolSweeper:
         self._sweeps = {node_id: self._sweeps.get(node_id) or _Sweep() for node_id in node_ids}
         shared_inputs = (
             [(group.ids, check_primary(view, group), group.records[0].switch) for group in groups],
-            [(standby.source_id, standby.retired) for standby in standbys],
+            [(standby.source_id, standby.retired, bool(standby.snapshot_id)) for standby in standbys],
             [is_fallback(view, standby, former) for standby in standbys for former in standby.retired],
             is_view_complete(view),
         )
@@ -106,6 +106,8 @@ class PoolSweeper:
             if must_keep(context.view, standby, former)
             or is_fallback(context.view, standby, former)
             or former.source_id in base_ids  # Without its entry, it would be mistaken for an unrecorded standby.
+            # The snapshot of an abandoned first copy becomes obsolete only when a newer snapshot is recorded.
+            or (former.source_id == standby.source_id and not standby.snapshot_id and disk.node_id != standby.node_id)
             or not is_view_complete(context.view)
         ]
         if obsolete := select_obsolete(context.view, disk.node_id, snapshots, context.build_snapshot_id()):

@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 from functools import partial
 
-from cloudless.coordinator.standbys.base_watch import find_unavailable_base, wait_for_base
+from cloudless.coordinator.standbys.base_watch import find_other_base, wait_for_base
 from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.cycle import Cycle
 from cloudless.coordinator.standbys.lag_tracker import LagTracker
@@ -22,7 +22,13 @@ from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import VolumeProtection, VolumeStandby
 from cloudless.core.standbys.base_snapshots import find_base_node_id
 from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby, is_moving, is_stopped_for_shutdown
-from cloudless.core.standbys.standby_choice import check_pool, check_workloads, choose_standby, is_disk_gone
+from cloudless.core.standbys.standby_choice import (
+    check_pool,
+    check_workloads,
+    choose_standby,
+    is_disk_gone,
+    is_rebooting,
+)
 from cloudless.errors import Conflict
 
 REPLACE_AFTER_S = 120.0
@@ -101,7 +107,8 @@ class Replicator:
     def _start_cycle(self, group: VolumeGroup, cycle: Cycle) -> None:
         name = f"copying {group.describe()} to node {cycle.target.node_id}"
         self._running = (cycle, self._context.jobs.start(name, cycle.run()))
-        if not self._has_abandoned_copy and (disk := find_unavailable_base(self._context.view, group, cycle.target)):
+        disk = find_other_base(self._context.view, group, cycle.target, self._failed_node_ids)
+        if disk is not None and not self._has_abandoned_copy:
             name = f"looking for a snapshot of {group.describe()} on node {disk.node_id}"
             self._base_watch = (disk, self._context.jobs.start(name, wait_for_base(self._context, group, disk)))
 
@@ -129,18 +136,25 @@ class Replicator:
         if not error:
             self._failed_node_ids.discard(node_id)
             self._has_abandoned_copy = False
-            self.error, self._retry_at_s, self._failures = self._target_problem, None, 0
+            self._retry_at_s, self._failures = None, 0
+            self._report(node_id, self._target_problem)
             return
         if cycle.transfer_failed:
             self._failed_node_ids.add(node_id)
         if self._failures:  # A single failure, such as a restart of an agent, is not reported.
-            self.error = error
+            self._report(node_id, error)
         standby = find_newest_standby(self._context.view, group)
         if standby is not None and standby.node_id != node_id:  # Update the existing standby in the meantime.
             self._replace_at_s = now_s + REPLACE_RETRY_S
         delay_max_s = min(FULL_COPY_DELAY_MAX_S, protection.interval_s if standby and standby.snapshot_id else math.inf)
         self._failures += 1
         self._retry_at_s = now_s + compute_backoff(self._failures, RETRY_DELAY_S, delay_max_s)
+
+    def _report(self, node_id: str, error: str) -> None:
+        """Set the error, unless a planned reboot of the target explains it and is not overdue."""
+        since_s = self._unusable_since_s
+        is_overdue = since_s is not None and self._context.clock.monotonic_s() >= since_s + REPLACE_AFTER_S
+        self.error = "" if is_rebooting(self._context.view, node_id) and not is_overdue else error
 
     def _select_target(self, group: VolumeGroup, now_s: float) -> Disk | None:
         view, self._target_problem = self._context.view, ""
@@ -156,7 +170,8 @@ class Replicator:
                 self.error = ""
             return replacement
         if obstacle:
-            self.error = self._target_problem = _describe_obstacle(obstacle)
+            self._target_problem = _describe_obstacle(obstacle)
+            self._report(standby.node_id, self._target_problem)
         return None if outage else Disk(standby.node_id, standby.agent_id)
 
     def _is_replacement_due(self, group: VolumeGroup, standby: VolumeStandby, obstacle: str, now_s: float) -> bool:

@@ -137,7 +137,7 @@ _VOLUME_BACKUPS = (
     ProblemKind("recovery-key-unsaved", WARNING, "No admin has received the key that decrypts the backups."),
 )
 _STANDBYS = (
-    ProblemKind("volume-standby-incomplete", WARNING, "The first copy of a protected volume is not ready yet."),
+    ProblemKind("volume-standby-incomplete", WARNING, "The standby of a protected volume is not ready yet."),
     ProblemKind("volume-standby-lagging", ERROR,
         "A standby is further behind than its lag limit, so it would not be promoted automatically."),
     ProblemKind("volume-standby-broken", ERROR, "A standby cannot be created, updated or used."),

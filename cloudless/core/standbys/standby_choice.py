@@ -59,6 +59,10 @@ def is_disk_gone(view: View, node_id: str, agent_id: str) -> bool:
     return node is None or node.info is None or node.info.agent_id != agent_id
 
 
+def is_rebooting(view: View, node_id: str) -> bool:
+    return node_id in view.nodes and view.nodes[node_id].in_planned_reboot
+
+
 def check_pool(view: View, node_id: str, agent_id: str) -> str:
     """Return why a node's pool is unavailable, or "" if it is available."""
     if reason := check_disk(view, node_id, agent_id):

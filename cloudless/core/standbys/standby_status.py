@@ -15,7 +15,7 @@ from cloudless.core.standbys.groups import (
     is_pooled,
     list_protected_groups,
 )
-from cloudless.core.standbys.standby_choice import check_disk, check_pool
+from cloudless.core.standbys.standby_choice import check_disk, check_pool, is_rebooting
 from cloudless.core.standbys.standby_records import is_failing_over
 from cloudless.core.standbys.switch_records import get_switch
 from cloudless.core.standbys.writer_stops import limit_lag_s
@@ -27,7 +27,7 @@ from cloudless.core.volumes.volume_fencing import fence_duration_s, is_fence_enf
 class StandbyState(Enum):
     """The state of a group's standby.
 
-    PREPARING     the first copy or the fence is not in place yet
+    PREPARING     the first copy or the fence is not in place yet, or the standby's node is in a planned reboot
     READY         the standby is complete and within the lag limit
     LAGGING       the standby is complete, but exceeds the lag limit
     BROKEN        the standby cannot be created, updated or used
@@ -121,6 +121,8 @@ def _find_outage(view: View, group: VolumeGroup, standbys: list[VolumeStandby]) 
 
 def _find_error(view: View, standbys: list[VolumeStandby]) -> tuple[StandbyState, str] | None:
     for standby in standbys:
+        if not standby.error and is_rebooting(view, standby.node_id):
+            return StandbyState.PREPARING, f"waiting for the reboot of node {standby.node_id}"
         if error := standby.error or (standby.node_id and check_pool(view, standby.node_id, standby.agent_id)):
             return StandbyState.BROKEN, error
     return None

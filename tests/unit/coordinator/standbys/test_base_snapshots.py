@@ -61,11 +61,37 @@ async def test_the_standby_is_ready_as_soon_as_a_planned_reboot_ends():
         full_copies = track_full_copies(cluster)
         await cluster.cluster.put(keys.node_spec("n1"), NodeSpec(cordoned=True, labels={REBOOT_LABEL: ""}))
         await move(cluster, "n3")
-        await cluster.wait_for_standby("n1")
+        await eventually(lambda: cluster.standby.node_id == "n1" and cluster.standby.snapshot_id)
         await CLOCK.sleep(5)
         await cluster.cluster.put(keys.node_spec("n1"), NodeSpec())
         await CLOCK.sleep(2)
         assert (cluster.status.state.name, full_copies) == ("READY", [])
+
+
+@virtually
+async def test_a_planned_reboot_breaks_the_standby_only_when_it_is_overdue():
+    async with protected_cluster() as cluster:
+        await cluster.set_online("n2", False)
+        await cluster.cluster.put(keys.node_spec("n3"), NodeSpec(cordoned=True, labels={REBOOT_LABEL: ""}))
+        for is_online in (True, False):
+            await cluster.set_online("n3", is_online)
+            await CLOCK.sleep(25)
+            assert (cluster.status.state.name, cluster.status.message) == (
+                "PREPARING",
+                "waiting for the reboot of node n3",
+            )
+        await eventually(lambda: cluster.status.state.name == "BROKEN", within_s=90)
+
+
+@virtually
+async def test_a_base_that_returns_during_a_leader_change_cancels_the_full_copy():
+    async with protected_cluster() as cluster:
+        track_full_copies(cluster)
+        await fail_over(cluster)
+        await cluster.set_online("n1", True)
+        await cluster.restart_leader()
+        await cluster.wait_for_standby("n1", within_s=10)
+        await wait_for_cleanup(cluster, [1, 0, 1])
 
 
 @virtually
