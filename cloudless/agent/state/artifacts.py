@@ -19,6 +19,7 @@ from pathlib import Path
 from loguru import logger
 
 from cloudless.adapters.host.disk_stats import measure_space
+from cloudless.adapters.host.malloc_tuning import reuse_large_buffers
 from cloudless.agent.state.artifact_files import PART, ArtifactFiles, ArtifactRef
 from cloudless.agent.state.blob_writer import BlobWriter
 from cloudless.core.artifacts.file_index import Index
@@ -251,6 +252,7 @@ class ArtifactStore:
 
 
 async def _write_all(writer: BlobWriter, chunks: AsyncIterator[bytes]) -> None:
+    reuse_large_buffers()
     await asyncio.to_thread(writer.write, b"")  # empty files have no chunks, so create them now
     while writer.remaining_bytes:
         await asyncio.to_thread(writer.write, await read_next(chunks))

@@ -24,6 +24,8 @@ from cloudless.ports import ArtifactProvider
 _GZIP = 16 + zlib.MAX_WBITS
 _ZSTD_HEADER_BYTES_MAX = 18
 _ZSTD_WINDOW_BYTES_MAX = 8 << 20
+_PLAIN_CHUNK_BYTES = 256 << 10
+"""A chunk of this size stays in the CPU cache while it is hashed and sent."""
 
 
 class StoredLayer:
@@ -65,12 +67,10 @@ class StoredLayer:
         decompressor = zstandard.ZstdDecompressor(max_window_size=_ZSTD_WINDOW_BYTES_MAX)
         checksum, size_bytes = hashlib.sha256(), 0
         with suppress(zstandard.ZstdError):
-            for plain in decompressor.read_to_iter(source, CHUNK_BYTES, CHUNK_BYTES):
+            for plain in decompressor.read_to_iter(source, CHUNK_BYTES, _PLAIN_CHUNK_BYTES):
                 checksum.update(plain)
                 size_bytes += len(plain)
-                if (
-                    size_bytes > self.content.size_bytes
-                ):  # Docker would read the excess as further files of the archive.
+                if size_bytes > self.content.size_bytes:  # Docker would read the excess as further files.
                     break
                 yield plain
         self._verify(Blob(checksum.hexdigest() if size_bytes == self.content.size_bytes else "", size_bytes))

@@ -131,6 +131,8 @@ class _LayerExport:
         self._lacks_platforms = False
 
     def run(self) -> ExportedImage:
+        if self._has_zstd and not self._known and self._compresses_layers:
+            self._require_small(self._details["Size"])
         # The engine may have another loopback interface, on which an unrelated process listens. A login sends no data.
         self._docker.check_login(self._login)
         if not self._registry.is_authenticated:
@@ -153,6 +155,10 @@ class _LayerExport:
     def _details(self) -> dict[str, Any]:
         return self._docker.inspect(self._image.id)
 
+    @property
+    def _compresses_layers(self) -> bool:
+        return "Descriptor" not in self._details  # The containerd image store pushes its blobs unchanged.
+
     def _push(self) -> bool:
         """Push the image. Return False if the push was stopped because only known layers remained."""
         # Docker compresses a pulled layer again, so its digest in the manifest can differ between pushes.
@@ -164,19 +170,21 @@ class _LayerExport:
                     raise LayerExportError("Docker could not push a layer")
                 self._lacks_platforms |= bool((message.get("aux") or {}).get("manifestPushedInsteadOfIndex"))
                 progress.apply(message)
-                if self._has_zstd and self._is_save_faster(progress.measure_layers(self._new_ids)):
-                    raise LayerExportError("the new layers are large")
-                if self._has_zstd and self._has_only_known_layers_left(progress):
-                    return False
+                if self._has_zstd:
+                    self._require_small(progress.measure_layers(self._new_ids))
+                    if self._has_only_known_layers_left(progress):
+                        return False
         return True
 
-    def _is_save_faster(self, new_bytes: int) -> bool:
+    def _require_small(self, new_bytes: int) -> None:
+        """Raise LayerExportError if `docker save` is faster and has enough disk space."""
         is_faster = new_bytes > LARGE_BYTES and new_bytes * SAVE_SPEEDUP > self._details["Size"]
-        return is_faster and shutil.disk_usage(self._registry.spool).free > SAVE_COPIES * self._details["Size"]
+        if is_faster and shutil.disk_usage(self._registry.spool).free > SAVE_COPIES * self._details["Size"]:
+            raise LayerExportError("the new layers are large")
 
     def _has_only_known_layers_left(self, progress: _PushProgress) -> bool:
         is_wasteful = progress.finished >= self._new_ids and progress.measure_layers(self._known_ids) > LARGE_BYTES
-        return is_wasteful and "Descriptor" not in self._details  # The containerd image store compresses nothing.
+        return is_wasteful and self._compresses_layers
 
     def _assemble_image(self) -> SavedImage | None:
         """Return the image for the nodes' platform, or None if blobs are missing."""
