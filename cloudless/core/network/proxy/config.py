@@ -62,6 +62,7 @@ _HEALTH = when(
     subroute(when(has_file(UNREADY, NODE_UNREADY), page(503, "Service Unavailable: the node is out of service"))),
     page(200, "OK"),
 )
+_WELL_KNOWN = when({"path_regexp": {"pattern": r"^/\.well-known/"}}, subroute(_CHALLENGE, _HEALTH))
 _DROP: Json = {"drop": True}
 _ERRORS = {"routes": [_CLOSE_ON_SHUTDOWN, always(page("{http.error.status_code}", "{http.error.status_text}"))]}
 _LOG = {
@@ -147,8 +148,7 @@ def _server(
         "max_header_bytes": HEADER_BYTES_MAX,
         "routes": [
             _CLOSE_ON_SHUTDOWN,
-            _CHALLENGE,
-            _HEALTH,
+            _WELL_KNOWN,
             *build_client_routes(ports, secure=secure, trusts_proxies=bool(balancers.trusted_proxies)),
             *([build_console_route(console, may_be_secure=may_be_secure)] if console else []),
             build_escape_route(),

@@ -18,15 +18,10 @@ PORT_SUFFIXES = {"http": "{http.vars.http_port}", "https": "{http.vars.https_por
 """The placeholders for the port in a URL that leads back to this proxy, such as `:8443`. Default ports are omitted."""
 
 _FROM_TRUSTED_PROXY = {"vars": {"{http.vars.trusted_proxy}": ["true"]}}
-_STANDARD_HEADERS = ["Forwarded", "X-Forwarded-*"]
 # CGI, PHP and WSGI map "-", "_" and "." in a header name to the same character, so every spelling must be deleted.
-_SPELLINGS = [
-    f"X{first}{word}{second}{rest}"
-    for word, rest in (("Forwarded", "*"), ("Real", "Ip"))
-    for first in "-_."
-    for second in "-_."
-]
-_OTHER_HEADERS = [name for name in _SPELLINGS if name not in _STANDARD_HEADERS]
+# For each request, Caddy converts these names to lowercase, and scans all headers once for each wildcard.
+_UNTRUSTED_HEADERS = ["forwarded", "x-forwarded*"]
+_OTHER_HEADERS = ["x_forwarded*", "x.forwarded*", *(f"x{first}real{second}ip" for first in "-_." for second in "-_.")]
 _SCHEME_PATTERNS = {"http": r"(?i)^(http|ws)\b", "https": r"(?i)^(https|wss)\b"}
 
 
@@ -53,14 +48,14 @@ def build_client_routes(ports: ProxyPorts, *, secure: bool, trusts_proxies: bool
         "https_port": "" if ports.https == 443 else f":{ports.https}",
     }
     if not trusts_proxies:
-        return [always(direct, _delete_headers([*_OTHER_HEADERS, *_STANDARD_HEADERS]))]
+        return [always(direct, _delete_headers([*_OTHER_HEADERS, *_UNTRUSTED_HEADERS]))]
     schemes = (
         when({"header_regexp": {"X-Forwarded-Proto": {"pattern": pattern}}}, {"handler": "vars", "scheme": scheme})
         for scheme, pattern in _SCHEME_PATTERNS.items()
     )
     return [
-        always(direct, _delete_headers(_OTHER_HEADERS)),
-        when({"not": [_FROM_TRUSTED_PROXY]}, _delete_headers(_STANDARD_HEADERS)),
+        always(direct, _delete_headers([*_OTHER_HEADERS, "x-forwarded_*", "x-forwarded.*"])),
+        when({"not": [_FROM_TRUSTED_PROXY]}, _delete_headers(_UNTRUSTED_HEADERS)),
         # The clients of a load balancer connect to its ports, not to the ports of this node.
         when(_FROM_TRUSTED_PROXY, {"handler": "vars", "http_port": "", "https_port": ""}, subroute(*schemes)),
     ]

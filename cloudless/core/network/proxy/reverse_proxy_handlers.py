@@ -15,7 +15,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Mapping, Sequence
 
-from cloudless.core.model import RouteProtocol
+from cloudless.core.model import Route, RouteProtocol
 from cloudless.core.network.dns.domains import stream_upstream_name
 from cloudless.core.network.proxy.caddy_config_snippets import (
     UNREADY,
@@ -113,7 +113,7 @@ def _reverse_proxy(served: ServedRoute, names_port: int, upstream: str, keep_ali
             "retry_match": [_NEVER],  # otherwise a GET that crashes a task is retried on all tasks
         },
         "transport": _transport(route.protocol, names_port) | {"keep_alive": keep_alive},
-        "headers": {"request": _request_headers(route.request_headers)},
+        "headers": {"request": _request_headers(route)},
         "stream_close_delay": "3650d",  # otherwise a reload closes WebSockets
         **({"health_checks": _SKIP_FAILING_TASKS} if route.sticky else {}),
     }
@@ -140,11 +140,13 @@ def _transport(protocol: RouteProtocol, names_port: int) -> Json:
     return transport | {"versions": ["h2c"] if protocol is RouteProtocol.GRPC else ["1.1"]}
 
 
-def _request_headers(headers: Mapping[str, str]) -> Json:
+def _request_headers(route: Route) -> Json:
     """Return the header operations for a forwarded request.
 
     Caddy itself sets X-Forwarded-For, X-Forwarded-Host and X-Forwarded-Proto.
     """
-    changes = change_headers(headers)
-    defaults = {"Host": ["{http.request.hostport}"], "X-Real-Ip": [CLIENT_ADDRESS]}
+    changes = change_headers(route.request_headers)
+    defaults = {"X-Real-Ip": [CLIENT_ADDRESS]}
+    if route.protocol is RouteProtocol.HTTPS:  # Caddy would send the task's address instead.
+        defaults["Host"] = ["{http.request.hostport}"]
     return changes | {"set": defaults | changes["set"]}
