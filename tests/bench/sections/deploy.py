@@ -24,6 +24,7 @@ from pathlib import Path
 from tests.bench.bench import Bench, Lacking
 from tests.bench.deploy.base_images import MB, load_base_image
 from tests.bench.deploy.laptop import LAPTOP, describe_tools, prepare_tools, require_buildkit
+from tests.bench.deploy.peak_memory import PROGRAMS, track_peak_memory
 from tests.bench.deploy.project import SERVICES, Deployment, Project
 from tests.bench.figures import Figure, at_most, ratio
 from tests.bench.peers.engines import NODES, Engines, wait_until_idle
@@ -67,8 +68,7 @@ async def measure(bench: Bench) -> list[Figure]:
     with tempfile.TemporaryDirectory(prefix="cloudless-bench-") as directory:
         tools = prepare_tools(Path(directory))
         bench.tool_versions.update(describe_tools(tools))
-        times = await run_with_engines((*NODES, LAPTOP), partial(_measure_inside, bench, steps, tools))
-    return build_figures(times)
+        return await run_with_engines((*NODES, LAPTOP), partial(_measure_inside, bench, steps, tools))
 
 
 def choose_steps(bench: Bench) -> list[Step]:
@@ -81,14 +81,17 @@ def choose_steps(bench: Bench) -> list[Step]:
 
 def _measure_inside(
     bench: Bench, steps: list[Step], tools: dict[str, str], engines: Engines, cluster: LocalCluster
-) -> Times:
+) -> list[Figure]:
     with closing(cluster):
         ours = Ours(engines, cluster, _CALM_S)
         ours.start()
         projects = _create_projects(bench, steps, tools, engines, ours)
         times: Times = {}
+        memory: list[Figure] = []
         for step, project in projects.items():
-            deployment = _deploy(bench, step, project, "first deployment")
+            with track_peak_memory(cluster) as peaks:
+                deployment = _deploy(bench, step, project, "first deployment")
+            memory += _build_memory_figures(step[1], peaks) if step[0] == "cloudless" else ()
             require_buildkit(TOOLS[step[0]], deployment.output)
             times["initial", step] = [deployment.serving_s]
             os.sync()  # Otherwise, writing back the base image would slow down later deployments.
@@ -102,7 +105,13 @@ def _measure_inside(
         for step in _alternate(downtime_steps, bench.size(_DOWNTIME_ROUNDS_FACTOR) * bench.rounds):
             deployment = _deploy(bench, step, projects[step], "one service", SERVICES[0])
             times.setdefault(("downtime", step), []).append(_mean_downtime_s(deployment))
-        return times
+        return [*build_figures(times), *memory]
+
+
+def _build_memory_figures(base: str, peaks: dict[str, float]) -> Iterator[Figure]:
+    for program, name in PROGRAMS.items():
+        text = f"peak memory of {name} in the first deployment, {BASES_MB[base]:,} MB base"
+        yield Figure(f"peak_{program}_{base}", text, "MB", (peaks[program],))
 
 
 def _create_projects(

@@ -123,7 +123,7 @@ class _Run:
             await self._storage.transfer(SOURCE, TARGET, self._latest, lambda _: None)  # the base for the increments
             await self._measure_cycles(protected, "cycle", STEADY_INTERVALS, f"--rate={STEADY_TPS}")
             async with Postgres(self._root / "unprotected").serve(scale) as unprotected:
-                for _ in range(min(2, self._bench.rounds)):
+                for _ in range(self._bench.rounds):
                     self.record("unprotected", await unprotected.measure_tps(PEAK_INTERVALS * self._interval_s))
                     self.record("protected", await self._measure_cycles(protected, "peak_cycle", PEAK_INTERVALS))
                     await self._measure_without_standby(protected)
