@@ -102,6 +102,10 @@ class Replicator:
 
     async def _adopt(self, group: VolumeGroup) -> None:
         if unfinished := await find_unfinished_cycle(self._context, group):
+            view, target = self._context.view, unfinished[0]
+            standby = find_newest_standby(view, group)
+            if standby is not None and standby.snapshot_id and standby.node_id != target.node_id:
+                self._failed_node_ids.add(standby.node_id)  # The previous leader had a reason to replace it.
             self._start_cycle(group, Cycle(self._context, group, *unfinished))
 
     def _start_cycle(self, group: VolumeGroup, cycle: Cycle) -> None:
@@ -142,7 +146,9 @@ class Replicator:
         if cycle.transfer_failed:
             self._failed_node_ids.add(node_id)
         if self._failures:  # A single failure, such as a restart of an agent, is not reported.
-            self._report(node_id, error)
+            self.error = error
+            if cycle.transfer_failed or check_pool(self._context.view, node_id, cycle.target.agent_id):
+                self._report(node_id, error)
         standby = find_newest_standby(self._context.view, group)
         if standby is not None and standby.node_id != node_id:  # Update the existing standby in the meantime.
             self._replace_at_s = now_s + REPLACE_RETRY_S
@@ -168,6 +174,8 @@ class Replicator:
         elif self._is_replacement_due(group, standby, obstacle, now_s) and (replacement := self._choose_target(group)):
             if obstacle and not standby.snapshot_id:  # The obstacle does not apply to the replacement.
                 self.error = ""
+            elif obstacle and is_rebooting(view, standby.node_id):
+                self._report(standby.node_id, _describe_obstacle(obstacle))
             return replacement
         if obstacle:
             self._target_problem = _describe_obstacle(obstacle)

@@ -23,6 +23,9 @@ from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.standby_state import find_standby
 from cloudless.core.volumes.volume_fencing import fence_duration_s, is_fence_enforced, list_writers
 
+REBOOT_LAG_S = 120.0
+"""How much lag beyond the limit a planned reboot explains. This also applies while no leader can record an error."""
+
 
 class StandbyState(Enum):
     """The state of a group's standby.
@@ -72,7 +75,7 @@ def _build_status(view: View, group: VolumeGroup, now_ms: int) -> StandbyStatus:
     lag_s = _compute_lag_s(view, group, complete, now_ms) if complete else None
     state, message = (
         _find_outage(view, group, standbys)
-        or _find_error(view, standbys)
+        or _find_error(view, standbys, (lag_s or 0.0) - settings.max_lag_s)
         or _find_progress(view, group, settings, lag_s)
     )
     return StandbyStatus(
@@ -119,9 +122,9 @@ def _find_outage(view: View, group: VolumeGroup, standbys: list[VolumeStandby]) 
     return StandbyState.PRIMARY_DOWN, f"{cause}; {detail}" if detail else cause
 
 
-def _find_error(view: View, standbys: list[VolumeStandby]) -> tuple[StandbyState, str] | None:
+def _find_error(view: View, standbys: list[VolumeStandby], excess_lag_s: float) -> tuple[StandbyState, str] | None:
     for standby in standbys:
-        if not standby.error and is_rebooting(view, standby.node_id):
+        if not standby.error and is_rebooting(view, standby.node_id) and excess_lag_s < REBOOT_LAG_S:
             return StandbyState.PREPARING, f"waiting for the reboot of node {standby.node_id}"
         if error := standby.error or (standby.node_id and check_pool(view, standby.node_id, standby.agent_id)):
             return StandbyState.BROKEN, error

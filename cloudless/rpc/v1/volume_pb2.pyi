@@ -175,8 +175,9 @@ class StandbyStatus(_message.Message):
     MESSAGE_FIELD_NUMBER: _builtins.int
     GROUP_FIELD_NUMBER: _builtins.int
     state: _builtins.str
-    """PREPARING (the first copy or the fence is not in place yet), READY, LAGGING (beyond the lag limit), BROKEN (the
-    standby cannot be created, updated or used), PRIMARY_DOWN (and no failover has started) or FAILING_OVER.
+    """PREPARING (the first copy or the fence is not in place yet, or the standby's node is in a planned reboot), READY,
+    LAGGING (beyond the lag limit), BROKEN (the standby cannot be created, updated or used), PRIMARY_DOWN (and no
+    failover has started) or FAILING_OVER.
     """
     node_id: _builtins.str
     """Empty until a node has been chosen."""

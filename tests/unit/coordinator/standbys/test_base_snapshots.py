@@ -69,9 +69,11 @@ async def test_the_standby_is_ready_as_soon_as_a_planned_reboot_ends():
 
 
 @virtually
-async def test_a_planned_reboot_breaks_the_standby_only_when_it_is_overdue():
+@pytest.mark.parametrize("has_spare_node", [True, False])
+async def test_a_planned_reboot_breaks_the_standby_only_when_it_is_overdue(has_spare_node):
     async with protected_cluster() as cluster:
-        await cluster.set_online("n2", False)
+        track_full_copies(cluster)
+        await cluster.set_online("n2", has_spare_node)
         await cluster.cluster.put(keys.node_spec("n3"), NodeSpec(cordoned=True, labels={REBOOT_LABEL: ""}))
         for is_online in (True, False):
             await cluster.set_online("n3", is_online)
