@@ -67,10 +67,10 @@ def is_free(port: int, protocol: PortProtocol = PortProtocol.TCP) -> bool:
     return True
 
 
-def _reserve(port: int) -> bool:
+def _reserve(port: int, busy: Collection[int]) -> bool:
     """Keep other agents on this host, as in a development cluster, from choosing a port before its task listens."""
-    if port in _reservations:
-        return True
+    for unused in _reservations.keys() - busy:
+        os.close(_reservations.pop(unused))
     with socket.socket(socket.AF_UNIX) as lock:
         try:
             lock.bind(f"\0cloudless-task-port-{port}")
@@ -85,7 +85,12 @@ def _reserve(port: int) -> bool:
 def _choose(busy: Collection[int], port: Port, limits: AgentLimits) -> int:
     for _ in range(limits.port_tries_max):
         number = random.randint(limits.port_lowest, limits.port_highest)
-        if number not in busy and number not in TRANSFER_PORTS and is_free(number, port.protocol) and _reserve(number):
+        if (
+            number not in busy
+            and number not in TRANSFER_PORTS
+            and is_free(number, port.protocol)
+            and _reserve(number, busy)
+        ):
             return number
     raise PortTaken(
         f"cannot find a free host port between {limits.port_lowest} and {limits.port_highest} for task port {port.name}"
