@@ -52,6 +52,8 @@ from cloudless.ports import StartRequest
 from cloudless.settings import AgentSettings
 
 T = TypeVar("T")
+_CHANGING_STATES = (TaskState.STARTING, TaskState.STOPPING)
+_SCAN_DELAYS_MAX = 2
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -276,6 +278,7 @@ class KernelRules:
     async def _run_repair_loop(self) -> None:
         previous = None
         previous_signature = None
+        delays = 0
         while True:
             await asyncio.sleep(self._periods.check_s)
             with suppress(OSError):  # the next host scan reports the error
@@ -287,8 +290,11 @@ class KernelRules:
                 if (
                     current := (signature, self._fault, self._list_local_ports(), members, replace(self._footprint))
                 ) != previous:
-                    previous = current
-                    await self._write(rescan=True)
+                    # A scan would delay the writes for a task that is being replaced, and thus extend its downtime.
+                    is_busy = any(task.state in _CHANGING_STATES for task in self._tasks.values())
+                    delays = delays + 1 if is_busy and delays < _SCAN_DELAYS_MAX else 0
+                    previous = None if delays else current
+                    await self._write(rescan=not delays)
 
     async def _run_scan_loop(self) -> None:
         while True:
