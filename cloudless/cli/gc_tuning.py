@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 _DEFAULT_THRESHOLDS = gc.get_threshold()
-_OBJECTS_BETWEEN_COLLECTIONS = 100_000
+_OBJECTS_BETWEEN_COLLECTIONS = 300_000
 """Collection threshold, set higher than the number of objects that the imports of a typical command allocate."""
 
 

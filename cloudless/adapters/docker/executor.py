@@ -59,7 +59,7 @@ from cloudless.adapters.docker.exec_session import DockerExecution
 from cloudless.adapters.docker.healthcheck import read_healthcheck, require_healthcheck
 from cloudless.adapters.docker.host_paths import HostPaths
 from cloudless.adapters.docker.images.image_digests import retain_image
-from cloudless.adapters.docker.images.image_puller import Images, ProgressCallback, inspect_image
+from cloudless.adapters.docker.images.image_puller import Images, ProgressCallback, read_image_config
 from cloudless.adapters.docker.images.pulled_image_ledger import PulledImageLedger
 from cloudless.adapters.docker.images.pushed_images import PushedImages, pushed_image_tag
 from cloudless.adapters.docker.injected_files import write_task_files
@@ -335,7 +335,7 @@ class DockerExecutor:
         Raises ExecutorError.
         """
         image = self._get_local_image(spec)
-        config = (await inspect_image(self._engine, image) or {}).get("Config") or {}
+        config = await read_image_config(self._engine, image)
         return (*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ()))
 
     async def find_healthcheck(self, task_id: str, attempt: int) -> Probe | None:

@@ -224,7 +224,9 @@ class ArtifactStore:
         An artifact is unneeded if neither the store nor a local task references it. `asked_at_s` is the wall clock time
         just before the store was queried. Raises OSError.
         """
-        self._stages_until_s = {ref: end_s for ref, end_s in self._stages_until_s.items() if end_s > asked_at_s}
+        self._stages_until_s = {
+            ref: end_s for ref, end_s in self._stages_until_s.items() if end_s > asked_at_s and ref not in known
+        }
         unneeded = [ref for ref in unneeded if ref not in self._stages_until_s]
         await asyncio.to_thread(self._collect_garbage, known, unneeded, store_id, asked_at_s)
 

@@ -44,6 +44,7 @@ from cloudless.client.compose.project_resources import (
 from cloudless.client.compose.releases.history import list_reverted_images, read_history
 from cloudless.client.compose.service_lifecycle import describe_offline_nodes
 from cloudless.client.compose.stopwatch import Stopwatch
+from cloudless.client.operations.artifacts.docker_socket import reuse_inspections
 from cloudless.client.transport.pagination import pages
 from cloudless.client.transport.rpc_catalog import LIST_NODES
 from cloudless.client.transport.sync_client import Client
@@ -285,7 +286,11 @@ class Deployment:
         specs = parse_specs(self.full_conversion)
         platforms = ImagePlatforms(specs, self._nodes, self.observed, self._facts, self.inventory)
         builds = platforms.add_to_builds(self.builds)
-        with self.hooks.clean_up_before_termination(), platforms.create_pusher(self.client, list_task_nodes) as pusher:
+        with (
+            reuse_inspections(),
+            self.hooks.clean_up_before_termination(),
+            platforms.create_pusher(self.client, list_task_nodes) as pusher,
+        ):
             with self.stopwatch.measure("build"):
                 built = build_images(builds, self.project.variables, self.hooks, (), pusher.start_export)
             if built:

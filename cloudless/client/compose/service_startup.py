@@ -14,7 +14,7 @@ from cloudless.client.compose.crash_watch import CRASHES_MIN, GRACE_PERIOD_S, Cr
 from cloudless.client.compose.deployed_project import DeployedProject, list_tasks
 from cloudless.client.compose.observation import to_observed_project, to_observed_workload
 from cloudless.client.compose.service_lifecycle import restart_workload, start_workload
-from cloudless.client.operations.polling import wait_for
+from cloudless.client.operations.polling import POLL_INTERVAL_S_MIN, wait_for
 from cloudless.client.operations.tasks.failed_task_logs import report_last_output
 from cloudless.client.operations.workloads.rollout_watch import RolloutWatch
 from cloudless.client.operations.workloads.rollouts import (
@@ -89,6 +89,7 @@ def run_services(
     timeout_s: float,
     should_stop: Callable[[], bool] = lambda: False,
     shown_output: set[str] | None = None,
+    interval_min_s: float = POLL_INTERVAL_S_MIN,
 ) -> None:
     """Start the stopped services of a plan, and wait until every awaited service is running or has completed.
 
@@ -103,6 +104,7 @@ def run_services(
             timeout_s,
             "running",
             lambda: tracker.watch.blocked_s,
+            interval_min_s,
         )
     except WaitTimeout as error:
         tracker.accept_stopping()

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from cloudless.rpc.v1.workload_pb2 import ApplyResult
 
 T = TypeVar("T")
-_POLL_INTERVAL_S_MIN = 0.02
+POLL_INTERVAL_S_MIN = 0.02
 _POLL_INTERVAL_S_MAX = 0.2
 _POLL_INTERVAL_FRACTION = 0.1
 """The poll interval as a fraction of the elapsed time, so short waits end promptly and long waits poll rarely."""
@@ -34,6 +34,7 @@ def wait_for(
     timeout_s: float,
     goal: str,
     get_blocked_s: Callable[[], float] = lambda: 0.0,
+    interval_min_s: float = POLL_INTERVAL_S_MIN,
 ) -> T:
     """Call `poll` repeatedly until it reports completion, and return the value from the last call.
 
@@ -63,7 +64,7 @@ def wait_for(
                 hint="the operation continues in the background; check again later",
             )
         reporter.report(reasons, waited_s)
-        interval_s = min(_POLL_INTERVAL_S_MAX, max(_POLL_INTERVAL_S_MIN, waited_s * _POLL_INTERVAL_FRACTION))
+        interval_s = min(_POLL_INTERVAL_S_MAX, max(interval_min_s, waited_s * _POLL_INTERVAL_FRACTION))
         cancellation.sleep(max(0.0, interval_s - get_blocked_s()))
 
 

@@ -183,7 +183,19 @@ async def inspect_image(engine: Engine, image: str) -> dict[str, Any] | None:
         if refused.status == 404:
             return None
         raise
+    if image.startswith(PUSHED_TAG_PREFIX):
+        engine.last_pushed_image = (image, document.get("Config") or {})
     return document
+
+
+async def read_image_config(engine: Engine, image: str) -> dict[str, Any]:
+    """Return an image's configuration, which is empty if the image is not present.
+
+    The tag of a pushed image identifies its content, so its configuration needs no second inspection. This matters with
+    the containerd image store, which measures all layers for each inspection.
+    """
+    tag, config = engine.last_pushed_image
+    return config if tag == image else (await inspect_image(engine, image) or {}).get("Config") or {}
 
 
 class _Pull:

@@ -33,6 +33,8 @@ class PushedImages:
         self._artifacts = artifacts
         self._slots = asyncio.Semaphore(engine.limits.pulls_max)
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._loaded: set[str] = set()
+        """The digests of the loaded images. The containerd image store lists them slowly, because it adds up sizes."""
 
     async def ensure(self, namespace: str, image: str, digest: str, report: ProgressCallback) -> None:
         """Load an image from the cluster's artifact storage into the Docker engine if the engine does not have it yet.
@@ -52,8 +54,8 @@ class PushedImages:
         # A namespace's images with the same bottom layer are loaded in turn, so that common layers are sent once.
         base_lock = self._locks.setdefault(f"{namespace}/{saved.diff_ids[:1]}", asyncio.Lock())
         async with base_lock, self._locks.setdefault(digest, asyncio.Lock()), self._slots:
-            if await inspect_image(self._engine, tag) is None:
-                await self._load(saved, tag, image)
+            if digest not in self._loaded or await inspect_image(self._engine, tag) is None:
+                await self._load(saved, digest, image)
 
     async def run_preloads(self) -> None:
         """Load the stages of images that are being pushed, until this coroutine is canceled."""
@@ -67,31 +69,36 @@ class PushedImages:
     async def run(self) -> None:
         """Remove unused images periodically until this coroutine is canceled.
 
-        Docker is queried after the stored artifacts have changed, and then until every unused image has been removed.
+        Docker is queried after the artifact of a loaded image was deleted, until the image has been removed.
         """
         schedule = QuerySchedule()
         while True:
             await asyncio.sleep(self._engine.limits.list_period_s)
             with suppress(TemporaryError, OSError):  # the next iteration retries
                 stored = await self._artifacts.list_digests()
-                if schedule.is_due(stored) and not await self.remove_unused():
-                    schedule.record_success(stored)
+                if schedule.is_due(self._loaded - stored) and not await self.remove_unused():
+                    schedule.record_success(set())
 
     async def remove_unused(self) -> bool:
         """Remove pushed images from the Docker engine if this node no longer stores their source artifacts.
 
         Return whether there were such images. Raises ExecutorError or OSError.
         """
-        tags = await list_tags(self._engine, self._agent_id)
-        stored = await self._artifacts.list_digests()
-        unused = [tag for tag in tags if tag.rpartition(":")[2] not in stored]
-        await remove_tags(self._engine, unused)
+        unused = await self._list_loaded() - await self._artifacts.list_digests()
+        await remove_tags(self._engine, [pushed_image_tag(self._agent_id, digest) for digest in sorted(unused)])
         return bool(unused)
 
-    async def _load(self, saved: SavedImage, tag: str, image: str) -> None:
+    async def _list_loaded(self) -> set[str]:
+        earlier = set(self._loaded)
+        listed = {tag.rpartition(":")[2] for tag in await list_tags(self._engine, self._agent_id)}
+        self._loaded = listed | (self._loaded - earlier)
+        return listed
+
+    async def _load(self, saved: SavedImage, digest: str, image: str) -> None:
         try:
-            loaded = {other.rpartition(":")[2] for other in await list_tags(self._engine, self._agent_id)}
-            await load_image(self._engine, self._artifacts, saved, tag, loaded)
+            loaded = (self._loaded or await self._list_loaded()) - {digest}
+            await load_image(self._engine, self._artifacts, saved, pushed_image_tag(self._agent_id, digest), loaded)
+            self._loaded.add(digest)
         except EngineApiError as refused:
             raise TemporaryError(f"image {image} cannot be loaded: {refused.message}") from refused
 

@@ -14,7 +14,7 @@ from cloudless.adapters.docker.container_config import LABEL_AGENT, LABEL_ATTEMP
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_errors import EngineApiError
 from cloudless.adapters.docker.host_paths import MOUNTS, find_own_container_id
-from cloudless.adapters.docker.images.image_puller import inspect_image
+from cloudless.adapters.docker.images.image_puller import read_image_config
 from cloudless.adapters.docker.storage.volume_initializer import create_volumes
 from cloudless.core.model import Volume
 from cloudless.core.tasks.image_volume_paths import normalize_paths
@@ -47,8 +47,8 @@ class AnonymousVolumes:
 
     async def list_declared_paths(self, request: StartRequest) -> list[str]:
         """Return the `VOLUME` paths of the task's image, with parent paths before their children."""
-        image = await inspect_image(self._engine, self._as_loaded(request).spec.image) or {}
-        return normalize_paths((image.get("Config") or {}).get("Volumes") or ())
+        config = await read_image_config(self._engine, self._as_loaded(request).spec.image)
+        return normalize_paths(config.get("Volumes") or ())
 
     async def list_mounted(self, workload: str = "") -> list[AnonymousVolume]:
         """List the anonymous volumes that are mounted in task containers. Only the latest started attempt of each task

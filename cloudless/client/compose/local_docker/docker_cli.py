@@ -4,17 +4,21 @@ logins apply.
 
 from __future__ import annotations
 
+import hashlib
 import json
+import os
+import re
 import shutil
 import subprocess
 import tempfile
 from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
 from cloudless.client.environment import copy_environment
+from cloudless.client.operations.artifacts.docker_socket import forget_inspections, inspect_through_socket
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.cancellation import on_cancel, raise_if_canceled
 from cloudless.errors import Conflict, Unavailable, UserError
@@ -22,6 +26,7 @@ from cloudless.errors import Conflict, Unavailable, UserError
 COMMAND_TIMEOUT_S = 60.0
 CHUNK_BYTES = 1024 * 1024
 FAILED_BUILD_LINES_MAX = 20
+_BUILDX_ONLY_VERSION = 23
 _BUILDKIT = {"DOCKER_BUILDKIT": "1"}
 
 
@@ -89,7 +94,7 @@ def stream(*args: str) -> Iterator[Iterator[bytes]]:
 def find_image(name: str) -> dict[str, Any] | None:
     """Return the result of `docker image inspect`, or None if the image is missing or Docker is unavailable."""
     try:
-        return json.loads(run("image", "inspect", "--", name))[0]
+        return inspect_through_socket(name) or json.loads(run("image", "inspect", "--", name))[0]
     except Unavailable:
         return None
 
@@ -97,8 +102,31 @@ def find_image(name: str) -> dict[str, Any] | None:
 def uses_buildx() -> bool:
     """Return whether `docker build` runs buildx, instead of the builder that older Docker clients contain."""
     with suppress(Unavailable):
-        return "buildx build" in run("build", "--help")
+        # The help starts every plugin, so it is slow in the versions that always use buildx.
+        return _is_buildx_only() or "buildx build" in run("build", "--help")
     return False
+
+
+def _is_buildx_only() -> bool:
+    def check_version() -> bool:
+        version = re.match(r"Docker version (\d+)", run("--version"))
+        return version is not None and int(version[1]) >= _BUILDX_ONLY_VERSION
+
+    path = shutil.which("docker")
+    return path is not None and check_cached(f"buildx {path} {os.path.getctime(path)}", check_version)
+
+
+def check_cached(key: str, check: Callable[[], bool]) -> bool:
+    """Run a slow check, unless it has succeeded before. Each success is an empty file in the user's cache directory."""
+    root = Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"))
+    marker = root / "cloudless" / "docker-checks" / hashlib.sha256(key.encode()).hexdigest()
+    if os.path.exists(marker):
+        return True
+    if (has_succeeded := check()) and root.is_absolute():
+        with suppress(OSError):
+            marker.parent.mkdir(parents=True, exist_ok=True)
+            marker.touch()
+    return has_succeeded
 
 
 def build(
@@ -109,6 +137,7 @@ def build(
     `arguments` start with `--tag IMAGE`. The build output goes to `output_fd`. If that is None, each line is reported
     as a progress event, and the error contains the last lines.
     """
+    forget_inspections()
     if not uses_buildx():
         return _run_build(service, _drop_cache_exports(service, arguments), dockerfile, variables, output_fd)
     # The file is not in a subdirectory, which a Docker client with a private /tmp, such as the snap, would not find.

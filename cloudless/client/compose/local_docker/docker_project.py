@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from cloudless.client.compose.local_docker import docker_cli
+from cloudless.client.operations.artifacts.docker_socket import DockerRequestError, find_docker_socket
 from cloudless.errors import Unavailable
 
 STOP_TIMEOUT_S = 3600.0
@@ -48,13 +49,19 @@ class Container:
 def list_containers(project: str) -> list[Container]:
     """Return the running and stopped containers of a Docker Compose project. Raises Unavailable."""
     # An image built by Docker Compose passes the project label to all of its containers, including cloudless tasks.
-    filters = (f"--filter=label={_LABEL}.project={project}", f"--filter=label={_LABEL}.config-hash")
-    ids = docker_cli.run("ps", "--all", "--quiet", *filters).split()
+    ids = _list_container_ids([f"{_LABEL}.project={project}", f"{_LABEL}.config-hash"])
     return (
         [_read_container(details) for details in json.loads(docker_cli.run("container", "inspect", *ids))]
         if ids
         else []
     )
+
+
+def _list_container_ids(labels: list[str]) -> list[str]:
+    with suppress(DockerRequestError):
+        if (docker := find_docker_socket()) is not None:
+            return docker.list_container_ids(labels)
+    return docker_cli.run("ps", "--all", "--quiet", *(f"--filter=label={label}" for label in labels)).split()
 
 
 def list_volume_names() -> list[str]:

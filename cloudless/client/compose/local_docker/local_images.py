@@ -7,15 +7,12 @@ that an image is local, but only the registry can prove the opposite.
 
 from __future__ import annotations
 
-import hashlib
 import json
-import os
 import subprocess
 import tarfile
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from enum import Enum
-from pathlib import Path
 from typing import Any
 
 from cloudless.client.compose.local_docker import docker_cli
@@ -55,26 +52,13 @@ def detect_origin(image: str, inventory: Inventory) -> ImageOrigin:
     if details.get("Identity") and not _has_pull_label(repository, details):
         return ImageOrigin.LOCAL
     reference = f"{repository}@{details['Id']}"
-    if _check_cached(f"registry {reference}", lambda: _is_in_registry(reference)):
+    if docker_cli.check_cached(f"registry {reference}", lambda: _is_in_registry(reference)):
         return ImageOrigin.REGISTRY
     is_partial = _lacks_platforms(details["Id"])
     is_likely_pulled = is_partial or inventory.is_deployed_from_registry(image)
-    if is_likely_pulled and _check_cached(f"label {reference}", lambda: _has_pull_label(repository, details)):
+    if is_likely_pulled and docker_cli.check_cached(f"label {reference}", lambda: _has_pull_label(repository, details)):
         return ImageOrigin.REGISTRY if is_partial else ImageOrigin.UNKNOWN
     return ImageOrigin.LOCAL
-
-
-def _check_cached(key: str, check: Callable[[], bool]) -> bool:
-    """Run a slow check, unless it has succeeded before. Each success is an empty file in the user's cache directory."""
-    root = Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"))
-    marker = root / "cloudless" / "image-origins" / hashlib.sha256(key.encode()).hexdigest()
-    if os.path.exists(marker):
-        return True
-    if (has_succeeded := check()) and root.is_absolute():
-        with suppress(OSError):
-            marker.parent.mkdir(parents=True, exist_ok=True)
-            marker.touch()
-    return has_succeeded
 
 
 def _is_in_registry(reference: str) -> bool:

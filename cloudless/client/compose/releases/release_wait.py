@@ -25,6 +25,8 @@ from cloudless.errors import NotFound, RolloutFailed, WaitTimeout
 from cloudless.rpc.v1 import objects_pb2 as pb
 from cloudless.rpc.v1.release_pb2 import ListReleasesRequest
 
+_POLL_INTERVAL_S = 0.2
+"""New tasks are monitored for several seconds, so faster polling at first would only add load."""
 _UNDECIDED = (pb.AUTO_ROLLBACK_STATE_MONITORING, pb.AUTO_ROLLBACK_STATE_WAITING)
 _FAILED = (pb.AUTO_ROLLBACK_STATE_BLOCKED, pb.AUTO_ROLLBACK_STATE_SKIPPED, pb.AUTO_ROLLBACK_STATE_DONE)
 
@@ -53,7 +55,15 @@ class ReleaseWait:
         is_running = False
         try:
             with suppress(RolloutFailed, NotFound):  # A rollback replaces and deletes the awaited workloads.
-                run_services(self._client, observed, plan, self._timeout_s, self._has_failed, self._shown_output)
+                run_services(
+                    self._client,
+                    observed,
+                    plan,
+                    self._timeout_s,
+                    self._has_failed,
+                    self._shown_output,
+                    _POLL_INTERVAL_S,
+                )
                 is_running = self._release.auto_rollback.state != pb.AUTO_ROLLBACK_STATE_WAITING
             wait_for(self._poll_decision, self._remaining_s, "running")
         except WaitTimeout as error:

@@ -38,7 +38,8 @@ def find_local_project(deployment: Deployment, *, again: bool = False) -> LocalP
     """
     try:
         containers = docker_project.list_containers(deployment.project.name) if docker_cli.is_installed() else []
-        names = docker_project.list_volume_names() if docker_cli.is_installed() else []
+        has_volumes = bool(deployment.full_conversion.prerequisites.volumes)
+        names = docker_project.list_volume_names() if has_volumes and docker_cli.is_installed() else []
     except Unavailable as error:
         if not deployment.deployed.services:
             warn(f"cannot check whether the project exists in the local Docker: {error.message}")

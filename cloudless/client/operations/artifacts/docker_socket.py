@@ -1,25 +1,33 @@
 """Send requests to the local Docker engine through its Unix socket.
 
 The `docker` command cannot push with a one-time password unless the password is written to a configuration file. The
-Docker SDK takes longer to import than a small push takes.
+Docker SDK takes longer to import than a small push takes. Frequent queries also use the socket, because each start of
+`docker` takes about 50 ms.
 """
 
 from __future__ import annotations
 
 import base64
 import json
+import os
 import socket
 import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
+from contextvars import ContextVar
+from functools import lru_cache
 from http.client import HTTPConnection, HTTPException, HTTPResponse
+from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 from cloudless.client.environment import copy_environment
 from cloudless.client.transport import cancellation
+from cloudless.core.artifacts.names import normalize_image
 
 REQUEST_TIMEOUT_S = 20.0
 PUSH_IDLE_TIMEOUT_S = 300.0
+_inspections: ContextVar[dict[str, dict[str, Any]]] = ContextVar("inspections")
 
 
 class DockerRequestError(Exception):
@@ -41,6 +49,10 @@ class DockerSocket:
         """Return the manifests of an image. Only the containerd image store of Docker 28 or later reports them."""
         with self._request("GET", f"/images/{image_id}/json?manifests=1") as response:
             return json.load(response).get("Manifests") or []
+
+    def list_container_ids(self, labels: list[str]) -> list[str]:
+        with self._request("GET", f"/containers/json?all=1&filters={quote(json.dumps({'label': labels}))}") as response:
+            return [row["Id"] for row in json.load(response)]
 
     def inspect(self, image_id: str) -> dict[str, Any]:
         with self._request("GET", f"/images/{image_id}/json") as response:
@@ -98,8 +110,42 @@ class DockerSocket:
             cancellation.raise_if_canceled()
 
 
+@contextmanager
+def reuse_inspections() -> Iterator[None]:
+    """Inspect each image only once in the `with` block, under any of its names, until `forget_inspections`."""
+    token = _inspections.set({})
+    try:
+        yield
+    finally:
+        _inspections.reset(token)
+
+
+def forget_inspections() -> None:
+    _inspections.get({}).clear()
+
+
+def inspect_through_socket(image: str) -> dict[str, Any] | None:
+    """Inspect an image without starting `docker`. If the result is None, that command must determine the reason."""
+    inspections = _inspections.get({})
+    details = inspections.get(normalize_image(image))
+    with suppress(DockerRequestError):
+        if details is None and (docker := find_docker_socket()) is not None:
+            details = docker.inspect(quote(image, safe="/:@"))
+            inspections.update(dict.fromkeys(details.get("RepoTags") or (), details))
+    return details
+
+
 def find_docker_socket() -> DockerSocket | None:
     """Return the engine of the current Docker context, or None if it does not use a Unix socket."""
+    environment, config = copy_environment(), b""
+    with suppress(OSError):
+        config = Path(environment.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker"), "config.json").read_bytes()
+    return _inspect_context(hash((config, *environment.items())))
+
+
+@lru_cache(maxsize=1)
+def _inspect_context(settings_hash: int) -> DockerSocket | None:
+    """The result is cached until the environment or Docker's configuration, which select the context, changes."""
     command = ["docker", "context", "inspect", "--format", "{{.Endpoints.docker.Host}}"]
     with suppress(OSError, subprocess.SubprocessError):
         host = subprocess.check_output(

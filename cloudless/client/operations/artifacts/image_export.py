@@ -10,6 +10,7 @@ from pathlib import Path
 
 from cloudless.client.environment import copy_environment
 from cloudless.client.operations.artifacts.artifact_index import ROOT_ENTRY, Tree
+from cloudless.client.operations.artifacts.docker_socket import inspect_through_socket
 from cloudless.core.artifacts.cpu_architectures import ARCH_LABEL, list_incompatible_nodes
 from cloudless.core.artifacts.docker_save_archive import SavedImage, write_manifest
 from cloudless.core.artifacts.file_index import Entry, EntryKind, Index
@@ -58,7 +59,10 @@ class ExportedImage:
 
 def inspect_local_image(image: str) -> LocalImage:
     """Query the local Docker engine for an image. Raises NotFound or UserError."""
-    image_id, *layers = format_image(image, "{{.Id}}{{range .RootFS.Layers}} {{.}}{{end}}").split(" ")
+    if details := inspect_through_socket(image):
+        image_id, layers = details["Id"], details["RootFS"].get("Layers") or []
+    else:
+        image_id, *layers = format_image(image, "{{.Id}}{{range .RootFS.Layers}} {{.}}{{end}}").split(" ")
     return LocalImage(image_id, tuple(layer.removeprefix("sha256:") for layer in layers))
 
 

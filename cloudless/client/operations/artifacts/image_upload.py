@@ -1,7 +1,8 @@
 """Compress and upload an exported image in stages, so that compression, upload, replication and loading overlap.
 
 A stage is an image that consists of the bottom layers. Nodes receive and load only the layers that they lack, so each
-stage adds to the previous one. Stages are never recorded; only the final push creates a version.
+stage adds to the previous one. The last stage is the image itself, which nodes can therefore load before the rollout
+starts. Stages are never recorded; only the final push creates a version.
 """
 
 from __future__ import annotations
@@ -55,6 +56,7 @@ class StagedUpload:
 
         The uncompressed files are deleted. Raises CloudlessError or BlobNotExported.
         """
+        self._begin.task_node_ids[:] = self._list_task_nodes()
         image, paths = exported.image, dict(exported.paths)
         new = [layer for layer in dict.fromkeys(image.layers) if layer.sha256 not in stored]
         layers: list[Blob] = []
@@ -72,7 +74,8 @@ class StagedUpload:
                     paths[layer.sha256] = path
                 layers.append(layer)
                 pending_bytes += layer.size_bytes if original in new else 0
-                if pending_bytes >= STAGE_BYTES_MIN:
+                is_complete = len(layers) == len(image.layers)
+                if pending_bytes >= STAGE_BYTES_MIN or (is_complete and self._begin.task_node_ids):
                     self._stage(image, tuple(layers), paths)
                     pending_bytes = 0
         return ExportedImage(replace(image, layers=tuple(layers)), paths)
@@ -81,13 +84,11 @@ class StagedUpload:
         begin, diff_ids = self._begin, image.diff_ids[: len(layers)]
         rootfs = {"type": "layers", "diff_ids": [f"sha256:{diff_id}" for diff_id in diff_ids]}
         document = {"architecture": image.architecture, "os": "linux", "config": {}, "rootfs": rootfs}
-        config = save_blob(json.dumps(document).encode(), self._spool)
+        config = image.config if diff_ids == image.diff_ids else save_blob(json.dumps(document).encode(), self._spool)
         bottom = SavedImage(config, layers, diff_ids, image.architecture)
         tree = build_image_tree(
-            ExportedImage(bottom, {**paths, config.sha256: self._spool / config.sha256}), self._spool
+            ExportedImage(bottom, {config.sha256: self._spool / config.sha256, **paths}), self._spool
         )
-        if not begin.staged_node_ids:
-            begin.task_node_ids[:] = self._list_task_nodes()
         staged = push_tree(self._client, begin, tree, f"layer {len(layers)} of {len(image.layers)}")
         begin.preferred_node_id, begin.staged_node_ids[:] = staged.node_ids[0], staged.node_ids
         self.sent_bytes += staged.sent_bytes

@@ -1,11 +1,13 @@
 """How `docker build` is called, and how its result is verified."""
 
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.compose.project_resources import build_images
+from cloudless.client.operations.artifacts import docker_socket
 from cloudless.core.compose.convert.inputs_and_outputs import Build
 from cloudless.errors import Conflict
 
@@ -63,6 +65,17 @@ echo "$@" >"{tmp_path}/arguments"
 @pytest.mark.parametrize("tagged_id", ["manifest", "config"])
 def test_buildx_loads_the_image_into_either_store(build, tagged_id):
     assert {"--load", "--cache-from=cache", "--cache-to=cache"} <= set(build(tagged_id))
+
+
+def test_an_image_is_inspected_once_under_all_names_and_again_after_a_build(build, monkeypatch):
+    tags = ["shop-web:latest", "shop-api:latest"]
+    inspect = Mock(side_effect=[{"Id": image_id, "RepoTags": tags} for image_id in ("old", "config", "later")])
+    monkeypatch.setattr(docker_socket, "find_docker_socket", lambda: SimpleNamespace(inspect=inspect))
+    with docker_socket.reuse_inspections():
+        assert docker_cli.find_image("shop-api")["Id"] == "old"
+        build("unused")
+        assert docker_cli.find_image("shop-api")["Id"] == "config"
+    assert docker_cli.find_image("shop-api")["Id"] == "later"
 
 
 def test_a_tag_that_refers_to_another_build_is_an_error(build):

@@ -66,6 +66,7 @@ async def test_layers_are_uploaded_once_and_reach_every_node_that_will_run_them(
         assert not await cluster.stores.pop("n1").list_digests()
         for store in cluster.stores.values():
             assert [await read_next_stage(store), await read_next_stage(store)] == [[BASE], [BASE, PACKAGES]]
+            assert (await store.wait_for_preload()).digest == pushed.digest
         for store in map(cluster.stores.get, pushed.node_ids):
             stages = [ref for ref in await store.list_complete() if ref.digest != pushed.digest]
             await store.collect_garbage((), stages, "store-1", time.time() + GRACE_S + 1)
