@@ -15,7 +15,6 @@ from typing import Any
 import grpc.aio
 
 from cloudless.adapters.grpc.channel import Dialer
-from cloudless.adapters.host.malloc_tuning import reuse_large_buffers
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.core.artifacts.index_encoding import check_index_limits, rechunk
 from cloudless.core.model import ArtifactHolder
@@ -100,7 +99,6 @@ class ArtifactTransfers:
 
         Raises Unavailable and the same errors as `connect_to_node_agent`.
         """
-        reuse_large_buffers()
         store_id = await self.get_store_id()
         begin = pb.ReceiveArtifactRequest.Begin(
             artifact=ref, index_bytes=index_bytes, store_id=store_id, readable_images=readable_images, stage=stage
