@@ -25,6 +25,8 @@ ROUTES: Listing[IngressRoute] = Listing(
         Column("TLS", lambda r: r.certificate_source or "-"),
         Column("CERTIFICATE", lambda r: r.certificate_state or "-"),
         Column("LOGINS", lambda r: r.basic_auth or "-", wide=True),
+        Column("AUTH SERVICE", lambda r: r.auth_service or "-", wide=True),
+        Column("ALLOW FROM", lambda r: ",".join(r.allow_from) or "-", wide=True),
     ],
 )
 

@@ -19,7 +19,8 @@ class Route:
         path: The path prefix of the route.
         namespace: The namespace of the workload.
         workload: The name of the workload that declares the route.
-        state: `READY`, or the first missing prerequisite: `NO_PROXY`, `NO_CERTIFICATE` or `NO_TASK`.
+        state: `READY`, or the first missing prerequisite: `NO_PROXY`, `NO_CERTIFICATE`, `NO_TASK` or
+            `NO_AUTH_SERVICE`.
     """
 
     url: str

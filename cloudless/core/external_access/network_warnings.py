@@ -32,7 +32,7 @@ def list_faults(
             *_list_proxy_problems(nodes),
             *(_with_hint(check.text, check.hint) for check in check_agent_versions(nodes, spec.service.routes)),
             *_list_certificate_problems(spec, certificates),
-            *_list_basic_auth_warnings(record),
+            *_list_access_warnings(record),
         ]
     return list(dict.fromkeys(problems))
 
@@ -115,15 +115,16 @@ def _list_certificate_problems(spec: WorkloadSpec, certificates: Mapping[str, Ce
             yield _with_hint(f"certificate of {host}: {status.problem}", status.hint)
 
 
-def _list_basic_auth_warnings(record: WorkloadRecord) -> Iterator[str]:
-    """Yield a warning for each way in which basic authentication can be bypassed or intercepted."""
+def _list_access_warnings(record: WorkloadRecord) -> Iterator[str]:
+    """Yield a warning for each way in which the restrictions of a route can be bypassed."""
     spec = record.spec
     opened = [port.name for port in spec.ports if port.host_port] + [port.name for port, _ in list_published(spec)]
     for index, route in enumerate(spec.service.routes):
-        if not route.basic_auth:
+        if not route.is_private:
             continue
-        path = f"spec.ingress[{index}].basicAuth"
-        if route.allow_http or route.tls is RouteTls.NONE:
+        field = "basicAuth" if route.basic_auth else "forwardAuth" if route.forward_auth else "allowFrom"
+        path = f"spec.ingress[{index}].{field}"
+        if route.basic_auth and (route.allow_http or route.tls is RouteTls.NONE):
             yield f"{path}: passwords are sent unencrypted over plain HTTP"
         if route.port in opened:
             yield (

@@ -36,6 +36,7 @@ class NetworkNode:
     network: NodeNetwork
     supports_load_balancers: bool = True
     has_load_balancers: bool = False
+    supports_private_routes: bool = True
 
     @property
     def listens(self) -> bool:
@@ -86,6 +87,7 @@ def list_nodes(view: View, *, restricted: bool) -> list[NetworkNode]:
                     is_proxy_node(node, settings),
                     network,
                     supports_load_balancers=field_feature_of(feature_gates.LOAD_BALANCERS) in info.capabilities,
+                    supports_private_routes=field_feature_of(feature_gates.PRIVATE_ROUTES) in info.capabilities,
                     has_load_balancers=bool(settings.trusted_proxies or settings.proxy_protocol_from),
                 )
             )

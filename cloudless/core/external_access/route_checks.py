@@ -101,6 +101,10 @@ def check_agent_versions(nodes: Sequence[NetworkNode], routes: Sequence[Route]) 
         names = format_name_list([node.id for node in outdated])
         text = f"the proxy on {names} ignores {' and '.join(ignored)}"
         yield Check("proxy", Verdict.WARNING, text, f"upgrade the agents to {feature_gates.LOAD_BALANCERS} or later")
+    closed = [node.id for node in nodes if node.proxy and not node.supports_private_routes]
+    if closed and any(route.allow_from or route.forward_auth for route in routes):
+        text = f"the proxy on {format_name_list(closed)} cannot enforce `allowFrom` or `forwardAuth`, and returns 503"
+        yield Check("proxy", Verdict.PROBLEM, text, f"upgrade the agents to {feature_gates.PRIVATE_ROUTES} or later")
 
 
 def check_certificate(status: CertificateStatus, now_ms: int) -> Check:

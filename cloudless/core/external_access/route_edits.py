@@ -77,9 +77,10 @@ def follow_routed_ports(spec: WorkloadSpec, routes: Sequence[Route]) -> Probe | 
 
 
 def list_route_warnings(spec: WorkloadSpec, edit: RouteEdit) -> Iterator[str]:
-    protected = [route for route in spec.service.routes if route.basic_auth]
+    protected = [route for route in spec.service.routes if route.is_private]
     if edit.action is RouteAction.ADD and protected and not any(map(edit.matches, protected)):
-        yield f"other routes of this service require a password, but {edit} does not"
+        restriction = "require a password" if all(route.basic_auth for route in protected) else "restrict access"
+        yield f"other routes of this service {restriction}, but {edit} does not"
 
 
 def _list_ports(routes: Sequence[Route]) -> tuple[str, ...]:
@@ -117,7 +118,7 @@ def _split_entry(entry: dict[str, Any], route: Route, edit: RouteEdit) -> Iterat
 
 
 def _build_entry(spec: WorkloadSpec, edit: RouteEdit, port: str) -> dict[str, Any]:
-    """A new route gets the protocol of its port, and the password of a route that serves the same content."""
+    """A new route gets the protocol of its port, and the restrictions of a route that serves the same content."""
     siblings = [route for route in spec.service.routes if route.port == port]
     entry = {
         "host": edit.host,
@@ -125,17 +126,21 @@ def _build_entry(spec: WorkloadSpec, edit: RouteEdit, port: str) -> dict[str, An
         "port": _refer_to(spec, port),
         "tls": "" if edit.tls is RouteTls.AUTO else edit.tls.name.lower(),
         "protocol": next((route.protocol.name for route in siblings if route.protocol is not RouteProtocol.HTTP), ""),
-        "basicAuth": _find_password_secret(siblings, edit),
+        **_find_restrictions(siblings, edit),
     }
     return {key: value for key, value in entry.items() if value}
 
 
-def _find_password_secret(routes: Sequence[Route], edit: RouteEdit) -> str:
-    """Prefer the route that receives these requests now, then the longest path, and then a route with a password."""
+def _find_restrictions(routes: Sequence[Route], edit: RouteEdit) -> dict[str, Any]:
+    """Prefer the route that receives these requests now, then the longest path, and then a private route."""
     candidates = [
-        (edit.host in route.hosts, len(prefix), route.basic_auth)
+        (edit.host in route.hosts, len(prefix), route.is_private, route)
         for route in routes
         for prefix in route.prefixes
         if f"{edit.path.lower()}/".startswith(f"{prefix.rstrip('/')}/")
     ]
-    return max(candidates)[-1] if candidates else ""
+    if not candidates:
+        return {}
+    route = max(candidates, key=lambda candidate: candidate[:-1])[-1]
+    auth = route.forward_auth and {"url": route.forward_auth.url, "copyHeaders": list(route.forward_auth.copy_headers)}
+    return {"basicAuth": route.basic_auth, "allowFrom": list(route.allow_from), "forwardAuth": auth}

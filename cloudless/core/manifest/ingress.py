@@ -35,13 +35,15 @@ HEADERS = TextMap(_HEADER_NAME, _HEADER_DESCRIPTION, HEADERS_MAX, length_max=4_0
 _COOKIE_NAME = re.compile(rf"[A-Za-z0-9_.-]{{1,{COOKIE_NAME_LENGTH_MAX}}}")
 _CONNECTION_HEADERS = frozenset({"connection", "content-length", "te", "trailer", "transfer-encoding", "upgrade"})
 _LOCATION = re.compile(r"[A-Za-z0-9._~:/?#\[\]@!$&'()*+,;=%-]*")
-_FORWARDING_FIELDS = ("port", "protocol", "requestHeaders", "maxBodySize", "sticky", "stickyCookie")
+_FORWARDING_FIELDS = ("port", "protocol", "requestHeaders", "maxBodySize", "sticky", "stickyCookie", "compress")
 FOREIGN_FIELDS = {
+    "allowlist": "allowFrom",
     "auth": "basicAuth",
     "backend": "port",
     "client_max_body_size": "maxBodySize",
     "domain": "host",
     "domains": "hosts",
+    "gzip": "compress",
     "headers": "requestHeaders or responseHeaders",
     "path_prefix": "path",
     "service_port": "port",
@@ -62,7 +64,10 @@ def check_routes(routes: tuple[Route, ...], fields: Fields) -> None:
 
 
 def prepare_route(item: Fields) -> dict[str, object]:
-    """Reject the forwarding fields of a route that redirects. Such a route has no port."""
+    """Reject empty restrictions, and the forwarding fields of a route that redirects. Such a route has no port."""
+    for name in filter(item.has, ("allowFrom", "forwardAuth")):
+        if item.peek(name) is None:
+            item.problems.add(item.at(name), "is empty; to make the route public, remove the field")
     if item.peek("redirect") is None:
         return {}
     for name in filter(item.has, _FORWARDING_FIELDS):
@@ -232,4 +237,7 @@ def _check_loops(fields: Fields, routes: tuple[Route, ...]) -> None:
 
 def _count_bytes(route: Route) -> int:
     headers = (name + value for name, value in (*route.request_headers.items(), *route.response_headers.items()))
-    return sum(len(text.encode()) for text in (*route.hosts, *route.paths, route.redirect, *headers))
+    auth = (route.forward_auth.url, *route.forward_auth.copy_headers) if route.forward_auth else ()
+    return sum(
+        len(text.encode()) for text in (*route.hosts, *route.paths, route.redirect, *headers, *route.allow_from, *auth)
+    )

@@ -84,6 +84,7 @@ from cloudless.core.model.secret import ConfigFile, ConfigRecord, RegistryLogin,
 from cloudless.core.model.security import CAPABILITIES, RLIMIT_NAMES, RLIMIT_UNLIMITED, Rlimit, SecurityContext
 from cloudless.core.model.service import (
     ClaimsMark,
+    ForwardAuth,
     NetworkAlias,
     NetworkNames,
     NetworkRecord,
@@ -202,6 +203,7 @@ __all__ = [
     "EventRecord",
     "ExecutorKind",
     "FailoverMode",
+    "ForwardAuth",
     "HeldVolume",
     "IdentityRecord",
     "ImagePullPolicy",

@@ -45,6 +45,14 @@ class RouteProtocol(Enum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ForwardAuth(Evolving):
+    """A service that must approve each request. The `copy_headers` of its response are passed to the task."""
+
+    url: str = ""
+    copy_headers: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Route(Evolving):
     """A rule that forwards or redirects the HTTP requests that match `hosts` and `paths`.
 
@@ -56,7 +64,7 @@ class Route(Evolving):
     `allow_http` serves plain HTTP instead of redirecting it to HTTPS. A header with an empty value is removed.
     `basic_auth` is the name of a secret in the namespace that contains one `user:password` per line. If
     `body_bytes_max` is 0, the body size is unlimited. If `sticky` is true, a cookie keeps each client on the same task.
-    `sticky_cookie` overrides the name of that cookie.
+    `sticky_cookie` overrides the name of that cookie. If `allow_from` is empty, clients may have any address.
     """
 
     hosts: tuple[str, ...]
@@ -73,6 +81,13 @@ class Route(Evolving):
     body_bytes_max: int = 0
     sticky: bool = False
     sticky_cookie: str = ""
+    allow_from: tuple[str, ...] = ()
+    forward_auth: ForwardAuth | None = None
+    compress: bool = False
+
+    @property
+    def is_private(self) -> bool:
+        return bool(self.basic_auth or self.allow_from or self.forward_auth)
 
     @property
     def prefixes(self) -> tuple[str, ...]:

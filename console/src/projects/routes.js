@@ -49,6 +49,10 @@ function routeTable(context, rows) {
   const target = ({ namespace, workload, port, redirect }) => (redirect
     ? `Redirects to ${redirect}`
     : h("p", {}, h("a", { href: to("workloads", namespace, workload) }, workload), `, port ${port}`));
+  const access = ({ allowFrom, basicAuth, authService }) => [
+    allowFrom?.length && `From ${allowFrom.join(", ")}`, basicAuth && `Logins in secret ${basicAuth}`,
+    authService && `Sign-in through ${authService}`,
+  ].filter(Boolean).join(". ") || "Public";
   const diagnose = (route) => button("Diagnose", () => showDiagnosis(route), { label: `Diagnose ${route.url}` });
   const edit = (route, text, name) =>
     dialogButton(context, EDIT, text, `domains/dialogs.js#${name}`, route, `${text}: ${route.url}`);
@@ -63,7 +67,7 @@ function routeTable(context, rows) {
       { title: "State", cell: ({ state }) => badge(word(state), state === "READY" ? "good" : "bad") },
       { title: "Target", cell: target },
       { title: "Ready tasks", cell: (route) => (route.redirect ? "" : route.readyTasks) },
-      { title: "Basic auth", cell: (route) => (route.basicAuth ? `Secret ${route.basicAuth}` : "No") },
+      { title: "Access", cell: access },
       { title: "Actions", kind: "controls", cell: actions },
     ],
   }).element;

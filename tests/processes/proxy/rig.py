@@ -24,6 +24,7 @@ from cloudless.adapters.name_server.process import NameServerProcess
 from cloudless.agent.network.dns.server import NameServer
 from cloudless.agent.network.proxy.proxy import Proxy
 from cloudless.core.model import NodeNetwork, Route
+from cloudless.core.network.private_routes import lock_for_old_agents
 from cloudless.core.network.service_map import (
     MappedNode,
     MappedPort,
@@ -57,7 +58,13 @@ def route(host, *paths, **more):
 
 def service(name, ports, *routes):
     tasks = tuple(MappedTask(id=f"{name}-{port}", node_id="n1", host=HOST, ports={"http": port}) for port in ports)
-    return MappedService(namespace="shop", name=name, ports=(MappedPort(name="http"),), tasks=tasks, routes=routes)
+    return MappedService(
+        namespace="shop",
+        name=name,
+        ports=(MappedPort(name="http", numbers=(80,)),),
+        tasks=tasks,
+        routes=tuple(map(lock_for_old_agents, routes)),
+    )
 
 
 @dataclass
@@ -132,9 +139,9 @@ class Node:
             return process.pid
         return None
 
-    async def start_task(self, tls=None):
+    async def start_task(self, tls=None, handler=None):
         (port,) = free_ports(1)
-        self.tasks[port] = runner = web.ServerRunner(web.Server(self._answer), shutdown_timeout=0.1)
+        self.tasks[port] = runner = web.ServerRunner(web.Server(handler or self._answer), shutdown_timeout=0.1)
         await runner.setup()
         await web.TCPSite(runner, HOST, port, ssl_context=tls).start()
         return port

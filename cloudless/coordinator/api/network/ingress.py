@@ -14,6 +14,7 @@ from cloudless.coordinator.api.state_access import StateAccess, paginate
 from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
 from cloudless.core.cluster_problem import CRITICAL
 from cloudless.core.discovery.addresses import is_ip
+from cloudless.core.external_access.auth_services import find_auth_outage
 from cloudless.core.external_access.node_network_status import NetworkNode, list_nodes
 from cloudless.core.external_access.route_checks import (
     Check,
@@ -38,6 +39,7 @@ from cloudless.core.network.certificates.status import (
     find_certificate_status,
     list_certificate_statuses,
 )
+from cloudless.core.network.private_routes import parse_auth_address
 from cloudless.core.problems.routes.route_problems import find_route_problems
 from cloudless.core.state import View
 from cloudless.core.text.field_reader import quote
@@ -109,6 +111,8 @@ class IngressHandlers:
         for name in dict.fromkeys(host_path.route.basic_auth for host_path in routes if host_path.route.basic_auth):
             problems = find_login_problems(view, self._open_sealed, routes[0].workload.namespace, name)
             yield from (Check("login", Verdict.PROBLEM, f"secret {name}: {problem}") for problem in problems)
+        outages = filter(None, (find_auth_outage(view, host_path) for host_path in routes))
+        yield from dict.fromkeys(Check("login", Verdict.PROBLEM, outage.message, outage.hint) for outage in outages)
 
 
 def _check_responses(
@@ -161,7 +165,9 @@ def to_route_message(
         "NO_PROXY": not any(node.listens for node in nodes),
         "NO_CERTIFICATE": certificate is not None and not certificate.usable,
         "NO_TASK": not ready and not route.redirect,
+        "NO_AUTH_SERVICE": find_auth_outage(view, host_path) is not None,
     }
+    auth = route.forward_auth and parse_auth_address(route.forward_auth, host_path.workload.namespace)
     return pb.IngressRoute(
         host=host_path.host,
         path=host_path.path,
@@ -171,6 +177,8 @@ def to_route_message(
         port=route.port,
         redirect=route.redirect,
         basic_auth=route.basic_auth,
+        allow_from=route.allow_from,
+        auth_service=f"{auth.namespace}/{auth.name}" if auth else "",
         ready_tasks=ready,
         certificate_source=certificate.source.value if certificate else "",
         certificate_state=certificate.state.value if certificate else "",

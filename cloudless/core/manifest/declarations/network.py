@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from operator import itemgetter
 
-from cloudless.core.manifest import ingress, names, networks, ports
-from cloudless.core.manifest.fields.declaration import Field, Record, RecordList, Since, always
+from cloudless.core import feature_gates
+from cloudless.core.manifest import ingress, names, networks, ports, route_access
+from cloudless.core.manifest.fields.declaration import Field, Nested, Record, RecordList, Since, always
 from cloudless.core.manifest.fields.value_types import (
     BYTES,
     FLAG,
@@ -17,12 +18,13 @@ from cloudless.core.manifest.fields.value_types import (
     Text,
     TextList,
 )
-from cloudless.core.model import ExecutorKind, PortProtocol, Route, RouteProtocol, RouteTls, WorkloadSpec
+from cloudless.core.model import ExecutorKind, ForwardAuth, PortProtocol, Route, RouteProtocol, RouteTls, WorkloadSpec
 from cloudless.core.text.urls import ANY_HOST, URL_LENGTH_MAX
 
 _SERVICE_GATE = (Since("0.3", feature=""),)
 """Service settings are not part of a task, so they do not restrict its placement."""
 _STICKY_GATE = (Since("0.7", feature=""),)
+_PRIVATE_GATE = (Since(feature_gates.PRIVATE_ROUTES, feature=""),)
 _URL = Text(URL_LENGTH_MAX)
 
 
@@ -176,6 +178,26 @@ PORTS = (
     ),
 )
 
+_FORWARD_AUTH = Record(
+    ForwardAuth,
+    (
+        Field(
+            "url",
+            "url",
+            Custom(route_access.read_auth_url, _URL),
+            "The endpoint of a service in the cluster, such as `http://authelia:9091/api/authz/forward-auth`.",
+            required=True,
+            label="URL",
+        ),
+        Field(
+            "copyHeaders",
+            "copy_headers",
+            Custom(route_access.read_copied_headers, TextList(route_access.COPIED_HEADERS_MAX)),
+            "The headers of the service's response that are passed to the task, such as `Remote-User`.",
+        ),
+    ),
+    equivalents={"address": "url", "uri": "url", "auth_response_headers": "copyHeaders"},
+)
 _ROUTE = Record(
     Route,
     (
@@ -271,6 +293,23 @@ _ROUTE = Record(
             "pair per line.",
             label="name of a secret",
         ),
+        Field(
+            "allowFrom",
+            "allow_from",
+            Custom(route_access.read_ranges, TextList(route_access.RANGES_MAX)),
+            "The IP addresses and ranges of the clients that may use the route. Other clients get status 403.",
+            since=_PRIVATE_GATE,
+            default_label="all clients",
+        ),
+        Field(
+            "forwardAuth",
+            "forward_auth",
+            Nested(_FORWARD_AUTH),
+            "Lets an [authentication service](ingress.md#private-routes) approve each request.",
+            since=_PRIVATE_GATE,
+            label="mapping",
+        ),
+        Field("compress", "compress", FLAG, "Compresses text responses with zstd or gzip.", since=_PRIVATE_GATE),
         Field(
             "maxBodySize",
             "body_bytes_max",

@@ -38,6 +38,11 @@ def upstream_name(domain: str, namespace: str, workload: str, port_name: str) ->
     return f"_{port_name}.{workload.replace('.', '_')}.{namespace_label(namespace)}._upstream.{domain}"
 
 
+def numbered_upstream_name(domain: str, namespace: str, workload: str, number: int) -> str:
+    """Return the upstream name for a TCP port number, whether the port is declared or discovered."""
+    return upstream_name(domain, namespace, workload, f"_{number}")
+
+
 def address_name(domain: str, address: str) -> str:
     """Return the DNS name that the proxy resolves to get a node's IP address.
 

@@ -29,12 +29,14 @@ from cloudless.core.network.dns.domains import (
     address_name,
     full_name,
     namespace_domain,
+    numbered_upstream_name,
     stream_address_name,
     stream_upstream_name,
     upstream_name,
 )
 from cloudless.core.network.dns.scoped_names import build_scoped_names, map_route_hosts
 from cloudless.core.network.network_membership import Member, is_private, list_networks
+from cloudless.core.network.private_routes import map_tcp_ports
 from cloudless.core.network.service_map import MappedNode, MappedService, MappedTask, ServiceMap
 from cloudless.core.service_discovery import Distance
 from cloudless.core.service_discovery.dns_zone import ADDRESSES_MAX, PRIORITY_STEP, SERVICES, SERVICES_MAX, task_label
@@ -225,6 +227,9 @@ def _port_names(node: _NodeTopology, service: MappedService, tasks: Sequence[Map
         yield upstream, _upstream_records(node, serving, name, address_name)
         if name in routed or any(route.port == name for route in service.routes):
             yield stream_upstream_name(upstream), _upstream_records(node, serving, name, stream_address_name)
+    for number, name in map_tcp_ports(service).items():
+        upstream = numbered_upstream_name(node.domain, service.namespace, service.name, number)
+        yield upstream, _upstream_records(node, [task for task in tasks if task.ports.get(name)], name, address_name)
 
 
 def _upstream_records(

@@ -37,6 +37,7 @@ from cloudless.core.network.map.service_map_entries import (
     service_key,
 )
 from cloudless.core.network.map.task_ports import list_earlier_route_ports
+from cloudless.core.network.private_routes import lock_for_old_agents
 from cloudless.core.network.service_addresses import find_address, name_server_of
 from cloudless.core.network.service_map import MappedNode, MappedPort, MappedService, MappedTask, ServiceMap
 from cloudless.core.network.settings import is_proxy_node, network_of
@@ -95,7 +96,7 @@ def derive_entry(view: View, key: str, domain: str, coordinators: Mapping[str, s
     if key.startswith(SERVICES):
         ref = name.split("/")
         stored = (keys.workload(*ref), keys.service_address(*ref))
-        return _mark_if_unreadable(view, _derive_service(view, *ref), *stored)
+        return _mark_if_unreadable(view, derive_service(view, *ref), *stored)
     if key.startswith(NODES):
         stored_node = (keys.node_spec(name), keys.node_info(name), keys.node_status(name))
         return _mark_if_unreadable(view, _derive_node(view, name), keys.NETWORK, *stored_node)
@@ -201,7 +202,7 @@ def _derive_node(view: View, node_id: str) -> MapEntry:
     return MapEntry(key=NODES + node_id, node=mapped, trusted=tuple(filter(is_ip, others)), silent=not node.reachable)
 
 
-def _derive_service(view: View, namespace: str, name: str) -> MapEntry:
+def derive_service(view: View, namespace: str, name: str) -> MapEntry:
     workload = view.workloads.get((namespace, name))
     if workload is None or workload.record.deleted_at_ms:
         return MapEntry(key=service_key(namespace, name))
@@ -215,7 +216,7 @@ def _derive_service(view: View, namespace: str, name: str) -> MapEntry:
             address=find_address(view, namespace, name),
             aliases=record.spec.service.aliases,
             ports=map_ports(record.spec),
-            routes=record.spec.service.routes,
+            routes=tuple(map(lock_for_old_agents, record.spec.service.routes)),
             open_ports=not has_reached(record.defaults_level, feature_gates.SERVICE_NETWORK),
             discovers_ports=discovers_ports(record.spec),
             networks=record.spec.service.networks,

@@ -11,24 +11,31 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 
 from cloudless.core.model import Route, RouteTls
+from cloudless.core.network.proxy.access_control import restrict_access
 from cloudless.core.network.proxy.caddy_config_snippets import Json, always, literal, page, redirect, subroute, when
 from cloudless.core.network.proxy.forwarding_headers import CLIENT_USED_HTTP, PORT_SUFFIXES
 from cloudless.core.network.proxy.request_log import LOG_PAGE, log_route_id
 from cloudless.core.network.proxy.request_paths import REJECT_DOT_SEGMENTS, encode_non_ascii, match_prefix, strip_prefix
-from cloudless.core.network.proxy.reverse_proxy_handlers import change_headers, forward
+from cloudless.core.network.proxy.reverse_proxy_handlers import STREAMS, change_headers, forward
 from cloudless.core.network.proxy.served_routes import ServedRoute
 from cloudless.core.text.urls import ANY_HOST, wildcard_of
 
 HOST = re.compile(r"\*|(\*\.)?[a-z0-9_.-]+")
 _HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'+.^_`|~-]+")
-_LOGIN = re.compile(r"^([^:\n]+):(\$2\S+)\s*$", re.MULTILINE)
 _ADDRESS = re.compile(r"(?:(https?)://)?([^/?#]+)(.*)")
 _NOT_FOUND = page(404, "Not Found: no route has this host and path")
+# The encoder would hold back the headers of a stream until its first data, and would invalidate byte ranges.
+_COMPRESS = subroute(
+    when(
+        {"not": [*STREAMS, {"header": {"Range": ["*"]}}]},
+        {"handler": "encode", "encodings": {"zstd": {}, "gzip": {}}, "prefer": ["zstd", "gzip"]},
+    )
+)
 TO_HTTPS = redirect("https://{http.request.host}" + PORT_SUFFIXES["https"] + "{http.request.uri}")
 
 
 def build_routes(
-    routes: Sequence[ServedRoute], *, secure: bool, trusts_proxies: bool, logs_requests: bool
+    routes: Sequence[ServedRoute], names_port: int, *, secure: bool, trusts_proxies: bool, logs_requests: bool
 ) -> list[Json]:
     """Build the Caddy routes for the HTTP or HTTPS listener. `secure` selects the HTTPS listener.
 
@@ -37,7 +44,7 @@ def build_routes(
     hosts = _by_host_and_path(routes)
 
     def handle(served: ServedRoute, path: str) -> list[Json]:
-        handlers = [*([log_route_id(served)] if logs_requests else []), *_serve(served, path, hosts)]
+        handlers = [*([log_route_id(served)] if logs_requests else []), *_serve(served, path, hosts, names_port)]
         if trusts_proxies and not _allows_http(served.route):
             return [subroute(when(CLIENT_USED_HTTP, TO_HTTPS)), *handlers]
         return handlers if secure or _allows_http(served.route) else [TO_HTTPS]
@@ -73,15 +80,16 @@ def _by_host_and_path(routes: Sequence[ServedRoute]) -> dict[str, dict[str, Serv
     return hosts
 
 
-def _serve(served: ServedRoute, path: str, hosts: Collection[str]) -> Iterator[Json]:
+def _serve(served: ServedRoute, path: str, hosts: Collection[str], names_port: int) -> Iterator[Json]:
     route = served.route
     if served.refused or not all(map(_HEADER_NAME.fullmatch, [*route.request_headers, *route.response_headers])):
         yield page(503, "Service Unavailable: this route cannot be served")
         return
     if route.response_headers:
         yield {"handler": "headers", "response": change_headers(route.response_headers) | {"deferred": True}}
-    if route.basic_auth:
-        yield _require_basic_auth(served.logins)
+    yield from restrict_access(served, names_port)
+    if route.compress:
+        yield _COMPRESS
     if route.body_bytes_max:
         yield _limit_body(route.body_bytes_max)
     if path and route.strip_path:
@@ -91,12 +99,6 @@ def _serve(served: ServedRoute, path: str, hosts: Collection[str]) -> Iterator[J
         yield redirect(_redirect_location(route, hosts))
     else:
         yield from forward(served)
-
-
-def _require_basic_auth(logins: str) -> Json:
-    hashes = dict(_LOGIN.findall(logins))
-    accounts = [{"username": literal(user), "password": literal(hashed)} for user, hashed in hashes.items()]
-    return {"handler": "authentication", "providers": {"http_basic": {"accounts": accounts, "hash_cache": {}}}}
 
 
 def _limit_body(bytes_max: int) -> Json:

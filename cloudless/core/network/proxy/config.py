@@ -153,7 +153,11 @@ def _server(
             *([build_console_route(console, may_be_secure=may_be_secure)] if console else []),
             build_escape_route(),
             *build_routes(
-                routes, secure=secure, trusts_proxies=bool(balancers.trusted_proxies), logs_requests=logs_requests
+                routes,
+                ports.names,
+                secure=secure,
+                trusts_proxies=bool(balancers.trusted_proxies),
+                logs_requests=logs_requests,
             ),
         ],
         "named_routes": build_forwarders(routes, ports.names),

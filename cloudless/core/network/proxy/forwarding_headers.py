@@ -48,20 +48,20 @@ def build_client_routes(ports: ProxyPorts, *, secure: bool, trusts_proxies: bool
         "https_port": "" if ports.https == 443 else f":{ports.https}",
     }
     if not trusts_proxies:
-        return [always(direct, _delete_headers([*_OTHER_HEADERS, *_UNTRUSTED_HEADERS]))]
+        return [always(direct, delete_headers([*_OTHER_HEADERS, *_UNTRUSTED_HEADERS]))]
     schemes = (
         when({"header_regexp": {"X-Forwarded-Proto": {"pattern": pattern}}}, {"handler": "vars", "scheme": scheme})
         for scheme, pattern in _SCHEME_PATTERNS.items()
     )
     return [
-        always(direct, _delete_headers([*_OTHER_HEADERS, "x-forwarded_*", "x-forwarded.*"])),
-        when({"not": [_FROM_TRUSTED_PROXY]}, _delete_headers(_UNTRUSTED_HEADERS)),
+        always(direct, delete_headers([*_OTHER_HEADERS, "x-forwarded_*", "x-forwarded.*"])),
+        when({"not": [_FROM_TRUSTED_PROXY]}, delete_headers(_UNTRUSTED_HEADERS)),
         # The clients of a load balancer connect to its ports, not to the ports of this node.
         when(_FROM_TRUSTED_PROXY, {"handler": "vars", "http_port": "", "https_port": ""}, subroute(*schemes)),
     ]
 
 
-def _delete_headers(names: list[str]) -> Json:
+def delete_headers(names: list[str]) -> Json:
     return {"handler": "headers", "request": {"delete": names}}
 
 

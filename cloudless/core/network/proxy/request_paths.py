@@ -52,11 +52,11 @@ def build_escape_route() -> Json:
 def match_prefix(path: str, route: Route) -> Json:
     """Return a matcher for `path` and all paths below it.
 
-    It matches the decoded path, in which // counts as /. A route with basic auth also matches every variant that a
+    It matches the decoded path, in which // counts as /. A private route also matches every variant that a
     server might treat as the same path.
     """
     parts = [_quote(part) for part in path.split("/")]
-    if route.basic_auth:
+    if route.is_private:
         return {"path_regexp": {"pattern": "(?i)^" + r"((;[^/]*)?[/\\])+".join(parts) + r"([/\\;]|$)"}}
     return {"path_regexp": {"pattern": "(?i)^" + "/".join(parts) + "(/|$)"}}
 

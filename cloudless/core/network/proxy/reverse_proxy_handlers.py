@@ -37,7 +37,7 @@ UPSTREAM_EXPIRY_S = (_REFRESH_MS + 2 * _STALE_MS) / 1000
 
 _UPSTREAM = "{http.vars.upstream}"
 _REPEATABLE = {"method": ["GET", "HEAD"], "header": {"Upgrade": None}}
-_STREAMS: list[Json] = [
+STREAMS: list[Json] = [
     # Some clients offer an upgrade to h2c with every ordinary request.
     {"header": {"Upgrade": ["*"]}, "not": [{"header": {"Upgrade": ["h2c"]}}]},
     {"header": {"Accept": ["text/event-stream*"]}},
@@ -45,6 +45,7 @@ _STREAMS: list[Json] = [
     {"header": {"Content-Type": ["application/grpc*"], "Grpc-Timeout": None}},
 ]
 _NEVER: Json = {"not": [{}]}
+_RETRIES = {"try_duration": "10s", "try_interval": "25ms"}
 _KEEP_ALIVE = {"idle_timeout": "1s", "probe_interval": "15s", "max_idle_conns_per_host": 32}
 _NO_KEEP_ALIVE = {"enabled": False, "probe_interval": "15s"}
 _SKIP_FAILING_TASKS = {"passive": {"max_fails": 5, "fail_duration": "4s"}}
@@ -68,6 +69,17 @@ def build_forwarders(routes: Sequence[ServedRoute], names_port: int) -> Json:
     return {name: always(_forwarder(served, names_port)) for name, served in kinds.items()}
 
 
+def build_subrequest(upstream: str, names_port: int) -> Json:
+    """Return a reverse proxy for short requests that are safe to repeat."""
+    transport = _transport(RouteProtocol.HTTP, names_port)
+    return {
+        "handler": "reverse_proxy",
+        "dynamic_upstreams": _look_up_tasks(upstream, names_port),
+        "load_balancing": _RETRIES,
+        "transport": transport | {"keep_alive": _KEEP_ALIVE, "response_header_timeout": "10s"},
+    }
+
+
 def change_headers(headers: Mapping[str, str]) -> Json:
     """Return the Caddy configuration that sets the given HTTP headers. A header with an empty value is deleted."""
     return {
@@ -88,7 +100,7 @@ def _forwarder(served: ServedRoute, names_port: int) -> Json:
     return subroute(
         # Caddy treats an empty DNS response as a failed lookup and would keep using the previous tasks.
         when(has_file(UNREADY, _UPSTREAM), page(503, "Service Unavailable: no task is ready")),
-        {"match": _STREAMS} | always(_reverse_proxy(served, names_port, stream_upstream, _NO_KEEP_ALIVE)),
+        {"match": STREAMS} | always(_reverse_proxy(served, names_port, stream_upstream, _NO_KEEP_ALIVE)),
         when(_REPEATABLE, _reverse_proxy(served, names_port, _UPSTREAM, _KEEP_ALIVE)),
         always(_reverse_proxy(served, names_port, _UPSTREAM, _NO_KEEP_ALIVE)),
     )
@@ -98,24 +110,27 @@ def _reverse_proxy(served: ServedRoute, names_port: int, upstream: str, keep_ali
     route = served.route
     return {
         "handler": "reverse_proxy",
-        "dynamic_upstreams": {
-            "source": "srv",
-            "name": f"{upstream}.",
-            "refresh": f"{_REFRESH_MS}ms",
-            "grace_period": f"{_STALE_MS}ms",
-            # Caddy does not fall back to TCP when the response is too large for a datagram.
-            "resolver": {"addresses": [f"tcp/127.0.0.1:{names_port}"]},
-        },
+        "dynamic_upstreams": _look_up_tasks(upstream, names_port),
         "load_balancing": {
             "selection_policy": _build_cookie_policy(served) if route.sticky else {"policy": "random"},
-            "try_duration": "10s",
-            "try_interval": "25ms",
+            **_RETRIES,
             "retry_match": [_NEVER],  # otherwise a GET that crashes a task is retried on all tasks
         },
         "transport": _transport(route.protocol, names_port) | {"keep_alive": keep_alive},
         "headers": {"request": _request_headers(route)},
         "stream_close_delay": "3650d",  # otherwise a reload closes WebSockets
         **({"health_checks": _SKIP_FAILING_TASKS} if route.sticky else {}),
+    }
+
+
+def _look_up_tasks(upstream: str, names_port: int) -> Json:
+    return {
+        "source": "srv",
+        "name": f"{upstream}.",
+        "refresh": f"{_REFRESH_MS}ms",
+        "grace_period": f"{_STALE_MS}ms",
+        # Caddy does not fall back to TCP when the response is too large for a datagram.
+        "resolver": {"addresses": [f"tcp/127.0.0.1:{names_port}"]},
     }
 
 

@@ -8,8 +8,16 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 from cloudless.core.model import Route
-from cloudless.core.network.dns.domains import upstream_name
-from cloudless.core.network.service_map import MappedTask, ProxyCertificate, ProxyConsole, ProxySecrets, ServiceMap
+from cloudless.core.network.dns.domains import numbered_upstream_name, upstream_name
+from cloudless.core.network.private_routes import find_auth_service, map_tcp_ports, parse_auth_address, unlock
+from cloudless.core.network.service_map import (
+    MappedService,
+    MappedTask,
+    ProxyCertificate,
+    ProxyConsole,
+    ProxySecrets,
+    ServiceMap,
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -17,7 +25,8 @@ class ServedRoute:
     """A route that this node's proxy serves.
 
     `owner` is NAMESPACE/WORKLOAD. `upstream` is the DNS name of the route's tasks. If `refused` is true, the route
-    responds with 503.
+    responds with 503. `auth_upstream` is the DNS name of the authentication service, if that service exists.
+    `identity_headers` are copied by any route of the workload, and are None if none has forward authentication.
     """
 
     owner: str
@@ -25,6 +34,8 @@ class ServedRoute:
     upstream: str
     logins: str = field(default="", repr=False)
     refused: bool = False
+    auth_upstream: str = ""
+    identity_headers: tuple[str, ...] | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,9 +69,11 @@ def plan_proxy(services: ServiceMap, secrets: ProxySecrets, node_id: str) -> tup
             route=route,
             upstream=upstream_name(services.domain, service.namespace, service.name, route.port),
             logins=secrets.logins.get(f"{service.namespace}/{route.basic_auth}", ""),
+            auth_upstream=next(iter(_map_auth_upstream(services, service, route)), ""),
+            identity_headers=_list_identity_headers(service),
         )
         for service in (services.services if node.proxy else ())
-        for route in service.routes
+        for route in map(unlock, service.routes)
     )
     balancers = LoadBalancers(
         trusted_proxies=services.trusted_proxies, proxy_protocol_from=services.proxy_protocol_from
@@ -68,6 +81,23 @@ def plan_proxy(services: ServiceMap, secrets: ProxySecrets, node_id: str) -> tup
     console = (_prefer_local_coordinator(secrets.console, node.host),) if secrets.console else ()
     is_needed = routes or (secrets.console and secrets.console.upstreams)
     return (*console, *routes, *secrets.certificates, balancers) if is_needed else ()
+
+
+def _map_auth_upstream(services: ServiceMap, owner: MappedService, route: Route) -> dict[str, list[MappedTask]]:
+    """Return the DNS name and the tasks of a route's authentication service, or nothing if there is none."""
+    if route.forward_auth is None:
+        return {}
+    address = parse_auth_address(route.forward_auth, owner.namespace)
+    if (service := find_auth_service(services.services, owner, address)) is None:
+        return {}
+    name = numbered_upstream_name(services.domain, service.namespace, service.name, address.port)
+    port_name = map_tcp_ports(service).get(address.port, "")
+    return {name: [task for task in service.tasks if task.ports.get(port_name)]}
+
+
+def _list_identity_headers(service: MappedService) -> tuple[str, ...] | None:
+    auths = [route.forward_auth for route in service.routes if route.forward_auth]
+    return tuple(sorted({name for auth in auths for name in auth.copy_headers})) if auths else None
 
 
 def _prefer_local_coordinator(console: ProxyConsole, host: str) -> ProxyConsole:
@@ -87,15 +117,15 @@ def is_drained(services: ServiceMap, node_id: str) -> bool:
 
 
 def list_upstreams(services: ServiceMap) -> dict[str, list[MappedTask]]:
-    """Return the target tasks of all routes, keyed by the DNS name that the proxy looks up."""
-    return {
-        upstream_name(services.domain, service.namespace, service.name, route.port): [
-            task for task in service.tasks if task.find_route_port(route.port)
-        ]
-        for service in services.services
-        for route in service.routes
-        if not route.redirect
-    }
+    """Return the tasks of all routes and authentication services, keyed by the DNS name that the proxy looks up."""
+    upstreams: dict[str, list[MappedTask]] = {}
+    for service in services.services:
+        for route in service.routes:
+            upstreams |= _map_auth_upstream(services, service, route)
+            if not route.redirect:
+                name = upstream_name(services.domain, service.namespace, service.name, route.port)
+                upstreams[name] = [task for task in service.tasks if task.find_route_port(route.port)]
+    return upstreams
 
 
 def has_lost_tasks(before: dict[str, list[MappedTask]], now: dict[str, list[MappedTask]]) -> bool:

@@ -5,15 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from cloudless.core.cluster_problem import ClusterProblem
+from cloudless.core.external_access.auth_services import find_auth_outage
 from cloudless.core.external_access.routes import HostPath, routes_of
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.model.node_condition import PROXY_DOWN, SHUTTING_DOWN
 from cloudless.core.problem_actions import build_action
 from cloudless.core.problems.catalog import NAMES_SHOWN_MAX, build_problem, join_names
 from cloudless.core.problems.routes.access_problems import find_access_problems
-from cloudless.core.problems.routes.backend_problems import BackendAnalysis
+from cloudless.core.problems.routes.backend_problems import START_GRACE_MS, BackendAnalysis
 from cloudless.core.problems.routes.certificate_problems import find_certificate_problems
-from cloudless.core.problems.routes.route_facts import RouteFacts, is_scaled_to_zero, join_urls, name_of
+from cloudless.core.problems.routes.route_facts import RouteFacts, is_scaled_to_zero, join_urls, name_of, to_sentence
 from cloudless.core.state.cluster_view import View
 
 _PROXY_FAILURES = frozenset({"node-offline", SHUTTING_DOWN, PROXY_DOWN, "proxy-fault"})
@@ -35,7 +36,11 @@ def find_route_problems(
     facts = RouteFacts(view, others, now_ms)
     routes = [entry for r in records for entry in routes_of(r) if entry.route.redirect or not is_scaled_to_zero(r)]
     no_proxy = _find_missing_proxy(facts, routes) if routes else None
-    backends = (BackendAnalysis(facts, record).find_problem() for record in records if _has_backends(record))
+    backends = (
+        _find_auth_problem(facts, record) or BackendAnalysis(facts, record).find_problem()
+        for record in records
+        if _has_backends(record)
+    )
     return [
         *filter(None, (no_proxy, *backends)),
         *find_access_problems(facts, routes, reports),
@@ -47,6 +52,25 @@ def _has_backends(record: WorkloadRecord) -> bool:
     service = record.spec.service
     is_exposed = any(not route.redirect for route in service.routes) or any(port.published for port in service.ports)
     return is_exposed and not record.spec.schedule and not is_scaled_to_zero(record)
+
+
+def _find_auth_problem(facts: RouteFacts, record: WorkloadRecord) -> ClusterProblem | None:
+    failing = [(entry, outage) for entry in routes_of(record) if (outage := find_auth_outage(facts.view, entry))]
+    if not failing:
+        return None
+    outage, urls = failing[0][1], facts.list_urls(entry for entry, _ in failing)
+    if facts.now_ms < (outage.workload or record).updated_at_ms + START_GRACE_MS:
+        return None
+    return build_problem(
+        "route-failing",
+        name_of(record),
+        f"requests for {join_urls(urls)} fail, because {outage.message}",
+        to_sentence(outage.hint),
+        causes=[problem.id for problem in facts.list_problems([name_of(outage.workload)] if outage.workload else ())],
+        reason="no-auth-service",
+        workloads=[name_of(record)],
+        routes=urls,
+    )
 
 
 def _find_missing_proxy(facts: RouteFacts, routes: Sequence[HostPath]) -> ClusterProblem | None:

@@ -91,8 +91,12 @@ def test_middlewares_become_fields_of_the_route(convert):
 @pytest.mark.parametrize(
     ("labels", "words"),
     [
-        (["middlewares.guard.ipallowlist.sourcerange=10.0.0.0/8"], "is not supported"),
-        (["middlewares.guard.forwardauth.address=http://auth"], "is not supported"),
+        (["middlewares.guard.ipallowlist.sourcerange="], "at least one address"),
+        (["middlewares.guard.ipallowlist.ipstrategy.depth=1"], "--trusted-proxies"),
+        (["middlewares.guard.forwardauth.address=https://sso.example.com"], "a service in the cluster"),
+        (["middlewares.guard.forwardauth.address="], "a service in the cluster"),
+        (["middlewares.guard.forwardauth.trustForwardHeader=true"], "needs an `address`"),
+        (["middlewares.guard.digestauth.users=ann:realm:hash"], "is not supported"),
         (["middlewares.guard.basicauth.users=ann:$$apr1$$x$$y"], "htpasswd -nB"),
         ([], "is not defined by any label in this project"),
     ],

@@ -169,8 +169,22 @@ def test_the_load_balancer_options_of_traefik_are_reported_with_the_equivalent_c
     assert "`cloudless network set --proxy-protocol-from LOAD_BALANCER_ADDRESSES`" in messages
 
 
+def test_restrictions_and_compression_become_fields_of_the_route(convert):
+    labels = [
+        HOST_RULE,
+        "routers.web.middlewares=office,sso,gzip",
+        "middlewares.office.ipAllowList.sourceRange=192.0.2.0/24, 2001:db8::1",
+        "middlewares.sso.forwardAuth.address=http://sso:9091/verify",
+        "middlewares.sso.forwardAuth.authResponseHeaders=Remote-User,Remote-Groups",
+        "middlewares.gzip.compress=true",
+    ]
+    (route,) = convert({"web": labels})["web"]["ingress"]
+    assert (route["allowFrom"], route["compress"]) == (["192.0.2.0/24", "2001:db8::1"], True)
+    assert route["forwardAuth"] == {"url": "http://sso:9091/verify", "copyHeaders": ["Remote-User", "Remote-Groups"]}
+
+
 def test_a_project_whose_labels_cannot_be_converted_can_run_its_own_traefik(convert):
-    labels = {"web": [HOST_RULE, "routers.web.middlewares=sso", "middlewares.sso.forwardauth.address=http://auth"]}
+    labels = {"web": [HOST_RULE, "routers.web.middlewares=sso", "middlewares.sso.plugin.oidc.url=http://auth"]}
     assert "x-cloudless-keep: true" in join_messages(convert(labels, TRAEFIK), "refused")
 
     converted = convert(labels, TRAEFIK | {"x-cloudless-keep": True})

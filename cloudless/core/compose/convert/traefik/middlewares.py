@@ -39,6 +39,10 @@ class MiddlewareEffects:
     request_headers: dict[str, str] = field(default_factory=dict)
     response_headers: dict[str, str] = field(default_factory=dict)
     logins: ComposeSetting | None = None
+    allow_from: ComposeSetting | None = None
+    auth_url: ComposeSetting | None = None
+    auth_headers: list[str] = field(default_factory=list)
+    compress: ComposeSetting | None = None
     body_bytes_max: int = 0
     regex_redirects: list[tuple[RegexRedirect, ComposeSetting]] = field(default_factory=list)
 
@@ -53,6 +57,7 @@ def find_effects(lists: Iterable[ComposeSetting | None], known: Mapping[str, Opt
     for options in (middleware for label in lists for middleware in _list_chain(label, known, set())):
         for option, setting in options.items():
             _apply_option(effects, option, setting)
+        _require_auth_address(options)
         _apply_strict_transport(effects, options)
         _apply_regex_redirect(effects, options)
     return effects
@@ -89,8 +94,7 @@ def _apply_option(effects: MiddlewareEffects, option: str, setting: ComposeSetti
         case ["headers", name] if name in _BOOLEAN_HEADERS:
             effects.response_headers |= [_BOOLEAN_HEADERS[name]] if is_true(setting) else []
         case ["basicauth", "users"]:
-            if effects.logins and effects.logins.path != setting.path:
-                setting.reject("the router already has a basicauth middleware, and a route supports only one")
+            _require_single(effects.logins, setting, "basicauth")
             effects.logins = setting.with_value("\n".join(login.strip() for login in value.split(",")))
             for problem in read_logins(effects.logins.value.encode())[1]:
                 setting.reject(f"the label contains invalid basic auth credentials: {problem}")
@@ -100,8 +104,23 @@ def _apply_option(effects: MiddlewareEffects, option: str, setting: ComposeSetti
             setting.mark_different("the proxy streams requests and responses, and does not limit the size of responses")
         case ["redirectregex", "regex" | "replacement" | "permanent"]:
             pass
+        case ["ipallowlist" | "ipwhitelist", "sourcerange"]:
+            effects.allow_from = _require_single(effects.allow_from, setting, "ipallowlist")
+        case ["ipallowlist" | "ipwhitelist", "ipstrategy", *_]:
+            setting.reject("remove this label, and list your proxies with `cloudless network set --trusted-proxies`")
+        case ["forwardauth", "address"]:
+            effects.auth_url = _require_single(effects.auth_url, setting, "forwardauth")
+        case ["forwardauth", "authresponseheaders"]:
+            effects.auth_headers += split_list(setting)
+        case ["forwardauth", "trustforwardheader"]:
+            setting.mark_different("forwarding headers are accepted only from the cluster's trusted proxies")
+        case ["forwardauth", "maxresponsebodysize"]:
+            setting.mark_no_effect("the proxy does not buffer the responses of the authentication service")
+        case ["compress"]:
+            effects.compress = setting if is_true(setting) else effects.compress
         case ["compress", *_]:
-            setting.mark_different("compression is not applied: the proxy forwards responses as the service sends them")
+            effects.compress = setting
+            setting.mark_different("this option is fixed: text responses are compressed with zstd or gzip")
         case ["chain", "middlewares"] | ["redirectscheme", "permanent"] | ["stripprefix", "forceslash"]:
             pass
         case ["headers", name] if name in (*_HSTS_DIRECTIVES, "stsseconds", "forcestsheader"):
@@ -109,9 +128,25 @@ def _apply_option(effects: MiddlewareEffects, option: str, setting: ComposeSetti
         case _:
             setting.reject(
                 "this middleware option is not supported: routes only support redirects, headers, "
-                f"basicauth, stripprefix and body size limits; {KEEP_TRAEFIK_HINT}"
+                f"basicauth, forwardauth, ipallowlist, compress, stripprefix and body size limits; {KEEP_TRAEFIK_HINT}"
             )
     setting.accept(CONVERTED_TO_INGRESS)
+
+
+def split_list(setting: ComposeSetting) -> list[str]:
+    return [item.strip() for item in str(setting.value).split(",") if item.strip()]
+
+
+def _require_single(earlier: ComposeSetting | None, setting: ComposeSetting, kind: str) -> ComposeSetting:
+    if earlier is not None and earlier.path != setting.path:
+        setting.reject(f"the router has several {kind} middlewares, but a route supports only one")
+    return setting
+
+
+def _require_auth_address(options: Options) -> None:
+    for option, setting in options.items():
+        if option.startswith("forwardauth.") and "forwardauth.address" not in options:
+            setting.reject("a `forwardauth` middleware needs an `address`")
 
 
 def _apply_regex_redirect(effects: MiddlewareEffects, options: Options) -> None:

@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, Prerequisites, SecretOrConfig
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
@@ -29,7 +30,7 @@ from cloudless.core.compose.convert.traefik.labels import (
     redirects_all,
     require_load_balancer_level,
 )
-from cloudless.core.compose.convert.traefik.middlewares import MiddlewareEffects, find_effects
+from cloudless.core.compose.convert.traefik.middlewares import MiddlewareEffects, find_effects, split_list
 from cloudless.core.compose.convert.traefik.own_traefik import KEEP_TRAEFIK_HINT, keeps_traefik
 from cloudless.core.compose.convert.traefik.precedence import Candidate, Precedence
 from cloudless.core.compose.convert.traefik.regex_redirects import map_redirects
@@ -171,6 +172,7 @@ class RouterConverter:
             "stripPath": bool(effects.stripped),
             **convert_backend(draft, options, self._facts),
             "requestHeaders": effects.request_headers,
+            "compress": self._convert_compression(effects.compress),
         }
         if effects.stripped and match.path not in effects.stripped and not redirect:
             options.get("middlewares", options["rule"]).reject(
@@ -184,13 +186,29 @@ class RouterConverter:
             "basicAuth": self._store_logins(effects.logins) if effects.logins else "",
             "maxBodySize": format_bytes(effects.body_bytes_max) if effects.body_bytes_max and not redirect else "",
         }
-        return {name: value for name, value in fields.items() if value}
+        return {name: value for name, value in fields.items() if value} | _convert_restrictions(effects)
+
+    def _convert_compression(self, label: ComposeSetting | None) -> bool:
+        if label is not None and not self._facts.supports(feature_gates.PRIVATE_ROUTES):
+            label.mark_different(f"responses are not compressed before feature level {feature_gates.PRIVATE_ROUTES}")
+            return False
+        return label is not None
 
     def _store_logins(self, logins: ComposeSetting) -> str:
         name = to_object_name(f"logins-{logins.key.split('.')[3]}")
         place = logins.report.project.find_location(logins.path)
         self._prerequisites.secrets[name] = SecretOrConfig(name=name, place=place, text=logins.value)
         return name
+
+
+def _convert_restrictions(effects: MiddlewareEffects) -> Route:
+    """Keep empty values, so that the manifest is rejected."""
+    fields: Route = {}
+    if effects.allow_from is not None:
+        fields["allowFrom"] = split_list(effects.allow_from)
+    if effects.auth_url is not None:
+        fields["forwardAuth"] = {"url": str(effects.auth_url.value), "copyHeaders": effects.auth_headers}
+    return fields
 
 
 def _list_routers(draft: ManifestDraft) -> list[Options]:

@@ -1,0 +1,89 @@
+"""Generate the Caddy handlers that restrict a route. A request must pass all of them, and any error ends it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from cloudless.core.model import ForwardAuth
+from cloudless.core.network.proxy.caddy_config_snippets import (
+    UNREADY,
+    Json,
+    always,
+    has_file,
+    literal,
+    page,
+    subroute,
+    when,
+)
+from cloudless.core.network.proxy.forwarding_headers import CLIENT_ADDRESS, delete_headers
+from cloudless.core.network.proxy.request_paths import REJECT_DOT_SEGMENTS
+from cloudless.core.network.proxy.reverse_proxy_handlers import build_subrequest
+from cloudless.core.network.proxy.served_routes import ServedRoute
+from cloudless.core.text.urls import split_url
+
+_LOGIN = re.compile(r"^([^:\n]+):(\$2\S+)\s*$", re.MULTILINE)
+_IDENTITY_HEADERS = (
+    "remote-*",
+    "x-auth-request-*",
+    "x-authentik-*",
+    "x-forwarded-user",
+    "x-forwarded-email",
+    "x-forwarded-groups",
+    "x-forwarded-preferred-username",
+)
+"""The headers of Authelia, oauth2-proxy and Authentik, which an application may trust even if they are not copied."""
+_OTHER_SPELLINGS = ("*_*", "*.*")
+_CREDENTIALS = ("Authorization", "Cookie")
+_AUTH_REQUEST_HEADERS: Json = {
+    # A trusted proxy may pass on the client's values, with which the client could select another access rule.
+    "set": {
+        "X-Forwarded-For": [CLIENT_ADDRESS],
+        "X-Real-Ip": [CLIENT_ADDRESS],
+        "X-Forwarded-Host": ["{http.request.hostport}"],
+        "X-Forwarded-Proto": ["{http.vars.scheme}"],
+        "X-Forwarded-Method": ["{http.request.method}"],
+        "X-Forwarded-Uri": ["{http.request.uri}"],
+    },
+    "delete": ["x-original-*", "forwarded", "connection", "upgrade", "expect"],
+}
+_UNAVAILABLE = page(503, "Service Unavailable: the authentication service is not ready")
+
+
+def restrict_access(served: ServedRoute, names_port: int) -> Iterator[Json]:
+    route = served.route
+    if route.allow_from:
+        yield subroute(when({"not": [{"client_ip": {"ranges": list(route.allow_from)}}]}, page(403, "Forbidden")))
+    if route.basic_auth:
+        yield _require_basic_auth(served.logins)
+    if served.identity_headers is not None:
+        copied = (name for name in served.identity_headers if name not in _CREDENTIALS)
+        yield delete_headers([*copied, *_IDENTITY_HEADERS, *_OTHER_SPELLINGS])
+    if route.forward_auth is not None:
+        yield _authenticate(route.forward_auth, served.auth_upstream, names_port)
+
+
+def _require_basic_auth(logins: str) -> Json:
+    hashes = dict(_LOGIN.findall(logins))
+    accounts = [{"username": literal(user), "password": literal(hashed)} for user, hashed in hashes.items()]
+    return {"handler": "authentication", "providers": {"http_basic": {"accounts": accounts, "hash_cache": {}}}}
+
+
+def _authenticate(auth: ForwardAuth, upstream: str, names_port: int) -> Json:
+    """Continue after a 2xx response of the authentication service, and send any other response to the client."""
+    if not upstream:
+        return _UNAVAILABLE
+    path, _, query = split_url(auth.url).rest.partition("?")
+    on_success = [always(delete_headers(list(auth.copy_headers))), *map(_copy_header, auth.copy_headers)]
+    request = build_subrequest(upstream, names_port) | {
+        # GET leaves the body unread, and the question mark drops the client's query.
+        "rewrite": {"method": "GET", "uri": literal(f"{path or '/'}?{query}")},
+        "headers": {"request": _AUTH_REQUEST_HEADERS},
+        "handle_response": [{"match": {"status_code": [2]}, "routes": on_success}],
+    }
+    return subroute(REJECT_DOT_SEGMENTS, when(has_file(UNREADY, upstream), _UNAVAILABLE), always(request))
+
+
+def _copy_header(name: str) -> Json:
+    value = f"{{http.reverse_proxy.header.{name}}}"
+    return when({"not": [{"vars": {value: [""]}}]}, {"handler": "headers", "request": {"set": {name: [value]}}})
