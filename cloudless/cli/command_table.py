@@ -74,6 +74,7 @@ COMMANDS = {
         "cloudless.cli.commands.network:network",
         "Configure service addresses, proxy nodes and ACME: get, set.",
     ),
+    "dns": ("cloudless.cli.commands.dns:dns", "Let the cluster manage DNS records: add, list, adopt, delete."),
     "certificate": (
         "cloudless.cli.commands.certificate:certificate",
         "Manage the HTTPS certificates of routes: list, set, delete, renew, root.",

@@ -26,6 +26,7 @@ from cloudless.coordinator.controllers.compaction import MaintenanceController
 from cloudless.coordinator.controllers.compose_projects import ComposeProjectController
 from cloudless.coordinator.controllers.console_hosts import ConsoleHostController
 from cloudless.coordinator.controllers.controller import Controller, run_controllers
+from cloudless.coordinator.controllers.dns_zones import DnsZoneController
 from cloudless.coordinator.controllers.event_recorder import EventRecorder
 from cloudless.coordinator.controllers.garbage_collector import GarbageCollector
 from cloudless.coordinator.controllers.image_digests import ImageDigestController
@@ -192,6 +193,7 @@ def _list_controllers(components: Components) -> tuple[Controller, ...]:
             own_id, components.backups, replica, events, clock, ids, components.problems.is_last_backup_missing
         ),
         _build_route_certificate_controller(components),
+        DnsZoneController(replica, components.issuer, clock),
         ConsoleHostController(replica, components.members, components.credentials.dialler),
         VolumeBackupController(replica, partial(_build_backup_reconciler, components)),
         VolumeBackupController(replica, partial(_build_volume_restorer, components)),

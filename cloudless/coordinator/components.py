@@ -334,6 +334,7 @@ class Components:
         context = HandlerContext(
             access=access,
             problems=self.problems,
+            dns_check=self.dns_check,
             settings=self.settings,
             dialer=self.credentials.dialler,
             issuer=self.issuer,

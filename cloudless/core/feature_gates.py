@@ -79,6 +79,7 @@ USAGE_HISTORY = "0.11"
 
 BACKUP_ATTEMPTS = "0.12"
 BACKUP_METHODS = "0.12"
+DNS_ZONES = "0.12"
 DRAIN_START_TIME = "0.12"
 EDITS_AS_RELEASES = "0.12"
 """An older coordinator would ignore the fields `route`, `running` and `update_source` of a workload edit."""

@@ -88,6 +88,14 @@ def namespace(name: str) -> str:
     return Kind.NAMESPACE.declaration.build_key(name)
 
 
+def dns_zone(name: str) -> str:
+    return Kind.DNS_ZONE.declaration.build_key(name)
+
+
+def dns_zone_status(name: str) -> str:
+    return Kind.DNS_ZONE_STATUS.declaration.build_key(name)
+
+
 def notification_destination(name: str) -> str:
     return Kind.NOTIFICATION_DESTINATION.declaration.build_key(name)
 

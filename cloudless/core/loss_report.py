@@ -8,6 +8,7 @@ from dataclasses import dataclass
 MOVES, STRANDED, STOPS, ENDS = "moves", "stranded", "stops", "ends"
 AUTOMATIC_FAILOVER, MANUAL_FAILOVER = "automatic-failover", "manual-failover"
 RESTORE, LOST, RECREATED, STANDBY_LOST = "restore", "lost", "recreated", "standby-lost"
+UNREACHABLE, DEGRADED, NOT_CHECKED = "unreachable", "degraded", "not-checked"
 NAMES_SHOWN_MAX = 3
 
 
@@ -79,6 +80,24 @@ class VolumeOutcome:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class NameOutcome:
+    """The prediction for the host name of a route.
+
+    Attributes:
+        namespace: The namespace of the route.
+        host: The host name.
+        outcome: `moves` (the cluster updates DNS), `degraded` (some addresses are dead), `unreachable` or
+            `not-checked`.
+        reason: An explanation for users.
+    """
+
+    namespace: str
+    host: str
+    outcome: str = ""
+    reason: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class LossReport:
     """The state in which the cluster settles if some hosts fail now and no user intervenes.
 
@@ -89,6 +108,7 @@ class LossReport:
         tasks: The affected tasks.
         volumes: The affected volumes.
         unavailable_workloads: The workloads that have no task left, as `NAMESPACE/NAME`.
+        names: The host names of routes, except those that point only to remaining proxies.
     """
 
     node_ids: tuple[str, ...] = ()
@@ -97,6 +117,7 @@ class LossReport:
     tasks: tuple[TaskOutcome, ...] = ()
     volumes: tuple[VolumeOutcome, ...] = ()
     unavailable_workloads: tuple[str, ...] = ()
+    names: tuple[NameOutcome, ...] = ()
 
 
 def describe_damage(report: LossReport) -> str:
@@ -108,7 +129,14 @@ def describe_damage(report: LossReport) -> str:
         effects.append(f"you must run `cloudless volume failover` for {_abbreviate(waiting)}")
     if lost := _list_volumes(report, LOST):
         effects.append(f"all data in {_abbreviate(lost)} is lost")
+    for outcome, visitors in ((UNREACHABLE, "all"), (DEGRADED, "some")):
+        if hosts := format_names(report, outcome):
+            effects.append(f"DNS sends {visitors} visitors of {hosts} to a dead node")
     return "; ".join(effects)
+
+
+def format_names(report: LossReport, outcome: str) -> str:
+    return _abbreviate([name.host for name in report.names if name.outcome == outcome])
 
 
 def _list_volumes(report: LossReport, outcome: str) -> list[str]:

@@ -106,6 +106,10 @@ class Kind(Enum):
     NETWORK = Declaration("network", model.NetworkRecord, "network/spec")
     PUBLISHED_CONSOLE = Declaration("published-console", model.PublishedConsole, "network/console")
     SERVICE_ADDRESS = Declaration("service-address", model.ServiceAddress, "network/addresses/{namespace}/{name}")
+    DNS_ZONE = Declaration("dns-zone", model.DnsZone, "network/dns-zones/{name}", encrypted=("secret",))
+    DNS_ZONE_STATUS = Declaration(
+        "dns-zone-status", model.DnsZoneStatus, "network/dns-status/{name}", confidential=True, host_bound=True
+    )
     ISSUED_CERTIFICATE = Declaration(
         "issued-certificate", model.IssuedCertificate, "certificates/issued/{host}", encrypted=("key", "next_key")
     )

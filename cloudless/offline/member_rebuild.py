@@ -32,7 +32,7 @@ from cloudless.adapters.etcd_process.membership_marker import Marker, MarkerStat
 from cloudless.adapters.etcd_process.raft_progress import LogProgress
 from cloudless.adapters.host.durable_files import write_durably
 from cloudless.core import keys
-from cloudless.core.model import BackupRepository, NodeInfo, Record, VolumeRecord, VolumeStandby
+from cloudless.core.model import BackupRepository, DnsZone, NodeInfo, Record, VolumeRecord, VolumeStandby
 from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS
 from cloudless.core.volumes.restore_state import find_restore, mark_failed
 from cloudless.core.volumes.standby_state import find_switch, mark_switch_failed
@@ -167,6 +167,9 @@ async def invalidate_outdated_records(store: Store) -> None:
     """Invalidate the reports and pending operations that may have changed since the cluster state was backed up."""
     for prefix in (keys.NODES, keys.VOLUMES, keys.VOLUME_STANDBYS, keys.Kind.BACKUP_REPOSITORY.declaration.prefix):
         await rewrite_records(store, prefix, lambda _, record: _invalidate(record))
+    # The original cluster may still exist and manage the records.
+    await rewrite_records(store, keys.Kind.DNS_ZONE.declaration.prefix, lambda _, record: _invalidate(record))
+    await rewrite_records(store, keys.Kind.DNS_ZONE_STATUS.declaration.prefix, lambda _, record: None)
     # A session may have been revoked, and a link may have been used.
     await rewrite_records(store, keys.CONSOLE_SESSIONS, lambda _, record: None)
 
@@ -184,6 +187,8 @@ def _invalidate(record: Record) -> Record:
             return mark_switch_failed(record, "the cluster state was restored from a backup")
         case VolumeStandby() if record.snapshot_id:
             return replace(record, age_ms=UNKNOWN_AGE_MS)
+        case DnsZone():
+            return replace(record, paused=True)
         case BackupRepository():  # The repository may have received new backups since its deletion was requested.
             return replace(record, deleting=False)
     return record

@@ -7,7 +7,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from cloudless.core.loss_report import LossReport, QuorumOutcome, TaskOutcome, VolumeOutcome
+from cloudless.core.loss_report import LossReport, NameOutcome, QuorumOutcome, TaskOutcome, VolumeOutcome
 from cloudless.rpc.v1 import what_if_pb2 as pb
 
 
@@ -23,6 +23,7 @@ def decode_report(message: pb.LossReport) -> LossReport:
         tasks=tuple(TaskOutcome(**_read_fields(task)) for task in message.tasks),
         volumes=tuple(VolumeOutcome(**_read_fields(volume)) for volume in message.volumes),
         unavailable_workloads=tuple(message.unavailable_workloads),
+        names=tuple(NameOutcome(**_read_fields(name)) for name in message.names),
     )
 
 

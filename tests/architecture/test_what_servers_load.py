@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-HEAVY_LIBRARIES = "acme apprise boto3 dns docker josepy opentelemetry rich".split()
+HEAVY_LIBRARIES = "acme apprise boto3 botocore dns docker josepy libcloud opentelemetry rich".split()
 """Libraries of features that a host may never use."""
 UNWANTED = {
     "coordinator": ["cloudless.agent"],

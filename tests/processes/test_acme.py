@@ -5,7 +5,7 @@ import json
 import shutil
 import subprocess
 import time
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 
 import dns.message
 import dns.rrset
@@ -102,24 +102,32 @@ class Loopback(asyncio.DatagramProtocol):
 @pytest.mark.skipif(not shutil.which("pebble"), reason="needs Debian's pebble")
 @pytest.mark.parametrize("reused_percent", ["0", "100"])
 async def test_pebble_issues_in_spite_of_bad_nonces_and_reused_authorizations(tmp_path, reused_percent):
-    key, root_key, now_ms = new_key_pem(), new_key_pem(), int(time.time() * 1000)
-    root, address, pem = build_root(root_key, now_ms), f"127.0.0.1:{free_ports(1)[0]}", tmp_path / "server.pem"
-    pem.write_text(sign_host("127.0.0.1", key, root, root_key, now_ms).pem + key.decode())
     names, _ = await asyncio.get_running_loop().create_datagram_endpoint(Loopback, ("127.0.0.1", 0))
     resolver = f"127.0.0.1:{names.get_extra_info('sockname')[1]}"
-    async with rigged(tmp_path) as rig, as_proxy(rig) as port:
-        config = {"listenAddress": address, "certificate": str(pem), "privateKey": str(pem), "httpPort": port}
-        (tmp_path / "config").write_text(json.dumps({"pebble": config}))
-        env = {"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "40", "PEBBLE_AUTHZREUSE": reused_percent}
-        command = [shutil.which("pebble"), "-strict", "-config", tmp_path / "config", "-dnsserver", resolver]
-        pebble = await asyncio.create_subprocess_exec(*command, env=env, stdout=subprocess.DEVNULL)
-        try:
-            await until(lambda: can_connect(address))
-            await issue_fail_renew_and_resume(rig, f"https://{address}/dir", root)
-        finally:
-            pebble.kill()
-            await pebble.wait()
-            names.close()
+    env = {"PEBBLE_WFE_NONCEREJECT": "40", "PEBBLE_AUTHZREUSE": reused_percent}
+    with closing(names):
+        async with rigged(tmp_path) as rig, as_proxy(rig) as port, run_pebble(tmp_path, resolver, port, **env) as ca:
+            await issue_fail_renew_and_resume(rig, *ca)
+
+
+@asynccontextmanager
+async def run_pebble(directory, resolver, http_port, **env):
+    """Yield the URL of the ACME directory, and the root certificate of its server."""
+    key, root_key, now_ms = new_key_pem(), new_key_pem(), int(time.time() * 1000)
+    root, address, pem = build_root(root_key, now_ms), f"127.0.0.1:{free_ports(1)[0]}", directory / "server.pem"
+    pem.write_text(sign_host("127.0.0.1", key, root, root_key, now_ms).pem + key.decode())
+    config = {"listenAddress": address, "certificate": str(pem), "privateKey": str(pem), "httpPort": http_port}
+    (directory / "config").write_text(json.dumps({"pebble": config}))
+    command = [shutil.which("pebble"), "-strict", "-config", directory / "config", "-dnsserver", resolver]
+    pebble = await asyncio.create_subprocess_exec(
+        *command, env={"PEBBLE_VA_NOSLEEP": "1", **env}, stdout=subprocess.DEVNULL
+    )
+    try:
+        await until(lambda: can_connect(address))
+        yield f"https://{address}/dir", root
+    finally:
+        pebble.kill()
+        await pebble.wait()
 
 
 async def failure_at(directory):

@@ -134,7 +134,7 @@ class AcmeClient:
         )
 
     def _find_challenge(self, order: dict[str, Any]) -> dict[str, Any] | None:
-        """Return the HTTP-01 challenge of an ACME order. Return None if the order's host name is already authorized.
+        """Return the selected challenge of an ACME order. Return None if the order's host name is already authorized.
 
         Raises AcmeFailed if validation has failed.
         """
@@ -143,14 +143,20 @@ class AcmeClient:
         if status == "valid":
             return None
         challenge: dict[str, Any] = next(
-            (candidate for candidate in authorization["challenges"] if candidate["type"] == "http-01"), {}
+            (
+                candidate
+                for candidate in authorization["challenges"]
+                if candidate["type"] == self._account.challenge_type
+            ),
+            {},
         )
         if status != "pending" or challenge.get("status") == "invalid":
             problem = challenge.get("error") or {"detail": f"the authorization is {status}"}
             raise AcmeFailed(_describe(problem), refused=True)
         if not _TOKEN.fullmatch(challenge.get("token", "")):
             raise AcmeFailed(
-                "the certificate authority does not offer an HTTP-01 challenge for this host", refused=True
+                f"the certificate authority offers no {self._account.challenge_type.upper()} challenge for this host",
+                refused=True,
             )
         return challenge
 

@@ -34,6 +34,7 @@ class Account:
     key_pem: bytes = field(repr=False)
     email: str = ""
     roots: str = ""
+    challenge_type: str = "http-01"
 
 
 class OrderStatus(Enum):

@@ -46,7 +46,7 @@ class AcmeSession:
     async def finish_order(self, order: Order, request_pem: bytes) -> bytes:
         """Complete the remaining steps of an ACME order and return the certificate chain.
 
-        The challenge response must already be available over HTTP.
+        The challenge response must already be published.
         """
         if order.challenge_url:
             await self._call(lambda client: client.request_validation(order))

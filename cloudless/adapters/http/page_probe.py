@@ -16,7 +16,7 @@ from urllib.parse import quote, urljoin, urlsplit
 from cloudless.adapters.http.page_assets import list_assets
 from cloudless.adapters.http.probes import BODY_BYTES_MAX, DRAIN_S
 from cloudless.core.model import Route, RouteProtocol, RouteTls
-from cloudless.core.model.service_fault import (
+from cloudless.core.model.network.service_fault import (
     APPLICATION_ERROR,
     EMPTY_PAGE,
     INCOMPLETE_PAGE,

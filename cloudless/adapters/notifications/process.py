@@ -8,23 +8,16 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
-import sys
-from asyncio.subprocess import DEVNULL, PIPE
 from contextlib import suppress
 from dataclasses import asdict
-from pathlib import Path
 
-from cloudless import __file__ as package_file
+from cloudless.adapters.worker_process import start_worker
 from cloudless.core.notifications.messages import Message
 from cloudless.errors import InvalidSpec, Problem, Unavailable
 
 TIMEOUT_S = 30.0
 START_TIMEOUT_S = 90.0
 """The start has its own timeout, so that a slow start does not abort a request that the service has accepted."""
-_INHERITED_VARIABLES = frozenset(
-    "HTTP_PROXY HTTPS_PROXY NO_PROXY SSL_CERT_FILE SSL_CERT_DIR REQUESTS_CA_BUNDLE LD_LIBRARY_PATH".split()
-)
 
 
 async def identify_service(url: str) -> str:
@@ -49,7 +42,7 @@ async def deliver(
 
 
 async def _run_worker(request: dict[str, str], timeout_s: float, start_timeout_s: float) -> dict[str, str]:
-    process = await _start_worker()
+    process = await start_worker(f"{__package__}.worker", "notification")
     assert process.stdin is not None
     slow_start = "the coordinator's host is overloaded: the notification process did not start"
     try:
@@ -73,21 +66,3 @@ async def _read_response(process: asyncio.subprocess.Process, timeout_s: float, 
                 raise Unavailable(f"the notification process failed with exit code {await process.wait()}") from error
     except TimeoutError as error:
         raise Unavailable(f"{failure} within {timeout_s:.0f} seconds") from error
-
-
-async def _start_worker() -> asyncio.subprocess.Process:
-    paths = [*filter(os.path.isabs, sys.path), str(Path(package_file).parents[1])]
-    inherited = {name: value for name, value in os.environ.items() if name.upper() in _INHERITED_VARIABLES}
-    try:
-        return await asyncio.create_subprocess_exec(
-            sys.executable,
-            *("-I", "-S", "-c", f"import sys; sys.path += {paths!r}; from {__package__}.worker import main; main()"),
-            stdin=PIPE,
-            stdout=PIPE,
-            stderr=DEVNULL,
-            cwd="/",
-            start_new_session=True,  # do not share the coordinator's Ctrl-C or its raised priority
-            env={"PATH": os.defpath, "LC_ALL": "C.UTF-8", **inherited},
-        )
-    except OSError as error:
-        raise Unavailable(f"cannot start the notification process: {error}") from error

@@ -31,7 +31,7 @@ LISTED_NODES_MAX = 5
     cls=LazyGroup,
     lazy={
         "add": (
-            "cloudless.cli.commands.node_add:add",
+            "cloudless.cli.commands.hosts.add:add",
             "Install cloudless on hosts over SSH and add them to the cluster.",
         ),
         "reboot": ("cloudless.cli.commands.hosts.reboot:reboot", "Reboot hosts over SSH, one at a time."),

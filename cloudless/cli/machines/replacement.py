@@ -57,6 +57,7 @@ from cloudless.client.operations.volumes.volume_lifecycle import release_volume
 from cloudless.client.operations.volumes.volume_lookup import get_volume
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.model.node import PUBLIC_ADDRESS_LABEL
 from cloudless.errors import CloudlessError, Conflict, NotFound, StartupError, Unavailable
 from cloudless.rpc.v1.identity_pb2 import ListIdentitiesRequest, RevokeIdentityRequest
 from cloudless.rpc.v1.node_pb2 import UpdateNodeRequest
@@ -222,6 +223,8 @@ class HostReplacement:
         request = UpdateNodeRequest(node_id=plan.new_name, cordoned=False, draining=False, create=True)
         if plan.node is not None:
             request.set_labels.update(plan.node.spec.labels)
+            if request.set_labels.pop(PUBLIC_ADDRESS_LABEL, None):  # The new host may have another address.
+                request.remove_labels.append(PUBLIC_ADDRESS_LABEL)
             request.set_taints.extend(plan.node.spec.taints)
             # The taints must be in place before the node gets its first task. Coordinators before 0.5 ignore `create`.
             with suppress(NotFound):

@@ -12,6 +12,7 @@ from cloudless.cli.output.formats import show_done, show_fields, show_plain, sho
 from cloudless.cli.output.serialization import to_plain
 from cloudless.core.loss_report import (
     MOVES,
+    NOT_CHECKED,
     STANDBY_LOST,
     STRANDED,
     LossReport,
@@ -19,6 +20,7 @@ from cloudless.core.loss_report import (
     TaskOutcome,
     VolumeOutcome,
     describe_damage,
+    format_names,
 )
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.unit_formatting import duration
@@ -44,6 +46,9 @@ def show_report(options: Options, report: LossReport) -> None:
         click.echo()
         rows = [_build_volume_row(volume) for volume in report.volumes]
         show_table(options, ("VOLUME", "OUTCOME", "TO", "DATA LOST", "NOTE"), rows)
+    if report.names:
+        click.echo()
+        show_table(options, ("HOST NAME", "OUTCOME", "NOTE"), [(n.host, n.outcome, n.reason) for n in report.names])
 
 
 def show_summaries(options: Options, reports: Sequence[LossReport]) -> None:
@@ -88,6 +93,11 @@ def _describe_quorum(quorum: QuorumOutcome) -> str:
 
 
 def _describe_result(report: LossReport) -> str:
+    unchecked = format_names(report, NOT_CHECKED)
+    return _describe_effects(report) + (f"; the address of {unchecked} was not checked" if unchecked else "")
+
+
+def _describe_effects(report: LossReport) -> str:
     if damage := describe_damage(report):
         return damage
     if any(task.outcome == STRANDED for task in report.tasks):

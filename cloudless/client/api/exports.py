@@ -42,14 +42,14 @@ from cloudless.client.api.tasks import ExecResult, Task, Tasks
 from cloudless.client.api.volumes import UndoSnapshot, Volume, Volumes
 from cloudless.client.api.workloads import Rollout, Workload, WorkloadChange, Workloads
 from cloudless.client.progress import ProgressEvent, ProgressKind
-from cloudless.core.loss_report import LossReport, QuorumOutcome, TaskOutcome, VolumeOutcome
+from cloudless.core.loss_report import LossReport, NameOutcome, QuorumOutcome, TaskOutcome, VolumeOutcome
 
 __all__ = [  # noqa: RUF022
     "connect", "connect_async", "Cluster", "AsyncCluster",
     "Workloads", "AsyncWorkloads", "Workload", "Rollout", "AsyncRollout", "WorkloadChange", "LogLine",
     "Runs", "AsyncRuns", "Run",
     "Tasks", "AsyncTasks", "Task", "ExecResult",
-    "Nodes", "AsyncNodes", "Node", "LossReport", "QuorumOutcome", "TaskOutcome", "VolumeOutcome",
+    "Nodes", "AsyncNodes", "Node", "LossReport", "NameOutcome", "QuorumOutcome", "TaskOutcome", "VolumeOutcome",
     "Volumes", "AsyncVolumes", "Volume", "UndoSnapshot", "Standby",
     "Backups", "AsyncBackups", "Backup",
     "Secrets", "AsyncSecrets", "Secret",

@@ -18,6 +18,7 @@ from cloudless.rpc.v1.network_pb2 import ExplainRouteResponse, ProxyNode, RouteC
 CONNECT_TIMEOUT_S = 3.0
 ADDRESSES_MAX = 8
 _ROUTER = ProxyNode(http_port=80, https_port=443)
+_FAILOVER_HINT = "to let the cluster update DNS when a node fails, see `cloudless dns --help`"
 _FIREWALL_HINT = "open the port in the node's firewall and the provider's firewall, or forward the port on the router"
 
 
@@ -67,7 +68,7 @@ def resolve_host(host: str) -> list[str]:
 
 
 def _is_not_listening(proxy: ProxyNode) -> bool:
-    return not (proxy.http_port or proxy.https_port)
+    return proxy.offline or not (proxy.http_port or proxy.https_port)
 
 
 def _may_forward(address: str, proxies: Mapping[str, ProxyNode]) -> bool:
@@ -86,28 +87,41 @@ def _may_forward(address: str, proxies: Mapping[str, ProxyNode]) -> bool:
 
 
 def _check_dns(host: str, resolved: list[str], proxies: Mapping[str, ProxyNode]) -> Iterator[RouteCheck]:
-    dns_hint = f"point the DNS record to a proxy node: {', '.join(list(proxies)[:ADDRESSES_MAX]) or 'none available'}"
+    online = [address for address, proxy in proxies.items() if not proxy.offline]
+    dns_hint = f"point the DNS record to a proxy node: {', '.join(online[:ADDRESSES_MAX]) or 'none available'}"
     if not resolved:
         yield RouteCheck(
             subject="dns", verdict="problem", text=f"host name {host} does not resolve to an IP address", hint=dns_hint
         )
     for address in resolved[:ADDRESSES_MAX]:
-        if (proxy := proxies.get(address)) is not None and _is_not_listening(proxy):
+        if (proxy := proxies.get(address)) is not None and proxy.offline:
+            result, detail, hint = "problem", f"node {proxy.node_id} is offline", f"{dns_hint}; {_FAILOVER_HINT}"
+        elif proxy is not None and _is_not_listening(proxy):
             result, detail, hint = "problem", f"no proxy is listening on node {proxy.node_id}", ""
         elif proxy is not None:
             result, detail, hint = "ok", f"that IP address belongs to proxy node {proxy.node_id}", ""
+        elif f".{host}".endswith(".localhost"):
+            result, detail, hint = "problem", "this machine runs no proxy", "use a host name outside of .localhost"
         elif _may_forward(address, proxies):
-            result, detail = "warning", "that IP address does not match any known node"
+            result, detail = "warning", "that IP address does not match any known node, so its failover was not checked"
             hint = "make sure that this address forwards traffic to a proxy node"
+        elif not proxies.keys().isdisjoint(resolved):  # Beside a node's address, it is probably an outdated record.
+            result, detail, hint = "problem", "that IP address does not belong to a proxy node", dns_hint
         else:
-            result, detail = "problem", "that IP address does not belong to a proxy node"
+            result, detail = "warning", "that IP address does not belong to a proxy node, so it was not checked"
             hint = f"{dns_hint}. If you use an external load balancer at this IP address, no action is needed"
         yield RouteCheck(subject="dns", verdict=result, text=f"{host} points to {address}; {detail}", hint=hint)
+    targets = {proxies[address].node_id if address in online else "" for address in resolved}
+    if len(targets) == 1 and targets < {proxy.node_id for proxy in proxies.values()}:
+        text = f"{host} depends on node {targets.pop()}, although other nodes run a proxy too"
+        yield RouteCheck(subject="dns", verdict="warning", text=text, hint=_FAILOVER_HINT)
 
 
 def _list_ports(proxies: Mapping[str, ProxyNode], certificate_source: str) -> Iterator[_Port]:
     needed_for = {"": "HTTP", "ACME": "HTTP, required for ACME validation"}.get(certificate_source)
     for address, proxy in list(proxies.items())[:ADDRESSES_MAX]:
+        if proxy.offline:
+            continue
         if proxy.http_port:
             yield _Port(address, proxy.http_port, bool(needed_for), needed_for or "HTTP")
         if proxy.https_port and certificate_source:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import dataclasses
 
 from cloudless.core.model import HeldVolume, NodeCondition, NodeInfo, NodeNetwork
-from cloudless.core.model.service_fault import FAULT_TASKS_MAX, SERVICE_FAULTS_MAX, ServiceFault
+from cloudless.core.model.network.service_fault import FAULT_TASKS_MAX, SERVICE_FAULTS_MAX, ServiceFault
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.volumes.names import NODE_TRASH_MAX, NODE_VOLUMES_MAX, is_valid_name
 from cloudless.errors import InvalidSpec, Problem

@@ -11,6 +11,7 @@ from cloudless.coordinator.api.storage.artifact_transfers import ArtifactTransfe
 from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.coordinator.membership.members import Members
 from cloudless.coordinator.problems.monitor import ProblemMonitor
+from cloudless.coordinator.problems.route_dns_check import RouteDnsCheck
 from cloudless.coordinator.volume_backups.repositories import Repositories
 from cloudless.coordinator.workers.manifest_cache import ReadManifests
 from cloudless.coordinator.workers.planner_thread import RequestPlanner
@@ -27,6 +28,7 @@ class HandlerContext:
     issuer: Issuer
     members: Members
     problems: ProblemMonitor
+    dns_check: RouteDnsCheck
     read_manifests: ReadManifests
     planner: RequestPlanner
     artifact_transfers: ArtifactTransfers

@@ -40,6 +40,7 @@ from cloudless.coordinator.api.maintenance import MaintenanceHandlers
 from cloudless.coordinator.api.members import MemberHandlers
 from cloudless.coordinator.api.namespaces import NamespaceHandlers
 from cloudless.coordinator.api.network.console_address import ConsoleAddressHandlers
+from cloudless.coordinator.api.network.dns_zones import DnsZoneHandlers
 from cloudless.coordinator.api.network.free_ports import FreePortsHandler
 from cloudless.coordinator.api.network.ingress import IngressHandlers
 from cloudless.coordinator.api.network.port_probes import probe_port_via_agent
@@ -166,6 +167,7 @@ class HandlerTable:
             "names": (EndpointHandlers(access),),
             "network": (
                 NetworkSettingsHandlers(access),
+                DnsZoneHandlers(context),
                 IngressHandlers(access, partial(probe_port_via_agent, context.dialer), self.decrypt_secret),
             ),
             "nodes": (NodeHandlers(access, self.heartbeats.find_heartbeat_age_s, context.problems),),

@@ -25,9 +25,10 @@ from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.external_access.node_network_status import redact_faults
 from cloudless.core.manifest.names import LABEL_DESCRIPTION, LABEL_LENGTH_MAX, is_label_name
 from cloudless.core.model import NodeInfo, NodeSpec, TaskDesired
-from cloudless.core.model.node import REBOOT_LABEL
+from cloudless.core.model.node import PUBLIC_ADDRESS_LABEL, REBOOT_LABEL
 from cloudless.core.model.storage.standby_download import redact_download_failure
 from cloudless.core.name_patterns import NAME_PATTERN
+from cloudless.core.network.zones.node_addresses import parse_addresses
 from cloudless.core.orchestration import summarize_node
 from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.plan import Change, Precondition, PutRecord
@@ -279,6 +280,13 @@ def check_node_request(request: pb.UpdateNodeRequest) -> None:
             problems.append(Problem(f"set_labels[{key!r}]", f"must have at most {LABEL_LENGTH_MAX} characters"))
         elif key in NUMERIC_LABELS and millionths(value, NUMERIC_LABELS[key]) is None:
             problems.append(Problem(f"set_labels[{key!r}]", f"must be a number from 0 to {NUMERIC_LABELS[key]:g}"))
+        elif key == PUBLIC_ADDRESS_LABEL:
+            try:
+                parse_addresses(value)
+            except ValueError:
+                problems.append(
+                    Problem(f"set_labels[{key!r}]", "must be one or more IP addresses, separated by commas")
+                )
     if not 0 <= request.drain_deadline_s <= DRAIN_MAX_S:  # also rejects NaN
         problems.append(Problem("drain_deadline_s", f"must be between 0 (no deadline) and {DRAIN_MAX_S:.0f} seconds"))
     elif request.drain_deadline_s and not request.draining:

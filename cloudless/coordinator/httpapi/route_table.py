@@ -76,6 +76,7 @@ TABLE: tuple[Path, ...] = (
     Path("PATCH", "/network", "NetworkService/SetNetwork", revision="revision"),
     Path("GET", "/ingress", "NetworkService/ListRoutes"),
     Path("GET", "/ingress/explain", "NetworkService/ExplainRoute"),
+    Path("GET", "/dns-zones", "NetworkService/ListDnsZones"),
     Path("GET", "/nodes", "NodeService/ListNodes"),
     Path("GET", "/nodes/{node_id}", "NodeService/GetNode", revision="node.revision"),
     Path("PATCH", "/nodes/{node_id}", "NodeService/UpdateNode", revision="node.revision"),

@@ -9,7 +9,7 @@ from dataclasses import replace
 from math import inf
 
 from cloudless.core.cluster_problem import ClusterProblem
-from cloudless.core.model.service_fault import TIMEOUT, UNREACHABLE
+from cloudless.core.model.network.service_fault import TIMEOUT, UNREACHABLE
 from cloudless.core.problems.workloads.exhausted_limits import describe_exhausted_limit
 from cloudless.core.problems.workloads.logged_errors import CRASH_KINDS, classify_output, select_tasks
 from cloudless.core.state import Task, View

@@ -1,9 +1,10 @@
-"""Resolve the host names of routes periodically, and report those that have disappeared or left the proxies."""
+"""Resolve the host names of routes periodically, and report those that have disappeared or lead to no proxy."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from math import inf
 
@@ -11,13 +12,25 @@ from cloudless.adapters.discovery.dns_lookup import Lookup, LookupFailed, Lookup
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.external_access.node_network_status import list_nodes
 from cloudless.core.external_access.routes import list_routes
-from cloudless.core.problems.routes.access_problems import report_missing_name, report_moved_name
+from cloudless.core.network.certificates.tls_hosts import map_routed
+from cloudless.core.network.zones.node_addresses import collect_addresses, list_healthy
+from cloudless.core.problems.routes.access_problems import (
+    report_missing_name,
+    report_moved_name,
+    report_offline_targets,
+)
 from cloudless.core.state.cluster_view import View
+from cloudless.core.what_if.name_outcomes import (
+    ResolvedNames,
+    find_managing_zone,
+    map_nodes_by_address,
+)
 from cloudless.ports import Clock
 
 CHECK_PERIOD_S = 10.0
 LOOKUP_PERIOD_S = 50.0
 LOOKUPS_MAX = 4
+RESOLVE_TIMEOUT_S = 2.0
 CONFIRMATIONS_MIN = 3
 MOVED_WARNING_S = 3600.0
 PROBLEMS_MAX = 16
@@ -32,6 +45,7 @@ class _History:
     due_s: float = -inf
     at_proxy_s: float = -inf
     has_resolved: bool = False
+    addresses: Sequence[str] = ()
     changes: int = 0
     problem: ClusterProblem | None = None
 
@@ -47,7 +61,42 @@ class RouteDnsCheck:
     @property
     def problems(self) -> list[ClusterProblem]:
         problems = (history.problem for history in self._hosts.values() if history.problem)
-        return sorted(problems, key=lambda problem: problem.id)[:PROBLEMS_MAX]
+        return sorted((*problems, *self._find_offline_targets()), key=lambda problem: problem.id)[:PROBLEMS_MAX]
+
+    def _find_offline_targets(self) -> Iterator[ClusterProblem]:
+        view = self.get_view()
+        offline = {address: node.id for address, node in map_nodes_by_address(view).items() if not node.reachable}
+        for host, (namespace, _) in map_routed(view).items() if offline else ():
+            addresses = self._hosts[host].addresses if host in self._hosts else ()
+            node_ids = [offline[address] for address in addresses if address in offline]
+            is_total, zone = len(node_ids) == len(addresses), find_managing_zone(view, host, namespace, addresses)
+            if node_ids and (zone is None or not collect_addresses(list_healthy(view), zone)):
+                yield report_offline_targets(host, sorted(set(node_ids)), is_total=is_total)
+
+    async def resolve_routes(self, namespace: str = "") -> ResolvedNames:
+        """Look up the names of a namespace's routes, or of all routes. A slow lookup yields the previous result."""
+        routes = (entry for entry in list_routes(self.get_view()) if namespace in ("", entry.workload.namespace))
+        names = {entry.host: entry.host.replace("*.", "any-name.") for entry in routes}
+        resolved = {
+            host: self._hosts.get(host, _History()).addresses for host in names if self._is_checked(names[host])
+        }
+        pending = iter(list(resolved))
+
+        async def resolve_pending() -> None:
+            for host in pending:
+                with suppress(LookupFailed):
+                    resolved[host] = await self._resolve(names[host])
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(RESOLVE_TIMEOUT_S):
+                await asyncio.gather(*(resolve_pending() for _ in range(LOOKUPS_MAX)))
+        return resolved
+
+    async def _resolve(self, host: str) -> list[str]:
+        with suppress(NameNotFound):
+            result = await self.lookup.resolve(f"{host}.", LookupKind.MACHINE)  # the dot disables search domains
+            return sorted(record.host for record in result.records)
+        return []
 
     async def run(self) -> None:
         while True:
@@ -60,7 +109,7 @@ class RouteDnsCheck:
         self._hosts = {host: self._hosts.get(host) or _History() for host in hosts}
         if due := sorted((history.due_s, host) for host, history in self._hosts.items() if history.due_s <= now_s):
             nodes = [node for node in list_nodes(view, restricted=False) if node.proxy]
-            proxies = {address for node in nodes for address in (node.host, *node.network.addresses)}
+            proxies = {address for node in nodes for address in node.addresses}
             await asyncio.gather(*(self._check_host(host, proxies, now_s) for _, host in due[:LOOKUPS_MAX]))
 
     def _is_checked(self, host: str) -> bool:
@@ -71,10 +120,7 @@ class RouteDnsCheck:
         history = self._hosts[host]
         history.due_s = now_s + LOOKUP_PERIOD_S
         try:
-            result = await self.lookup.resolve(f"{host}.", LookupKind.MACHINE)  # the dot disables search domains
-            addresses = sorted(record.host for record in result.records)
-        except NameNotFound:
-            addresses = []
+            addresses = history.addresses = await self._resolve(host)
         except LookupFailed:
             return
         history.has_resolved |= bool(addresses)

@@ -10,10 +10,7 @@ from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.job_runner import JobRunner
 from cloudless.core.standbys.snapshot_ids import build_snapshot_id
 from cloudless.core.state.cluster_view import View
-from cloudless.errors import NotLeader
 from cloudless.ports import Clock
-
-CONFIRM_TIMEOUT_S = 3.0
 
 
 @dataclass(slots=True)
@@ -39,7 +36,4 @@ class StandbyContext:
         return build_snapshot_id(self.term, self.clock.monotonic_s())
 
     async def require_latest_term(self) -> None:
-        """Confirm with etcd that no leader of a later term exists. Raises CloudlessError."""
-        await self.replica.linearize(timeout_s=CONFIRM_TIMEOUT_S)
-        if any(leader.term > self.term for leader in self.replica.machine.candidates()[:1]):
-            raise NotLeader(f"term {self.term} has ended")
+        await self.replica.require_latest_term(self.term)

@@ -36,7 +36,7 @@ from cloudless.core.state import (
     StoredEntry,
     fingerprint,
 )
-from cloudless.errors import CloudlessError, Compacted, Stale, Unavailable
+from cloudless.errors import CloudlessError, Compacted, NotLeader, Stale, Unavailable
 from cloudless.ports import Clock, Event, KeyValue, Page, Store, WatchStream
 from cloudless.rpc import codec
 
@@ -184,6 +184,12 @@ class Replica:
             waiters.count -= 1
             if not waiters.count and self._waiters.get(revision) is waiters:
                 del self._waiters[revision]
+
+    async def require_latest_term(self, term: int, timeout_s: float = 3.0) -> None:
+        """Confirm with etcd that no leader of a later term exists. Raises CloudlessError."""
+        await self.linearize(timeout_s=timeout_s)
+        if any(leader.term > term for leader in self.machine.candidates()[:1]):
+            raise NotLeader(f"term {term} has ended")
 
     async def linearize(self, *, timeout_s: float) -> int:
         """Wait until the replica includes every write that was acknowledged before this call. Return that revision.

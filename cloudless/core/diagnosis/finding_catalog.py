@@ -188,8 +188,11 @@ _STATE = (
         "does not count as a copy."),
     FindingTemplate("single-point-of-failure", _N, "nodes that are a single point of failure: {count} of {total}",
         "run `cloudless cluster what-if --lose NODE` to see the causes",
-        "Without such a node, the quorum is lost, a workload has no task left, or a volume has no copy left. The "
-        "doctor skips this check in a cluster with one node."),
+        "Without such a node, the quorum is lost, a workload has no task left, a volume has no copy left, or DNS "
+        "sends visitors to a dead node. The doctor skips this check in a cluster with one node."),
+    FindingTemplate("route-address-not-checked", _N, "these host names may depend on one node: {names}",
+        "if an address belongs to a node, set it as that node's label cloudless.io/public-address",
+        "The cluster cannot check whether a load balancer, CDN or floating address fails over."),
     FindingTemplate("what-if-failed", _N, "the check for single points of failure did not complete",
         "run `cloudless cluster what-if`, which has a longer timeout"),
     FindingTemplate("backups-unwell", _W, "scheduled backups need attention: {reason}",

@@ -7,7 +7,8 @@ from collections.abc import Iterator
 from cloudless.core.diagnosis.facts import ClusterFacts
 from cloudless.core.diagnosis.finding import Finding
 from cloudless.core.diagnosis.finding_catalog import create_finding
-from cloudless.core.loss_report import describe_damage
+from cloudless.core.loss_report import NOT_CHECKED, describe_damage
+from cloudless.core.problems.catalog import join_names
 
 
 def check_single_points_of_failure(cluster: ClusterFacts) -> Iterator[Finding]:
@@ -18,5 +19,9 @@ def check_single_points_of_failure(cluster: ClusterFacts) -> Iterator[Finding]:
     ]
     if evidence:
         yield create_finding("single-point-of-failure", "", *evidence, count=len(evidence), total=len(cluster.losses))
+    unchecked = {n.host: n.reason for report in cluster.losses for n in report.names if n.outcome == NOT_CHECKED}
+    if unchecked:
+        reasons = (f"{host}: {reason}" for host, reason in unchecked.items())
+        yield create_finding("route-address-not-checked", "", *reasons, names=join_names(sorted(unchecked)))
     if cluster.losses_error:
         yield create_finding("what-if-failed", "", cluster.losses_error)

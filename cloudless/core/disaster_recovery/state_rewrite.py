@@ -24,6 +24,7 @@ from cloudless.core.model import (
     VolumeRecord,
 )
 from cloudless.core.model.event import DATA_LOSS_EVENTS
+from cloudless.core.model.node import PUBLIC_ADDRESS_LABEL
 from cloudless.core.model.run import Run, RunHistory, RunState
 from cloudless.core.volumes.recovery_state import LOST_NODE_PREFIX, is_lost_node
 from cloudless.core.volumes.restore_state import (
@@ -60,8 +61,9 @@ def rewrite_record(rewrite: StateRewrite, key: Key, record: Record) -> Record | 
                 common_ports_freed=rewrite.free_ports,
             )
         case NodeSpec():
-            is_inherited = key.parts[0] in rewrite.node_ids and (record.labels or record.taints)
-            return NodeSpec(labels=record.labels, taints=record.taints) if is_inherited else None
+            labels = {name: value for name, value in record.labels.items() if name != PUBLIC_ADDRESS_LABEL}
+            is_inherited = key.parts[0] in rewrite.node_ids and (labels or record.taints)
+            return NodeSpec(labels=labels, taints=record.taints) if is_inherited else None
         case IdentityRecord(role=Role.AGENT | Role.COORDINATOR, revoked_at_ms=0):
             return None
         case IdentityRecord(role=Role.AGENT | Role.COORDINATOR) if record.name in rewrite.node_ids:

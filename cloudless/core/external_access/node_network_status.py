@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from cloudless.core import feature_gates
 from cloudless.core.model import NodeNetwork
 from cloudless.core.network.settings import is_proxy_node, network_of
+from cloudless.core.network.zones.node_addresses import list_public_addresses
 from cloudless.core.tasks.node_features import SERVICE_MAP, field_feature_of
 
 if TYPE_CHECKING:
@@ -37,6 +38,11 @@ class NetworkNode:
     supports_load_balancers: bool = True
     has_load_balancers: bool = False
     supports_private_routes: bool = True
+    public_addresses: Sequence[str] = ()
+
+    @property
+    def addresses(self) -> list[str]:
+        return list(dict.fromkeys((self.host, *self.network.addresses, *self.public_addresses)))
 
     @property
     def listens(self) -> bool:
@@ -88,6 +94,7 @@ def list_nodes(view: View, *, restricted: bool) -> list[NetworkNode]:
                     network,
                     supports_load_balancers=field_feature_of(feature_gates.LOAD_BALANCERS) in info.capabilities,
                     supports_private_routes=field_feature_of(feature_gates.PRIVATE_ROUTES) in info.capabilities,
+                    public_addresses=tuple(list_public_addresses(node)),
                     has_load_balancers=bool(settings.trusted_proxies or settings.proxy_protocol_from),
                 )
             )

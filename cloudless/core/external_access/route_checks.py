@@ -17,6 +17,7 @@ from cloudless.core.external_access.routes import HostPath, count_ready
 from cloudless.core.model import Route
 from cloudless.core.network.certificates.status import CertificateStatus
 from cloudless.core.network.certificates.tls_hosts import CertificateSource
+from cloudless.core.network.zones.zone_catalog import describe_failure, find_zone, get_name
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.durations import format_duration
 from cloudless.core.text.qualified_names import qualified
@@ -105,6 +106,16 @@ def check_agent_versions(nodes: Sequence[NetworkNode], routes: Sequence[Route]) 
     if closed and any(route.allow_from or route.forward_auth for route in routes):
         text = f"the proxy on {format_name_list(closed)} cannot enforce `allowFrom` or `forwardAuth`, and returns 503"
         yield Check("proxy", Verdict.PROBLEM, text, f"upgrade the agents to {feature_gates.PRIVATE_ROUTES} or later")
+
+
+def check_managed_name(view: View, entry: HostPath) -> Iterator[Check]:
+    if (zone := find_zone(view, entry.host, entry.workload.namespace)) is None:
+        return
+    name = get_name(view, zone.name, entry.host)
+    if reason := "the zone is not being updated" if describe_failure(view, zone) else name.message:
+        yield Check("dns", Verdict.WARNING, f"a failed node would stay in DNS: {reason}", "see `cloudless dns list`")
+    elif name.values:
+        yield Check("dns", Verdict.OK, f"the cluster manages the records: {', '.join(name.values)}")
 
 
 def check_certificate(status: CertificateStatus, now_ms: int) -> Check:

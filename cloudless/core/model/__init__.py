@@ -36,6 +36,7 @@ from cloudless.core.model.membership import (
     ReplacementRecord,
 )
 from cloudless.core.model.namespace import NamespaceRecord
+from cloudless.core.model.network.dns_zone import DnsName, DnsZone, DnsZoneSettings, DnsZoneStatus
 from cloudless.core.model.node import (
     HOSTNAME_LABEL,
     NODE_LABEL,
@@ -200,6 +201,10 @@ __all__ = [
     "Desired",
     "Device",
     "Dns",
+    "DnsName",
+    "DnsZone",
+    "DnsZoneSettings",
+    "DnsZoneStatus",
     "EventRecord",
     "ExecutorKind",
     "FailoverMode",

@@ -50,6 +50,7 @@ class CertificateOrder(Evolving):
     refusals: int = 0
     resumptions: int = 0
     noted_at_ms: int = 0
+    uses_dns: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

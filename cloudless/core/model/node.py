@@ -25,6 +25,8 @@ The labels are computed instead of stored, so nodes that run earlier releases ha
 """
 ARCH_LABEL, KERNEL_ARCH_LABEL = "cloudless.io/arch", "cloudless.io/kernel-arch"
 """The CPU architectures of a node's operating system and kernel. The second label is set only if they differ."""
+PUBLIC_ADDRESS_LABEL = "cloudless.io/public-address"
+"""The comma-separated IP addresses at which visitors reach a node, if they differ from its advertised address."""
 REBOOT_LABEL = "cloudless.io/reboot"
 """Marks a cordoned node during `node reboot`. The value records whether the node was already cordoned before."""
 

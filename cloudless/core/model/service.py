@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 
-from cloudless.core.model.service_fault import ServiceFault
+from cloudless.core.model.network.service_fault import ServiceFault
 from cloudless.core.model.unknown_fields import Evolving, Record
 
 DRAIN_TIMEOUT_S = 30.0

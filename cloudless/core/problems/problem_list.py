@@ -29,6 +29,7 @@ from cloudless.core.problems.recovery_problems import find_recovery_problems
 from cloudless.core.problems.release_problems import find_release_problems
 from cloudless.core.problems.restore_problems import find_restore_problems
 from cloudless.core.problems.routes.route_problems import find_route_problems
+from cloudless.core.problems.routes.zone_problems import find_zone_problems
 from cloudless.core.problems.rule_guard import UNGUARDED, RuleGuard
 from cloudless.core.problems.run_problems import find_run_problems
 from cloudless.core.problems.standby_problems import find_standby_problems
@@ -161,6 +162,7 @@ def list_problems(
         *guard.run(find_release_problems, view, may_see),
         *(problem for problem in workloads.problems if may_see(problem.subject.partition("/")[0])),
         *(() if restricted else guard.run(find_notification_problems, view)),
+        *(() if restricted else guard.run(find_zone_problems, view)),
         *_find_unattributed_tasks(observed, workloads),
         *guard.run(find_backup_problems, view, observed, now_ms),
         *guard.run(_find_volume_backup_problems, view, now_ms, may_see),

@@ -28,8 +28,17 @@ from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.inherited_protection import list_volume_users
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.core.what_if.loss import Loss, resolve_loss
+from cloudless.core.what_if.name_outcomes import (
+    ResolvedNames,
+)
 from cloudless.core.what_if.prediction import predict_loss
 
+_NAME_FINDINGS = {
+    loss_report.UNREACHABLE: (NO, "visitors cannot reach {host}, because {reason}; see `cloudless dns --help`"),
+    loss_report.DEGRADED: (PARTLY, "DNS sends some visitors of {host} to a dead node; see `cloudless dns --help`"),
+    loss_report.NOT_CHECKED: (UNKNOWN, "{host} was not checked, because {reason}"),
+    loss_report.MOVES: (YES, "the cluster withdraws the host's address from {host}"),
+}
 _VOLUME_FINDINGS = {
     loss_report.MANUAL_FAILOVER: (NO, "does not fail over automatically"),
     loss_report.RESTORE: (NO, "must be restored from its backup"),
@@ -39,7 +48,13 @@ _VOLUME_FINDINGS = {
 
 
 def assess_hosts(
-    view: View, namespace: str, members: Sequence[MemberView], now_ms: int, *, shows_reasons: bool
+    view: View,
+    namespace: str,
+    members: Sequence[MemberView],
+    now_ms: int,
+    *,
+    shows_reasons: bool,
+    resolved: ResolvedNames | None = None,
 ) -> Iterator[FailureOutcome]:
     """Hosts with the same outcome share an entry. The scheduler's reasons can name other namespaces."""
     voters = {member.label: member.healthy for member in members if not member.learner}
@@ -48,7 +63,8 @@ def assess_hosts(
         losses.setdefault(resolve_loss(view, members, [host]), host)
     outcomes: dict[FailureOutcome, list[str]] = {}
     for loss, host in losses.items():
-        findings = list(_assess_report(view, namespace, predict_loss(view, loss, voters, now_ms), shows_reasons))
+        report = predict_loss(view, loss, voters, now_ms, resolved)
+        findings = list(_assess_report(view, namespace, report, shows_reasons))
         outcome = build_outcome(HOST, "", findings or [(YES, "no service is interrupted")])
         outcomes.setdefault(outcome, []).append(host)
     for outcome, hosts in outcomes.items():
@@ -69,6 +85,9 @@ def _assess_report(view: View, namespace: str, report: LossReport, shows_reasons
         yield PARTLY, "the coordinators lose their majority, so nothing is replaced or deployed"
     if any(record.spec.service.routes for record in services) and not _has_remaining_proxy(view, report):
         yield NO, "no remaining node runs the proxy for the project's routes"
+    for name in (name for name in report.names if name.namespace == namespace):
+        result, effect = _NAME_FINDINGS[name.outcome]
+        yield result, effect.format(host=name.host, reason=name.reason)
     if unready := list_unready(view, namespace):
         yield UNKNOWN, f"these services are not ready now: {', '.join(unready)}"
     for task in tasks if report.quorum.survives else ():

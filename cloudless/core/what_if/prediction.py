@@ -14,6 +14,10 @@ from cloudless.core.state.cluster_view import View
 from cloudless.core.what_if.dry_run import DryRun
 from cloudless.core.what_if.failovers import apply_automatic_failovers
 from cloudless.core.what_if.loss import Loss
+from cloudless.core.what_if.name_outcomes import (
+    ResolvedNames,
+    list_name_outcomes,
+)
 from cloudless.core.what_if.task_outcomes import (
     list_outcomes_without_quorum,
     list_task_outcomes,
@@ -27,7 +31,9 @@ FINAL_DOWNTIME_S = 366 * 86_400.0
 """A downtime after which all timeouts have expired. Infinity would mean that the node was removed."""
 
 
-def predict_loss(view: View, loss: Loss, voters: Mapping[str, bool], now_ms: int) -> LossReport:
+def predict_loss(
+    view: View, loss: Loss, voters: Mapping[str, bool], now_ms: int, resolved: ResolvedNames | None = None
+) -> LossReport:
     """Return the effects of a loss. `voters` maps the ID of each voting coordinator to whether it is healthy."""
     quorum, run = _predict_quorum(loss, voters), DryRun(view, loss.node_ids, now_ms)
     if quorum.survives:
@@ -46,6 +52,7 @@ def predict_loss(view: View, loss: Loss, voters: Mapping[str, bool], now_ms: int
         tasks=tuple(sorted(tasks, key=lambda task: (task.namespace, task.workload, task.slot, task.task_id))),
         volumes=tuple(list_volume_outcomes(view, run.view, loss.node_ids, has_quorum=quorum.survives)),
         unavailable_workloads=tuple(list_unavailable_workloads(view, run, tasks)),
+        names=tuple(list_name_outcomes(view, resolved or {}, loss.node_ids, has_quorum=quorum.survives)),
     )
 
 

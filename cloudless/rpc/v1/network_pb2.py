@@ -26,7 +26,7 @@ from cloudless.rpc.v1 import common_pb2 as cloudless_dot_rpc_dot_v1_dot_common__
 from cloudless.rpc.v1 import objects_pb2 as cloudless_dot_rpc_dot_v1_dot_objects__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/rpc/v1/network.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1e\x63loudless/rpc/v1/objects.proto\"@\n\x11GetNetworkRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\"\xa0\x01\n\x12GetNetworkResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x31\n\x08settings\x18\x02 \x01(\x0b\x32\x1f.cloudless.rpc.v1.NetworkRecord\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x13\n\x0bproxy_nodes\x18\x04 \x03(\t\"\xd3\x04\n\x11SetNetworkRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x1a\n\rservice_range\x18\x02 \x01(\tH\x00\x88\x01\x01\x12\x16\n\x0etrusted_ranges\x18\x03 \x03(\t\x12\x1c\n\x14\x63lear_trusted_ranges\x18\x04 \x01(\x08\x12J\n\x0cproxy_labels\x18\x05 \x03(\x0b\x32\x34.cloudless.rpc.v1.SetNetworkRequest.ProxyLabelsEntry\x12\x1a\n\x12\x63lear_proxy_labels\x18\x06 \x01(\x08\x12\x1b\n\x0e\x61\x63me_directory\x18\x07 \x01(\tH\x01\x88\x01\x01\x12\x17\n\nacme_email\x18\x08 \x01(\tH\x02\x88\x01\x01\x12\x17\n\nacme_roots\x18\t \x01(\tH\x03\x88\x01\x01\x12\x11\n\treaddress\x18\n \x01(\x08\x12\x18\n\x0ftrusted_proxies\x18\x9a\x03 \x03(\t\x12\x1e\n\x15\x63lear_trusted_proxies\x18\x9b\x03 \x01(\x08\x12\x1c\n\x13proxy_protocol_from\x18\x9c\x03 \x03(\t\x12\"\n\x19\x63lear_proxy_protocol_from\x18\x9d\x03 \x01(\x08\x1a\x32\n\x10ProxyLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x10\n\x0e_service_rangeB\x11\n\x0f_acme_directoryB\r\n\x0b_acme_emailB\r\n\x0b_acme_roots\"\xa0\x01\n\x12SetNetworkResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x31\n\x08settings\x18\x02 \x01(\x0b\x32\x1f.cloudless.rpc.v1.NetworkRecord\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x13\n\x0bproxy_nodes\x18\x04 \x03(\t\"u\n\x08\x45xposure\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x30\n\x07\x65ntries\x18\x02 \x03(\x0b\x32\x1f.cloudless.rpc.v1.ExposureEntry\x12\x0e\n\x06\x66\x61ults\x18\x03 \x03(\t\x12\x16\n\x0eproxy_starting\x18\x04 \x01(\x08\"J\n\rExposureEntry\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0c\n\x04port\x18\x03 \x01(\t\x12\x0c\n\x04note\x18\x04 \x01(\t\"\xeb\x01\n\x0cIngressRoute\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x0b\n\x03url\x18\x03 \x01(\t\x12\x11\n\tnamespace\x18\x04 \x01(\t\x12\x10\n\x08workload\x18\x05 \x01(\t\x12\x0c\n\x04port\x18\x06 \x01(\t\x12\x10\n\x08redirect\x18\x07 \x01(\t\x12\x12\n\nbasic_auth\x18\x08 \x01(\t\x12\x13\n\x0bready_tasks\x18\t \x01(\x03\x12\x1a\n\x12\x63\x65rtificate_source\x18\n \x01(\t\x12\x19\n\x11\x63\x65rtificate_state\x18\x0b \x01(\t\x12\r\n\x05state\x18\x0c \x01(\t\"v\n\x11ListRoutesRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\x05\x12\x12\n\npage_token\x18\x04 \x01(\t\"\x8a\x01\n\x12ListRoutesResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12.\n\x06routes\x18\x02 \x03(\x0b\x32\x1e.cloudless.rpc.v1.IngressRoute\x12\x12\n\nnext_token\x18\x03 \x01(\t\"O\n\x13\x45xplainRouteRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x0b\n\x03url\x18\x02 \x01(\t\"J\n\nRouteCheck\x12\x0f\n\x07subject\x18\x01 \x01(\t\x12\x0f\n\x07verdict\x18\x02 \x01(\t\x12\x0c\n\x04text\x18\x03 \x01(\t\x12\x0c\n\x04hint\x18\x04 \x01(\t\"R\n\tProxyNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\r\n\x05hosts\x18\x02 \x03(\t\x12\x11\n\thttp_port\x18\x03 \x01(\x03\x12\x12\n\nhttps_port\x18\x04 \x01(\x03\"\xe2\x01\n\x14\x45xplainRouteResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x0c\n\x04host\x18\x02 \x01(\t\x12.\n\x06routes\x18\x03 \x03(\x0b\x32\x1e.cloudless.rpc.v1.IngressRoute\x12,\n\x07proxies\x18\x04 \x03(\x0b\x32\x1b.cloudless.rpc.v1.ProxyNode\x12,\n\x06\x63hecks\x18\x05 \x03(\x0b\x32\x1c.cloudless.rpc.v1.RouteCheck2\xfa\x02\n\x0eNetworkService\x12W\n\nGetNetwork\x12#.cloudless.rpc.v1.GetNetworkRequest\x1a$.cloudless.rpc.v1.GetNetworkResponse\x12W\n\nSetNetwork\x12#.cloudless.rpc.v1.SetNetworkRequest\x1a$.cloudless.rpc.v1.SetNetworkResponse\x12W\n\nListRoutes\x12#.cloudless.rpc.v1.ListRoutesRequest\x1a$.cloudless.rpc.v1.ListRoutesResponse\x12]\n\x0c\x45xplainRoute\x12%.cloudless.rpc.v1.ExplainRouteRequest\x1a&.cloudless.rpc.v1.ExplainRouteResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/rpc/v1/network.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1e\x63loudless/rpc/v1/objects.proto\"\x97\x01\n\x11SetDnsZoneRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x33\n\x08settings\x18\x03 \x01(\x0b\x32!.cloudless.rpc.v1.DnsZoneSettings\x12\x0e\n\x06secret\x18\x04 \x01(\t\"T\n\x13\x41\x64optDnsNameRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x0c\n\x04host\x18\x02 \x01(\t\"U\n\x14\x44\x65leteDnsZoneRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x0c\n\x04name\x18\x02 \x01(\t\"C\n\x0f\x44nsZoneResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\"B\n\x13ListDnsZonesRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\"v\n\x14ListDnsZonesResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12,\n\x05zones\x18\x02 \x03(\x0b\x32\x1d.cloudless.rpc.v1.DnsZoneInfo\"\xb9\x01\n\x0b\x44nsZoneInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x33\n\x08settings\x18\x02 \x01(\x0b\x32!.cloudless.rpc.v1.DnsZoneSettings\x12(\n\x05names\x18\x03 \x03(\x0b\x32\x19.cloudless.rpc.v1.DnsName\x12\r\n\x05\x65rror\x18\x04 \x01(\t\x12\x10\n\x08updating\x18\x05 \x01(\x08\x12\x1c\n\x14withdrawing_node_ids\x18\x06 \x03(\t\"@\n\x11GetNetworkRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\"\xa0\x01\n\x12GetNetworkResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x31\n\x08settings\x18\x02 \x01(\x0b\x32\x1f.cloudless.rpc.v1.NetworkRecord\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x13\n\x0bproxy_nodes\x18\x04 \x03(\t\"\xd3\x04\n\x11SetNetworkRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x1a\n\rservice_range\x18\x02 \x01(\tH\x00\x88\x01\x01\x12\x16\n\x0etrusted_ranges\x18\x03 \x03(\t\x12\x1c\n\x14\x63lear_trusted_ranges\x18\x04 \x01(\x08\x12J\n\x0cproxy_labels\x18\x05 \x03(\x0b\x32\x34.cloudless.rpc.v1.SetNetworkRequest.ProxyLabelsEntry\x12\x1a\n\x12\x63lear_proxy_labels\x18\x06 \x01(\x08\x12\x1b\n\x0e\x61\x63me_directory\x18\x07 \x01(\tH\x01\x88\x01\x01\x12\x17\n\nacme_email\x18\x08 \x01(\tH\x02\x88\x01\x01\x12\x17\n\nacme_roots\x18\t \x01(\tH\x03\x88\x01\x01\x12\x11\n\treaddress\x18\n \x01(\x08\x12\x18\n\x0ftrusted_proxies\x18\x9a\x03 \x03(\t\x12\x1e\n\x15\x63lear_trusted_proxies\x18\x9b\x03 \x01(\x08\x12\x1c\n\x13proxy_protocol_from\x18\x9c\x03 \x03(\t\x12\"\n\x19\x63lear_proxy_protocol_from\x18\x9d\x03 \x01(\x08\x1a\x32\n\x10ProxyLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x10\n\x0e_service_rangeB\x11\n\x0f_acme_directoryB\r\n\x0b_acme_emailB\r\n\x0b_acme_roots\"\xa0\x01\n\x12SetNetworkResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x31\n\x08settings\x18\x02 \x01(\x0b\x32\x1f.cloudless.rpc.v1.NetworkRecord\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x13\n\x0bproxy_nodes\x18\x04 \x03(\t\"u\n\x08\x45xposure\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x30\n\x07\x65ntries\x18\x02 \x03(\x0b\x32\x1f.cloudless.rpc.v1.ExposureEntry\x12\x0e\n\x06\x66\x61ults\x18\x03 \x03(\t\x12\x16\n\x0eproxy_starting\x18\x04 \x01(\x08\"J\n\rExposureEntry\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0c\n\x04port\x18\x03 \x01(\t\x12\x0c\n\x04note\x18\x04 \x01(\t\"\x95\x02\n\x0cIngressRoute\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x0b\n\x03url\x18\x03 \x01(\t\x12\x11\n\tnamespace\x18\x04 \x01(\t\x12\x10\n\x08workload\x18\x05 \x01(\t\x12\x0c\n\x04port\x18\x06 \x01(\t\x12\x10\n\x08redirect\x18\x07 \x01(\t\x12\x12\n\nbasic_auth\x18\x08 \x01(\t\x12\x13\n\x0bready_tasks\x18\t \x01(\x03\x12\x1a\n\x12\x63\x65rtificate_source\x18\n \x01(\t\x12\x19\n\x11\x63\x65rtificate_state\x18\x0b \x01(\t\x12\r\n\x05state\x18\x0c \x01(\t\x12\x12\n\nallow_from\x18\r \x03(\t\x12\x14\n\x0c\x61uth_service\x18\x0e \x01(\t\"v\n\x11ListRoutesRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\x05\x12\x12\n\npage_token\x18\x04 \x01(\t\"\x8a\x01\n\x12ListRoutesResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12.\n\x06routes\x18\x02 \x03(\x0b\x32\x1e.cloudless.rpc.v1.IngressRoute\x12\x12\n\nnext_token\x18\x03 \x01(\t\"O\n\x13\x45xplainRouteRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x0b\n\x03url\x18\x02 \x01(\t\"J\n\nRouteCheck\x12\x0f\n\x07subject\x18\x01 \x01(\t\x12\x0f\n\x07verdict\x18\x02 \x01(\t\x12\x0c\n\x04text\x18\x03 \x01(\t\x12\x0c\n\x04hint\x18\x04 \x01(\t\"c\n\tProxyNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\r\n\x05hosts\x18\x02 \x03(\t\x12\x11\n\thttp_port\x18\x03 \x01(\x03\x12\x12\n\nhttps_port\x18\x04 \x01(\x03\x12\x0f\n\x07offline\x18\x05 \x01(\x08\"\xe2\x01\n\x14\x45xplainRouteResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x0c\n\x04host\x18\x02 \x01(\t\x12.\n\x06routes\x18\x03 \x03(\x0b\x32\x1e.cloudless.rpc.v1.IngressRoute\x12,\n\x07proxies\x18\x04 \x03(\x0b\x32\x1b.cloudless.rpc.v1.ProxyNode\x12,\n\x06\x63hecks\x18\x05 \x03(\x0b\x32\x1c.cloudless.rpc.v1.RouteCheck2\xe5\x05\n\x0eNetworkService\x12W\n\nGetNetwork\x12#.cloudless.rpc.v1.GetNetworkRequest\x1a$.cloudless.rpc.v1.GetNetworkResponse\x12W\n\nSetNetwork\x12#.cloudless.rpc.v1.SetNetworkRequest\x1a$.cloudless.rpc.v1.SetNetworkResponse\x12W\n\nListRoutes\x12#.cloudless.rpc.v1.ListRoutesRequest\x1a$.cloudless.rpc.v1.ListRoutesResponse\x12]\n\x0c\x45xplainRoute\x12%.cloudless.rpc.v1.ExplainRouteRequest\x1a&.cloudless.rpc.v1.ExplainRouteResponse\x12T\n\nSetDnsZone\x12#.cloudless.rpc.v1.SetDnsZoneRequest\x1a!.cloudless.rpc.v1.DnsZoneResponse\x12X\n\x0c\x41\x64optDnsName\x12%.cloudless.rpc.v1.AdoptDnsNameRequest\x1a!.cloudless.rpc.v1.DnsZoneResponse\x12Z\n\rDeleteDnsZone\x12&.cloudless.rpc.v1.DeleteDnsZoneRequest\x1a!.cloudless.rpc.v1.DnsZoneResponse\x12]\n\x0cListDnsZones\x12%.cloudless.rpc.v1.ListDnsZonesRequest\x1a&.cloudless.rpc.v1.ListDnsZonesResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,34 +35,48 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_SETNETWORKREQUEST_PROXYLABELSENTRY']._loaded_options = None
   _globals['_SETNETWORKREQUEST_PROXYLABELSENTRY']._serialized_options = b'8\001'
-  _globals['_GETNETWORKREQUEST']._serialized_start=115
-  _globals['_GETNETWORKREQUEST']._serialized_end=179
-  _globals['_GETNETWORKRESPONSE']._serialized_start=182
-  _globals['_GETNETWORKRESPONSE']._serialized_end=342
-  _globals['_SETNETWORKREQUEST']._serialized_start=345
-  _globals['_SETNETWORKREQUEST']._serialized_end=940
-  _globals['_SETNETWORKREQUEST_PROXYLABELSENTRY']._serialized_start=823
-  _globals['_SETNETWORKREQUEST_PROXYLABELSENTRY']._serialized_end=873
-  _globals['_SETNETWORKRESPONSE']._serialized_start=943
-  _globals['_SETNETWORKRESPONSE']._serialized_end=1103
-  _globals['_EXPOSURE']._serialized_start=1105
-  _globals['_EXPOSURE']._serialized_end=1222
-  _globals['_EXPOSUREENTRY']._serialized_start=1224
-  _globals['_EXPOSUREENTRY']._serialized_end=1298
-  _globals['_INGRESSROUTE']._serialized_start=1301
-  _globals['_INGRESSROUTE']._serialized_end=1536
-  _globals['_LISTROUTESREQUEST']._serialized_start=1538
-  _globals['_LISTROUTESREQUEST']._serialized_end=1656
-  _globals['_LISTROUTESRESPONSE']._serialized_start=1659
-  _globals['_LISTROUTESRESPONSE']._serialized_end=1797
-  _globals['_EXPLAINROUTEREQUEST']._serialized_start=1799
-  _globals['_EXPLAINROUTEREQUEST']._serialized_end=1878
-  _globals['_ROUTECHECK']._serialized_start=1880
-  _globals['_ROUTECHECK']._serialized_end=1954
-  _globals['_PROXYNODE']._serialized_start=1956
-  _globals['_PROXYNODE']._serialized_end=2038
-  _globals['_EXPLAINROUTERESPONSE']._serialized_start=2041
-  _globals['_EXPLAINROUTERESPONSE']._serialized_end=2267
-  _globals['_NETWORKSERVICE']._serialized_start=2270
-  _globals['_NETWORKSERVICE']._serialized_end=2648
+  _globals['_SETDNSZONEREQUEST']._serialized_start=116
+  _globals['_SETDNSZONEREQUEST']._serialized_end=267
+  _globals['_ADOPTDNSNAMEREQUEST']._serialized_start=269
+  _globals['_ADOPTDNSNAMEREQUEST']._serialized_end=353
+  _globals['_DELETEDNSZONEREQUEST']._serialized_start=355
+  _globals['_DELETEDNSZONEREQUEST']._serialized_end=440
+  _globals['_DNSZONERESPONSE']._serialized_start=442
+  _globals['_DNSZONERESPONSE']._serialized_end=509
+  _globals['_LISTDNSZONESREQUEST']._serialized_start=511
+  _globals['_LISTDNSZONESREQUEST']._serialized_end=577
+  _globals['_LISTDNSZONESRESPONSE']._serialized_start=579
+  _globals['_LISTDNSZONESRESPONSE']._serialized_end=697
+  _globals['_DNSZONEINFO']._serialized_start=700
+  _globals['_DNSZONEINFO']._serialized_end=885
+  _globals['_GETNETWORKREQUEST']._serialized_start=887
+  _globals['_GETNETWORKREQUEST']._serialized_end=951
+  _globals['_GETNETWORKRESPONSE']._serialized_start=954
+  _globals['_GETNETWORKRESPONSE']._serialized_end=1114
+  _globals['_SETNETWORKREQUEST']._serialized_start=1117
+  _globals['_SETNETWORKREQUEST']._serialized_end=1712
+  _globals['_SETNETWORKREQUEST_PROXYLABELSENTRY']._serialized_start=1595
+  _globals['_SETNETWORKREQUEST_PROXYLABELSENTRY']._serialized_end=1645
+  _globals['_SETNETWORKRESPONSE']._serialized_start=1715
+  _globals['_SETNETWORKRESPONSE']._serialized_end=1875
+  _globals['_EXPOSURE']._serialized_start=1877
+  _globals['_EXPOSURE']._serialized_end=1994
+  _globals['_EXPOSUREENTRY']._serialized_start=1996
+  _globals['_EXPOSUREENTRY']._serialized_end=2070
+  _globals['_INGRESSROUTE']._serialized_start=2073
+  _globals['_INGRESSROUTE']._serialized_end=2350
+  _globals['_LISTROUTESREQUEST']._serialized_start=2352
+  _globals['_LISTROUTESREQUEST']._serialized_end=2470
+  _globals['_LISTROUTESRESPONSE']._serialized_start=2473
+  _globals['_LISTROUTESRESPONSE']._serialized_end=2611
+  _globals['_EXPLAINROUTEREQUEST']._serialized_start=2613
+  _globals['_EXPLAINROUTEREQUEST']._serialized_end=2692
+  _globals['_ROUTECHECK']._serialized_start=2694
+  _globals['_ROUTECHECK']._serialized_end=2768
+  _globals['_PROXYNODE']._serialized_start=2770
+  _globals['_PROXYNODE']._serialized_end=2869
+  _globals['_EXPLAINROUTERESPONSE']._serialized_start=2872
+  _globals['_EXPLAINROUTERESPONSE']._serialized_end=3098
+  _globals['_NETWORKSERVICE']._serialized_start=3101
+  _globals['_NETWORKSERVICE']._serialized_end=3842
 # @@protoc_insertion_point(module_scope)

@@ -21,6 +21,188 @@ else:
 DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
+class SetDnsZoneRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    SETTINGS_FIELD_NUMBER: _builtins.int
+    SECRET_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    secret: _builtins.str
+    """The API token, secret access key or TSIG secret. It is stored encrypted and never returned."""
+    @_builtins.property
+    def options(self) -> _common_pb2.WriteOptions: ...
+    @_builtins.property
+    def settings(self) -> _objects_pb2.DnsZoneSettings: ...
+    def __init__(
+        self,
+        *,
+        options: _common_pb2.WriteOptions | None = ...,
+        name: _builtins.str = ...,
+        settings: _objects_pb2.DnsZoneSettings | None = ...,
+        secret: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options", "settings", b"settings"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "options", b"options", "secret", b"secret", "settings", b"settings"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SetDnsZoneRequest: _TypeAlias = SetDnsZoneRequest  # noqa: Y015
+
+@_typing.final
+class AdoptDnsNameRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    HOST_FIELD_NUMBER: _builtins.int
+    host: _builtins.str
+    @_builtins.property
+    def options(self) -> _common_pb2.WriteOptions: ...
+    def __init__(
+        self,
+        *,
+        options: _common_pb2.WriteOptions | None = ...,
+        host: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["host", b"host", "options", b"options"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AdoptDnsNameRequest: _TypeAlias = AdoptDnsNameRequest  # noqa: Y015
+
+@_typing.final
+class DeleteDnsZoneRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    @_builtins.property
+    def options(self) -> _common_pb2.WriteOptions: ...
+    def __init__(
+        self,
+        *,
+        options: _common_pb2.WriteOptions | None = ...,
+        name: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "options", b"options"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeleteDnsZoneRequest: _TypeAlias = DeleteDnsZoneRequest  # noqa: Y015
+
+@_typing.final
+class DnsZoneResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DnsZoneResponse: _TypeAlias = DnsZoneResponse  # noqa: Y015
+
+@_typing.final
+class ListDnsZonesRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    READ_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def read(self) -> _common_pb2.ReadOptions: ...
+    def __init__(
+        self,
+        *,
+        read: _common_pb2.ReadOptions | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["read", b"read"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["read", b"read"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListDnsZonesRequest: _TypeAlias = ListDnsZonesRequest  # noqa: Y015
+
+@_typing.final
+class ListDnsZonesResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    ZONES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    @_builtins.property
+    def zones(self) -> _containers.RepeatedCompositeFieldContainer[Global___DnsZoneInfo]: ...
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+        zones: _abc.Iterable[Global___DnsZoneInfo] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "zones", b"zones"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListDnsZonesResponse: _TypeAlias = ListDnsZonesResponse  # noqa: Y015
+
+@_typing.final
+class DnsZoneInfo(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    SETTINGS_FIELD_NUMBER: _builtins.int
+    NAMES_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    UPDATING_FIELD_NUMBER: _builtins.int
+    WITHDRAWING_NODE_IDS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    error: _builtins.str
+    """Why the records are not being updated."""
+    updating: _builtins.bool
+    """Whether the leader has not applied the latest settings yet."""
+    @_builtins.property
+    def settings(self) -> _objects_pb2.DnsZoneSettings: ...
+    @_builtins.property
+    def names(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.DnsName]: ...
+    @_builtins.property
+    def withdrawing_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The nodes that should get no more visitors, but whose addresses resolvers may still return."""
+
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        settings: _objects_pb2.DnsZoneSettings | None = ...,
+        names: _abc.Iterable[_objects_pb2.DnsName] | None = ...,
+        error: _builtins.str = ...,
+        updating: _builtins.bool = ...,
+        withdrawing_node_ids: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["settings", b"settings"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "name", b"name", "names", b"names", "settings", b"settings", "updating", b"updating", "withdrawing_node_ids", b"withdrawing_node_ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DnsZoneInfo: _TypeAlias = DnsZoneInfo  # noqa: Y015
+
+@_typing.final
 class GetNetworkRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -300,6 +482,8 @@ class IngressRoute(_message.Message):
     CERTIFICATE_SOURCE_FIELD_NUMBER: _builtins.int
     CERTIFICATE_STATE_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
+    ALLOW_FROM_FIELD_NUMBER: _builtins.int
+    AUTH_SERVICE_FIELD_NUMBER: _builtins.int
     host: _builtins.str
     path: _builtins.str
     url: _builtins.str
@@ -315,7 +499,13 @@ class IngressRoute(_message.Message):
     """ACME, INTERNAL or OWN. Empty for plain HTTP."""
     certificate_state: _builtins.str
     state: _builtins.str
-    """READY, or the first missing prerequisite: NO_PROXY, NO_CERTIFICATE or NO_TASK."""
+    """READY, or the first missing prerequisite: NO_PROXY, NO_CERTIFICATE, NO_TASK or NO_AUTH_SERVICE."""
+    auth_service: _builtins.str
+    """The name of the service that authenticates requests, as NAMESPACE/NAME. Since 0.12."""
+    @_builtins.property
+    def allow_from(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The address ranges of the clients that may use the route. Empty if all clients may. Since 0.12."""
+
     def __init__(
         self,
         *,
@@ -331,10 +521,12 @@ class IngressRoute(_message.Message):
         certificate_source: _builtins.str = ...,
         certificate_state: _builtins.str = ...,
         state: _builtins.str = ...,
+        allow_from: _abc.Iterable[_builtins.str] | None = ...,
+        auth_service: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["basic_auth", b"basic_auth", "certificate_source", b"certificate_source", "certificate_state", b"certificate_state", "host", b"host", "namespace", b"namespace", "path", b"path", "port", b"port", "ready_tasks", b"ready_tasks", "redirect", b"redirect", "state", b"state", "url", b"url", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_from", b"allow_from", "auth_service", b"auth_service", "basic_auth", b"basic_auth", "certificate_source", b"certificate_source", "certificate_state", b"certificate_state", "host", b"host", "namespace", b"namespace", "path", b"path", "port", b"port", "ready_tasks", b"ready_tasks", "redirect", b"redirect", "state", b"state", "url", b"url", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -463,10 +655,13 @@ class ProxyNode(_message.Message):
     HOSTS_FIELD_NUMBER: _builtins.int
     HTTP_PORT_FIELD_NUMBER: _builtins.int
     HTTPS_PORT_FIELD_NUMBER: _builtins.int
+    OFFLINE_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     http_port: _builtins.int
     """The proxy's HTTP port, or 0 if it is not listening."""
     https_port: _builtins.int
+    offline: _builtins.bool
+    """Since 0.12."""
     @_builtins.property
     def hosts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The node's addresses or host names, starting with the advertised address."""
@@ -478,10 +673,11 @@ class ProxyNode(_message.Message):
         hosts: _abc.Iterable[_builtins.str] | None = ...,
         http_port: _builtins.int = ...,
         https_port: _builtins.int = ...,
+        offline: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["hosts", b"hosts", "http_port", b"http_port", "https_port", b"https_port", "node_id", b"node_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hosts", b"hosts", "http_port", b"http_port", "https_port", b"https_port", "node_id", b"node_id", "offline", b"offline"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -54,6 +54,26 @@ class NetworkServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.ExplainRouteRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.ExplainRouteResponse.FromString,
                 _registered_method=True)
+        self.SetDnsZone = channel.unary_unary(
+                '/cloudless.rpc.v1.NetworkService/SetDnsZone',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.SetDnsZoneRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.DnsZoneResponse.FromString,
+                _registered_method=True)
+        self.AdoptDnsName = channel.unary_unary(
+                '/cloudless.rpc.v1.NetworkService/AdoptDnsName',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.AdoptDnsNameRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.DnsZoneResponse.FromString,
+                _registered_method=True)
+        self.DeleteDnsZone = channel.unary_unary(
+                '/cloudless.rpc.v1.NetworkService/DeleteDnsZone',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.DeleteDnsZoneRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.DnsZoneResponse.FromString,
+                _registered_method=True)
+        self.ListDnsZones = channel.unary_unary(
+                '/cloudless.rpc.v1.NetworkService/ListDnsZones',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.ListDnsZonesRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.ListDnsZonesResponse.FromString,
+                _registered_method=True)
 
 
 class NetworkServiceServicer:
@@ -86,6 +106,34 @@ class NetworkServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SetDnsZone(self, request, context):
+        """Add a DNS zone or replace its settings, if the zone can be read with them. Since 0.12.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def AdoptDnsName(self, request, context):
+        """Allow the cluster to replace the existing records of a route's host name. Since 0.12.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DeleteDnsZone(self, request, context):
+        """Stop managing a DNS zone. Its records remain. Since 0.12.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListDnsZones(self, request, context):
+        """List the DNS zones without their secrets. Since 0.12.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_NetworkServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -108,6 +156,26 @@ def add_NetworkServiceServicer_to_server(servicer, server):
                     servicer.ExplainRoute,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.ExplainRouteRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.ExplainRouteResponse.SerializeToString,
+            ),
+            'SetDnsZone': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetDnsZone,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.SetDnsZoneRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.DnsZoneResponse.SerializeToString,
+            ),
+            'AdoptDnsName': grpc.unary_unary_rpc_method_handler(
+                    servicer.AdoptDnsName,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.AdoptDnsNameRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.DnsZoneResponse.SerializeToString,
+            ),
+            'DeleteDnsZone': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeleteDnsZone,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.DeleteDnsZoneRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.DnsZoneResponse.SerializeToString,
+            ),
+            'ListDnsZones': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListDnsZones,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.ListDnsZonesRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.ListDnsZonesResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -218,6 +286,114 @@ class NetworkService:
             '/cloudless.rpc.v1.NetworkService/ExplainRoute',
             cloudless_dot_rpc_dot_v1_dot_network__pb2.ExplainRouteRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_network__pb2.ExplainRouteResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SetDnsZone(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.NetworkService/SetDnsZone',
+            cloudless_dot_rpc_dot_v1_dot_network__pb2.SetDnsZoneRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_network__pb2.DnsZoneResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AdoptDnsName(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.NetworkService/AdoptDnsName',
+            cloudless_dot_rpc_dot_v1_dot_network__pb2.AdoptDnsNameRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_network__pb2.DnsZoneResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeleteDnsZone(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.NetworkService/DeleteDnsZone',
+            cloudless_dot_rpc_dot_v1_dot_network__pb2.DeleteDnsZoneRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_network__pb2.DnsZoneResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListDnsZones(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.NetworkService/ListDnsZones',
+            cloudless_dot_rpc_dot_v1_dot_network__pb2.ListDnsZonesRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_network__pb2.ListDnsZonesResponse.FromString,
             options,
             channel_credentials,
             insecure,

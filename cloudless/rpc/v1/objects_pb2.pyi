@@ -6085,6 +6085,9 @@ class Route(_message.Message):
     BODY_BYTES_MAX_FIELD_NUMBER: _builtins.int
     STICKY_FIELD_NUMBER: _builtins.int
     STICKY_COOKIE_FIELD_NUMBER: _builtins.int
+    ALLOW_FROM_FIELD_NUMBER: _builtins.int
+    FORWARD_AUTH_FIELD_NUMBER: _builtins.int
+    COMPRESS_FIELD_NUMBER: _builtins.int
     port: _builtins.str
     """The name of the workload's port."""
     protocol: Global___RouteProtocol.ValueType
@@ -6104,6 +6107,8 @@ class Route(_message.Message):
     """Whether a cookie keeps each client on the same task."""
     sticky_cookie: _builtins.str
     """The name of that cookie. If empty (the default), the name is derived from the workload and the port."""
+    compress: _builtins.bool
+    """Whether the proxy compresses responses. Since 0.12."""
     @_builtins.property
     def hosts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -6116,6 +6121,14 @@ class Route(_message.Message):
 
     @_builtins.property
     def response_headers(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    @_builtins.property
+    def allow_from(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The address ranges of the clients that may use the route. If empty (the default), all clients may. Since 0.12."""
+
+    @_builtins.property
+    def forward_auth(self) -> Global___ForwardAuth:
+        """Since 0.12."""
+
     def __init__(
         self,
         *,
@@ -6133,14 +6146,45 @@ class Route(_message.Message):
         body_bytes_max: _builtins.int = ...,
         sticky: _builtins.bool = ...,
         sticky_cookie: _builtins.str = ...,
+        allow_from: _abc.Iterable[_builtins.str] | None = ...,
+        forward_auth: Global___ForwardAuth | None = ...,
+        compress: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["forward_auth", b"forward_auth"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_http", b"allow_http", "basic_auth", b"basic_auth", "body_bytes_max", b"body_bytes_max", "hosts", b"hosts", "paths", b"paths", "port", b"port", "protocol", b"protocol", "redirect", b"redirect", "request_headers", b"request_headers", "response_headers", b"response_headers", "sticky", b"sticky", "sticky_cookie", b"sticky_cookie", "strip_path", b"strip_path", "tls", b"tls"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_from", b"allow_from", "allow_http", b"allow_http", "basic_auth", b"basic_auth", "body_bytes_max", b"body_bytes_max", "compress", b"compress", "forward_auth", b"forward_auth", "hosts", b"hosts", "paths", b"paths", "port", b"port", "protocol", b"protocol", "redirect", b"redirect", "request_headers", b"request_headers", "response_headers", b"response_headers", "sticky", b"sticky", "sticky_cookie", b"sticky_cookie", "strip_path", b"strip_path", "tls", b"tls"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Route: _TypeAlias = Route  # noqa: Y015
+
+@_typing.final
+class ForwardAuth(_message.Message):
+    """A service that must approve each request of a route."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    URL_FIELD_NUMBER: _builtins.int
+    COPY_HEADERS_FIELD_NUMBER: _builtins.int
+    url: _builtins.str
+    """http://SERVICE[.NAMESPACE][:PORT][/PATH]"""
+    @_builtins.property
+    def copy_headers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The headers that are copied from the service's response to the request."""
+
+    def __init__(
+        self,
+        *,
+        url: _builtins.str = ...,
+        copy_headers: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_headers", b"copy_headers", "url", b"url"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ForwardAuth: _TypeAlias = ForwardAuth  # noqa: Y015
 
 @_typing.final
 class ServicePort(_message.Message):
@@ -6745,6 +6789,7 @@ class CertificateOrder(_message.Message):
     REFUSALS_FIELD_NUMBER: _builtins.int
     RESUMPTIONS_FIELD_NUMBER: _builtins.int
     NOTED_AT_MS_FIELD_NUMBER: _builtins.int
+    USES_DNS_FIELD_NUMBER: _builtins.int
     directory: _builtins.str
     attempts: _builtins.int
     """The number of attempts that were started since the CA last rejected an order."""
@@ -6763,6 +6808,8 @@ class CertificateOrder(_message.Message):
     """The number of times that the order at `url` was resumed."""
     noted_at_ms: _builtins.int
     """The time on the leader's clock when it set the retry delays."""
+    uses_dns: _builtins.bool
+    """Whether the challenge is DNS-01 instead of HTTP-01. Since 0.12."""
     @_builtins.property
     def validations_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """The recent times at which the CA was asked to validate the host."""
@@ -6782,10 +6829,11 @@ class CertificateOrder(_message.Message):
         refusals: _builtins.int = ...,
         resumptions: _builtins.int = ...,
         noted_at_ms: _builtins.int = ...,
+        uses_dns: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "attempts", b"attempts", "directory", b"directory", "error", b"error", "next_try_ms", b"next_try_ms", "noted_at_ms", b"noted_at_ms", "refusals", b"refusals", "resumptions", b"resumptions", "retry_after_ms", b"retry_after_ms", "token", b"token", "url", b"url", "validations_ms", b"validations_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "attempts", b"attempts", "directory", b"directory", "error", b"error", "next_try_ms", b"next_try_ms", "noted_at_ms", b"noted_at_ms", "refusals", b"refusals", "resumptions", b"resumptions", "retry_after_ms", b"retry_after_ms", "token", b"token", "url", b"url", "uses_dns", b"uses_dns", "validations_ms", b"validations_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -6973,6 +7021,8 @@ class StoredRecord(_message.Message):
     SERVICE_ADDRESS_FIELD_NUMBER: _builtins.int
     PROJECT_FIELD_NUMBER: _builtins.int
     RELEASE_FIELD_NUMBER: _builtins.int
+    DNS_ZONE_FIELD_NUMBER: _builtins.int
+    DNS_ZONE_STATUS_FIELD_NUMBER: _builtins.int
     format: _builtins.int
     @_builtins.property
     def cluster(self) -> Global___ClusterRecord: ...
@@ -7080,6 +7130,10 @@ class StoredRecord(_message.Message):
     def project(self) -> Global___ComposeProjectRecord: ...
     @_builtins.property
     def release(self) -> Global___ReleaseRecord: ...
+    @_builtins.property
+    def dns_zone(self) -> Global___DnsZone: ...
+    @_builtins.property
+    def dns_zone_status(self) -> Global___DnsZoneStatus: ...
     def __init__(
         self,
         *,
@@ -7137,16 +7191,173 @@ class StoredRecord(_message.Message):
         service_address: Global___ServiceAddress | None = ...,
         project: Global___ComposeProjectRecord | None = ...,
         release: Global___ReleaseRecord | None = ...,
+        dns_zone: Global___DnsZone | None = ...,
+        dns_zone_status: Global___DnsZoneStatus | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "silences", b"silences", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "dns_zone", b"dns_zone", "dns_zone_status", b"dns_zone_status", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "silences", b"silences", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "silences", b"silences", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "dns_zone", b"dns_zone", "dns_zone_status", b"dns_zone_status", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "silences", b"silences", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "console_session", "oidc_provider", "oidc_account", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "runs", "namespace", "notification_destination", "notification_status", "silences", "secret", "volume", "recovery_key", "backup_target", "backup_policy", "backup_repository", "volume_standby", "state_backup", "artifact", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network", "published_console", "claims", "service_address", "project", "release"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "console_session", "oidc_provider", "oidc_account", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "runs", "namespace", "notification_destination", "notification_status", "silences", "secret", "volume", "recovery_key", "backup_target", "backup_policy", "backup_repository", "volume_standby", "state_backup", "artifact", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network", "published_console", "claims", "service_address", "project", "release", "dns_zone", "dns_zone_status"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 
 Global___StoredRecord: _TypeAlias = StoredRecord  # noqa: Y015
+
+@_typing.final
+class DnsZoneSettings(_message.Message):
+    """Since 0.12."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PROVIDER_FIELD_NUMBER: _builtins.int
+    SERVER_FIELD_NUMBER: _builtins.int
+    KEY_NAME_FIELD_NUMBER: _builtins.int
+    NAMESPACES_FIELD_NUMBER: _builtins.int
+    TTL_S_FIELD_NUMBER: _builtins.int
+    PROPAGATION_S_FIELD_NUMBER: _builtins.int
+    PRIVATE_FIELD_NUMBER: _builtins.int
+    provider: _builtins.str
+    """cloudflare, route53 or rfc2136."""
+    server: _builtins.str
+    """The primary server of an rfc2136 zone, as HOST[:PORT]."""
+    key_name: _builtins.str
+    """The AWS access key ID, or the TSIG key as [ALGORITHM:]NAME."""
+    ttl_s: _builtins.int
+    """Default: 30, or 60 for Cloudflare."""
+    propagation_s: _builtins.int
+    """The time until all name servers of the zone have a change. Default: 30, or 60 for Route 53."""
+    private: _builtins.bool
+    """Whether the private addresses that nodes advertise are published too."""
+    @_builtins.property
+    def namespaces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The namespaces whose routes may use the zone."""
+
+    def __init__(
+        self,
+        *,
+        provider: _builtins.str = ...,
+        server: _builtins.str = ...,
+        key_name: _builtins.str = ...,
+        namespaces: _abc.Iterable[_builtins.str] | None = ...,
+        ttl_s: _builtins.int = ...,
+        propagation_s: _builtins.int = ...,
+        private: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["key_name", b"key_name", "namespaces", b"namespaces", "private", b"private", "propagation_s", b"propagation_s", "provider", b"provider", "server", b"server", "ttl_s", b"ttl_s"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DnsZoneSettings: _TypeAlias = DnsZoneSettings  # noqa: Y015
+
+@_typing.final
+class DnsZone(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    SETTINGS_FIELD_NUMBER: _builtins.int
+    SECRET_FIELD_NUMBER: _builtins.int
+    ADOPTING_FIELD_NUMBER: _builtins.int
+    GENERATION_FIELD_NUMBER: _builtins.int
+    PAUSED_FIELD_NUMBER: _builtins.int
+    CLAIMED_AT_MS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    generation: _builtins.int
+    """Increases with each change that a user makes."""
+    paused: _builtins.bool
+    claimed_at_ms: _builtins.int
+    @_builtins.property
+    def settings(self) -> Global___DnsZoneSettings: ...
+    @_builtins.property
+    def secret(self) -> Global___SecretVersion: ...
+    @_builtins.property
+    def adopting(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        settings: Global___DnsZoneSettings | None = ...,
+        secret: Global___SecretVersion | None = ...,
+        adopting: _abc.Iterable[_builtins.str] | None = ...,
+        generation: _builtins.int = ...,
+        paused: _builtins.bool = ...,
+        claimed_at_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["secret", b"secret", "settings", b"settings"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["adopting", b"adopting", "claimed_at_ms", b"claimed_at_ms", "generation", b"generation", "name", b"name", "paused", b"paused", "secret", b"secret", "settings", b"settings"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DnsZone: _TypeAlias = DnsZone  # noqa: Y015
+
+@_typing.final
+class DnsName(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    VALUES_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    state: _builtins.str
+    """MANAGED, PENDING, FOREIGN (the name has records that the cluster did not create), FAILING or UNUSED."""
+    message: _builtins.str
+    @_builtins.property
+    def values(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The records that the cluster has created."""
+
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        state: _builtins.str = ...,
+        values: _abc.Iterable[_builtins.str] | None = ...,
+        message: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["message", b"message", "name", b"name", "state", b"state", "values", b"values"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DnsName: _TypeAlias = DnsName  # noqa: Y015
+
+@_typing.final
+class DnsZoneStatus(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    NAMES_FIELD_NUMBER: _builtins.int
+    CACHED_ADDRESSES_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    GENERATION_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    error: _builtins.str
+    generation: _builtins.int
+    """The generation of the zone that the leader has applied."""
+    @_builtins.property
+    def names(self) -> _containers.RepeatedCompositeFieldContainer[Global___DnsName]: ...
+    @_builtins.property
+    def cached_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        names: _abc.Iterable[Global___DnsName] | None = ...,
+        cached_addresses: _abc.Iterable[_builtins.str] | None = ...,
+        error: _builtins.str = ...,
+        generation: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cached_addresses", b"cached_addresses", "error", b"error", "generation", b"generation", "name", b"name", "names", b"names"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DnsZoneStatus: _TypeAlias = DnsZoneStatus  # noqa: Y015
 
 @_typing.final
 class NotificationDestination(_message.Message):

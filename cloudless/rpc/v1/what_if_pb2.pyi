@@ -160,6 +160,7 @@ class LossReport(_message.Message):
     TASKS_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
     UNAVAILABLE_WORKLOADS_FIELD_NUMBER: _builtins.int
+    NAMES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -176,6 +177,10 @@ class LossReport(_message.Message):
     def unavailable_workloads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The workloads that have no task left, as NAMESPACE/NAME."""
 
+    @_builtins.property
+    def names(self) -> _containers.RepeatedCompositeFieldContainer[Global___NameOutcome]:
+        """The host names of routes, except those that point only to remaining proxies. Since 0.12."""
+
     def __init__(
         self,
         *,
@@ -185,14 +190,44 @@ class LossReport(_message.Message):
         tasks: _abc.Iterable[Global___TaskOutcome] | None = ...,
         volumes: _abc.Iterable[Global___VolumeOutcome] | None = ...,
         unavailable_workloads: _abc.Iterable[_builtins.str] | None = ...,
+        names: _abc.Iterable[Global___NameOutcome] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["quorum", b"quorum"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["coordinator_ids", b"coordinator_ids", "node_ids", b"node_ids", "quorum", b"quorum", "tasks", b"tasks", "unavailable_workloads", b"unavailable_workloads", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["coordinator_ids", b"coordinator_ids", "names", b"names", "node_ids", b"node_ids", "quorum", b"quorum", "tasks", b"tasks", "unavailable_workloads", b"unavailable_workloads", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___LossReport: _TypeAlias = LossReport  # noqa: Y015
+
+@_typing.final
+class NameOutcome(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    HOST_FIELD_NUMBER: _builtins.int
+    OUTCOME_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    host: _builtins.str
+    outcome: _builtins.str
+    """"moves", "degraded", "unreachable" or "not-checked"."""
+    reason: _builtins.str
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        host: _builtins.str = ...,
+        outcome: _builtins.str = ...,
+        reason: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["host", b"host", "namespace", b"namespace", "outcome", b"outcome", "reason", b"reason"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NameOutcome: _TypeAlias = NameOutcome  # noqa: Y015
 
 @_typing.final
 class QuorumOutcome(_message.Message):

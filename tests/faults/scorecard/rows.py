@@ -8,6 +8,7 @@ from dataclasses import replace
 from tests.faults.scorecard.cpu_saturation import CONTAINERS_PER_HOST, CpuSaturation
 from tests.faults.scorecard.host_outage import HostOutage
 from tests.faults.scorecard.images import FOREIGN_ARCHITECTURE
+from tests.faults.scorecard.managed_dns import WithManagedDns
 from tests.faults.scorecard.release import Release
 from tests.faults.scorecard.rolling_reboot import RollingReboot
 from tests.faults.scorecard.row import Row
@@ -16,6 +17,7 @@ from tests.faults.scorecard.shop import (
     add_health_check,
     add_protected_volumes,
     add_uploads_volume,
+    remove_database,
     remove_restart_policies,
 )
 from tests.faults.scorecard.upgrade import Upgrade
@@ -94,6 +96,19 @@ ROWS = (
         RollingReboot(),
         add_protected_volumes,
         outage_limit_s=60,
+    ),
+    Row(
+        "dns-power-cut",
+        "The database's host loses power, and the visitor follows managed DNS records",
+        WithManagedDns(HostOutage(is_reboot=False)),
+        add_protected_volumes,
+        outage_limit_s=75,
+    ),
+    Row(
+        "dns-reboot-all",
+        "`node reboot --all` reboots every host, and the visitor of a service without volumes follows DNS",
+        WithManagedDns(RollingReboot(), places_orders=False),
+        remove_database,
     ),
     Row(
         "cpu-saturation",

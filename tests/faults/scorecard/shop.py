@@ -35,6 +35,12 @@ def add_health_check(compose: ComposeFile) -> None:
     compose["services"]["web"]["healthcheck"] = {"test": test, "interval": "3s"}
 
 
+def remove_database(compose: ComposeFile) -> None:
+    web = compose["services"]["web"]
+    del web["depends_on"], compose["volumes"]
+    compose["services"] = {"web": web}
+
+
 def remove_restart_policies(compose: ComposeFile) -> None:
     for service in compose["services"].values():
         del service["restart"]

@@ -18,6 +18,7 @@ from tests.faults.hosts.host import GATEWAY
 from tests.faults.rig.trial import Trial
 from tests.faults.scorecard.images import ImagePublisher
 from tests.faults.site.hosting import run_authority
+from tests.knot import KEY_NAME, SECRET, Knot, run_knot
 from tests.notification_receivers import Webhook
 from tests.waiting import wait_until
 
@@ -45,6 +46,13 @@ class Testbed:
 
     def wait_for_nodes(self) -> None:
         wait_until(lambda: (self.cluster.find_status() or {}).get("nodesReady") == len(self.addresses), POLL_S)
+
+    def add_dns_zone(self, zone: str, project: str) -> Knot:
+        """Start a DNS server, and let the cluster manage its zone with the default TTL of 30 seconds."""
+        knot = self._stack.enter_context(run_knot(zone, GATEWAY))
+        options = ("--provider=rfc2136", f"--server={knot.server}", f"--key-name={KEY_NAME}", "--private", "--file=-")
+        self.cluster.cli("dns", "add", zone, f"--projects={project}", *options, stdin=SECRET)
+        return knot
 
     def add_backup_target(self, name: str) -> int:
         """Start an SFTP server, add it as a backup target, and return its port."""

@@ -49,6 +49,9 @@ class Visitor:
         self.reads: list[Request] = []
         self.writes: list[Request] = []
         self.acknowledged: set[str] = set()
+        self.resolve: Callable[[], Sequence[str]] = lambda: self._addresses
+        self.places_orders = True
+        """Without a database, the visitor reads the page instead."""
         self._domain, self._addresses, self._trust = domain, addresses, trust
         self._stopping = threading.Event()
         self._threads = [
@@ -82,6 +85,8 @@ class Visitor:
 
     def find_lost_writes(self) -> list[Request] | None:
         """Return the acknowledged orders that are missing, oldest first, or None if no address can list the orders."""
+        if not self.places_orders:
+            return []
         for address in self._addresses:
             try:
                 lost = self.acknowledged - set(self._send(address, "GET", _ORDERS).split())
@@ -92,7 +97,7 @@ class Visitor:
 
     def _run(self, send: Callable[[str], object], requests: list[Request], pause_s: float) -> None:
         for number in itertools.count():
-            addresses = self._addresses  # Another thread can replace the list.
+            addresses = self.resolve()
             address = addresses[number % len(addresses)]
             started_s, failure = time.monotonic() - self._started_s, ""
             try:
@@ -107,6 +112,9 @@ class Visitor:
         return self._send(address, "GET", "/")
 
     def _place_order(self, address: str) -> None:
+        if not self.places_orders:
+            self._read_page(address)
+            return
         number = str(len(self.writes))
         if (response := self._send(address, "POST", _ORDERS, number)) != number:
             raise HTTPException(f"order {number} returned {response!r}")

@@ -3,6 +3,7 @@
 import asyncio
 import json
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import aiohttp
 import pytest
@@ -11,7 +12,7 @@ from aiohttp import web
 
 from cloudless.core.model import ForwardAuth
 from tests.processes.proxy.rig import Node, route, service
-from tests.waiting import DEADLINE_S
+from tests.waiting import DEADLINE_S, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 
@@ -94,6 +95,7 @@ async def test_the_authentication_service_gets_the_true_request_and_answers_the_
 @pytest.mark.parametrize(("prefix", "user"), [("/staff", "{env.HOME}"), ("", None)])
 async def test_identity_headers_come_only_from_the_authentication_service(node, prefix, user):
     forged = dict.fromkeys(("team-user", "Team-Role", "Team_Role", "Team.Role", "Remote-User"), "forged")
+    forged["Connection"] = "Team-User"
     seen = (await node.ask(f"https://app.test{prefix}/a?b", "body", SESSION | forged)).seen
     assert (seen.get("Team-User"), seen.get("Team-Role"), seen["path"], seen["body"]) == (user, None, "/a?b", "body")
     assert "forged" not in seen.values()
@@ -135,3 +137,12 @@ async def test_compression_does_not_delay_an_event_stream(node):
             assert silent.status == 200
         async with client.get(**node.aim("http://app.test/events?first=1")) as unannounced:
             assert (await unannounced.content.readline()).startswith(b"data: x")
+
+
+async def test_a_new_restriction_that_cannot_be_loaded_closes_the_route(node, monkeypatch):
+    monkeypatch.setattr(node.proxy._supervisor._validator, "check", AsyncMock(side_effect=OSError("out of memory")))
+    await node.apply(service("web", [node.web], route("app.test", allow_from=(f"{OFFICE}/32",))))
+    await until(lambda: node.told.proxy_fault)
+    assert (await node.ask("https://app.test/")).status == 503
+    await node.apply(*list_services(node, [node.sso]))
+    await node.until_served()

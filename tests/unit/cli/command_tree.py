@@ -55,6 +55,7 @@ ARGUMENTS = {
     "network set": "--acme-email zoë@example.invalid",
     "node label": "web owner=Zoë",
     "node taint": "web a:NO_SCHEDULE",
+    "dns add": "example.com --provider cloudflare --projects shop -f -",
     "notify add": "web json://localhost/hook",
     "problem silence": "few-voters --for 1h --reason known",
     "registry login": "registry.invalid --helper pass",

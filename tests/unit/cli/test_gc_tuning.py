@@ -9,7 +9,7 @@ from cloudless.cli.gc_tuning import delay_garbage_collection
 usual = gc.get_threshold()
 with delay_garbage_collection():
     assert gc.get_threshold() > usual
-    kept = [[] for _ in range(200_000)]
+    kept = [[] for _ in range(400_000)]
     assert gc.get_threshold() == usual
 """
 

@@ -60,6 +60,22 @@ def test_dns_that_points_nowhere_or_also_elsewhere_is_a_problem(explain, address
     assert explain(addresses, "INTERNAL", "--no-probe").exit_code == 0
 
 
+@pytest.mark.parametrize(
+    ("resolved", "verdict", "text"),
+    [
+        (["192.0.2.1"], "warning", "depends on node h1"),
+        (["192.0.2.1", "192.0.2.2"], "ok", "belongs to proxy node h2"),
+        (["192.0.2.1", "192.0.2.3"], "problem", "node h3 is offline"),
+        (["192.0.2.9"], "warning", "not checked"),
+    ],
+)
+def test_a_name_is_reported_if_it_depends_on_one_node_or_points_to_a_dead_one(resolved, verdict, text):
+    proxies = {f"192.0.2.{n}": pb.ProxyNode(node_id=f"h{n}", http_port=80, offline=n == 3) for n in (1, 2, 3)}
+    *_, check = route_probe._check_dns("app.test", resolved, proxies)
+    assert check.verdict == verdict
+    assert text in check.text
+
+
 def test_network_set_sends_only_what_was_given(coordinator):
     coordinator.answer(rpc_catalog.SET_NETWORK, pb.SetNetworkResponse(settings={"proxy_labels": {"edge": "true"}}))
     result = run(coordinator, "network", "set", "--trusted-ranges", "", "--acme-email", "")

@@ -33,11 +33,12 @@ from cloudless.core.diagnosis.facts import (
     VolumeFacts,
     WorkloadPortFacts,
 )
-from cloudless.core.loss_report import LossReport
+from cloudless.core.loss_report import LossReport, NameOutcome
 from cloudless.core.model import NodeNetwork
 from cloudless.core.unit_formatting import duration, size
 
 GIB = 1 << 30
+UNCHECKED_NAME = NameOutcome(namespace="shop", host="a.test", outcome="not-checked")
 IDS = ("c1", "c2", "c3")
 MEMBERS = tuple(
     MemberFacts(id=number, name=id, peer_urls=(f"http://{id}:3000",), raft_leader=number == 2)
@@ -210,6 +211,9 @@ PLANTED: dict[str, Callable[[], Facts]] = {
     "tasks-unwell": lambda: reported("workload-waiting"),
     "volumes-unprotected": lambda: with_unprotected_volume("0.9"),
     "single-point-of-failure": lambda: Facts(cluster=replace(_whole(), losses=(LossReport(node_ids=("n1",)),))),
+    "route-address-not-checked": lambda: Facts(
+        cluster=replace(_whole(), losses=(LossReport(node_ids=("n1",), names=(UNCHECKED_NAME,)),))
+    ),
     "what-if-failed": lambda: Facts(cluster=replace(_whole(), losses_error="the request timed out")),
     "backups-unwell": lambda: reported("backup-missing"),
     "no-ready-node": lambda: all_are(nodes_ready=0),

@@ -21,6 +21,7 @@ PROBES = {
     "inspects a coordinator outside the cluster": "waiting-to-form two-clusters member-removed",
     "compares the responses of all coordinators": "digest-differs member-lagging profiles-differ etcd-skew",
     "explains coordinator-down or coordinator-unhealthy": "links-missing member-down stale",
+    "cannot tell whether a fault exists": "route-address-not-checked",
     "writes to a disk": "slow-fsync read-only",
     "reads a data directory": """datadir-missing datadir-unreadable data-lost data-foreign data-of-another data-outdated
         data-doubted marker-unreadable permissions wrong-owner put-aside strays orphaned-etcd etcd-older-than-data

@@ -40,6 +40,7 @@ from cloudless.core.network.proxy.served_routes import (
     has_lost_tasks,
     has_moved_host,
     is_drained,
+    list_exposed_upstreams,
     list_upstreams,
     plan_proxy,
 )
@@ -83,6 +84,7 @@ class Proxy:
         self._settled = asyncio.Event()
         self._upstreams: dict[str, list[MappedTask]] = {}
         self._files: dict[str, dict[str, str]] = {}
+        self._closed_upstreams: set[str] = set()
         self._written_files: dict[str, dict[str, str]] = {}
         self._fault = ""
         self._ports = (0, 0)
@@ -112,6 +114,7 @@ class Proxy:
                 delay_s, failures = (_POLL_S, 1) if self._plan else (None, 0)  # a poll counts as the first delay
             except (CloudlessError, OSError) as error:
                 self._request_log.invalidate()
+                await self._close_exposed_upstreams()
                 self._update_status(str(error))
                 failures += 1
                 delay_s = compute_backoff(failures, _POLL_S, _RETRY_MAX_S)
@@ -188,24 +191,34 @@ class Proxy:
         if self._request_log.should_log():
             plan = (*plan, RequestLogging())
         rejections = await self._supervisor.serve(plan, self._names.port)
+        self._closed_upstreams = set()
         return self._write_files() or self._names.fault or rejections
+
+    async def _close_exposed_upstreams(self) -> None:
+        """After a failed reload, Caddy would keep serving a route without its new restriction."""
+        self._closed_upstreams = list_exposed_upstreams(self._supervisor.loaded, self._plan or ())
+        if self._closed_upstreams and self._write_files():
+            await self._supervisor.stop()
 
     def _write_files(self) -> str:
         """Write the files that the proxy reads. They are needed for ACME challenges, for the health endpoint and for
         services that are not ready. Return an error message, or "" on success.
         """
-        if self._files != self._written_files:
+        wanted = dict(self._files)
+        if self._closed_upstreams:
+            wanted[UNREADY] = wanted.get(UNREADY, {}) | dict.fromkeys(self._closed_upstreams, "")
+        if wanted != self._written_files:
             self._written_files = {}
             try:
                 self._home.prepare()
-                for directory, files in self._files.items():
+                for directory, files in wanted.items():
                     self._home.sync_files(directory, files)
             except OSError as error:
                 return (
                     f"the proxy cannot respond to ACME challenges until directory {self._home.path} is writable: "
                     f"{error.strerror}"
                 )
-            self._written_files = self._files
+            self._written_files = wanted
         return ""
 
     def _update_status(self, fault: str) -> None:

@@ -49,7 +49,7 @@ class Supervisor:
         self._validator = PlanValidator(home)
         self._caddy: Caddy | None = None
         self._served: tuple[tuple[Item, ...], int] | None = None
-        self._loaded: tuple[Item, ...] = ()
+        self.loaded: tuple[Item, ...] = ()
 
     @property
     def ports(self) -> tuple[int, int]:
@@ -57,11 +57,11 @@ class Supervisor:
 
     @property
     def console_host(self) -> str:
-        return find_console_host(self._loaded) if self._caddy else ""
+        return find_console_host(self.loaded) if self._caddy else ""
 
     @property
     def is_logging_requests(self) -> bool:
-        return self._caddy is not None and RequestLogging() in self._loaded
+        return self._caddy is not None and RequestLogging() in self.loaded
 
     async def serve(self, plan: tuple[Item, ...], names_port: int) -> str:
         """Load the proxy configuration into Caddy. Return a message that describes any rejected items.
@@ -109,7 +109,7 @@ class Supervisor:
 
     async def _check_process(self) -> None:
         if self._caddy is None:
-            self._served, self._loaded = None, ()
+            self._served, self.loaded = None, ()
             self._caddy = await Caddy.adopt(self._home, self._hang_timeout_s)
         elif not await self._caddy.is_responsive(self._hang_timeout_s):
             logger.warning("the proxy {}", "is not responding" if self._caddy.process.is_alive() else "has exited")
@@ -125,14 +125,14 @@ class Supervisor:
             note = self._address.listen(self._home, sockets)
             checked = await self._validator.check(plan)
             self._caddy = await Caddy.start(binary, self._home, _build(checked, note, names_port), note)
-        self._loaded = checked
+        self.loaded = checked
         logger.info("the proxy listens on ports {} and {}", *self.ports)
 
     async def _reload(self, caddy: Caddy, plan: tuple[Item, ...], names_port: int) -> None:
         if caddy.serves(_build(plan, caddy.metadata, names_port)):
-            self._loaded = plan
+            self.loaded = plan
             return
-        checked = await self._validator.check(plan, self._loaded)
+        checked = await self._validator.check(plan, self.loaded)
         apps = _build(checked, caddy.metadata, names_port)
         try:
             if not caddy.serves(apps):
@@ -142,7 +142,7 @@ class Supervisor:
             # the configuration is valid, so the process is broken, and new connections are waiting on it
             await self.stop()
             raise
-        self._loaded = checked
+        self.loaded = checked
 
 
 def _build(plan: tuple[Item, ...], note: CaddyMetadata, names_port: int) -> Json:

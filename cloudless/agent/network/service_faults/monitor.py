@@ -20,7 +20,7 @@ from cloudless.agent.tasks.executor_request_builder import get_probe_address
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core import feature_gates
 from cloudless.core.model import NodeNetwork
-from cloudless.core.model.service_fault import (
+from cloudless.core.model.network.service_fault import (
     NO_READY_TASK,
     PORT_NEVER_OPENED,
     PORT_STARTING,

@@ -13,7 +13,7 @@ from math import inf
 from cloudless.adapters.host.procfs import has_routes, is_paused
 from cloudless.agent.tasks.port_checks import PortFailure, check_port, is_visible, list_open_ports
 from cloudless.core.model import Port, PortProtocol, TaskState
-from cloudless.core.model.service_fault import (
+from cloudless.core.model.network.service_fault import (
     BACKUP_FREEZE,
     DISCONNECTED,
     PAUSED,

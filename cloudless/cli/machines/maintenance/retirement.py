@@ -29,6 +29,7 @@ from cloudless.cli.machines.maintenance.unmanaged_data import list_data_owners
 from cloudless.cli.machines.preparation.firewall import remove_peer_rules
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.options.client_options import Options
+from cloudless.client.operations.dns_zones import wait_withdrawn
 from cloudless.client.operations.identities import list_identities, revoke_identity
 from cloudless.client.operations.maintenance import health, retirement
 from cloudless.client.operations.maintenance.host_silence import HostSilence
@@ -201,6 +202,7 @@ class HostRetirement:
         report(f"draining node {name}")
         drain_node(client, name)
         wait_drained(client, name, timeout_s)
+        wait_withdrawn(client, name, timeout_s)
         retirement.wait_redundant(client, name, self._baseline, timeout_s)
         self._move_backups()
 

@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from cloudless.client.operations.cluster.what_if import predict_drain, predict_losses
+from cloudless.client.operations.dns_zones import wait_withdrawn
 from cloudless.client.operations.maintenance.evacuation import list_live_tasks, move_volumes_away
 from cloudless.client.operations.maintenance.health import Baseline, list_workload_defects, select_new
 from cloudless.client.operations.nodes import get_node
@@ -94,6 +95,7 @@ def evacuate_node(client: Client, node_id: str, baseline: Baseline, timeout_s: f
         return not pending, None, pending
 
     wait_for(poll, timeout_s, f"ready for the reboot: node {node_id}")
+    wait_withdrawn(client, node_id, timeout_s)
 
 
 def wait_for_agent(client: Client, node_id: str, previous_incarnation: int, timeout_s: float) -> None:

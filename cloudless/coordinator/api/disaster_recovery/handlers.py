@@ -12,6 +12,7 @@ from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision
 from cloudless.core import feature_gates, keys
 from cloudless.core.model import BackupTargetRecord
+from cloudless.core.network.zones import zone_catalog
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
 from cloudless.core.versions import has_reached
@@ -52,8 +53,9 @@ class RecoveryHandlers:
         return pb.ResumeAutomationResponse(header=header, was_paused=written.answer["was_paused"])
 
     def _plan_resume(self, view: View) -> WriteDecision:
-        if view.cluster is None or not view.cluster.automation_paused:
-            return WriteDecision(None, {"was_paused": False})
+        zones = zone_catalog.plan_resume(view, self._access.clock.wall_ms())
+        if view.cluster is None or not view.cluster.automation_paused:  # A restored snapshot pauses only the zones.
+            return WriteDecision(zones if zones.puts else None, {"was_paused": bool(zones.puts)})
         if view.cluster.drill:
             raise Conflict(
                 "cannot resume the cluster, because it was restored for a drill",
@@ -72,8 +74,12 @@ class RecoveryHandlers:
             puts=(
                 PutRecord(keys.CLUSTER, replace(view.cluster, automation_paused=False, resumed_at_ms=resumed_at_ms)),
                 self._access.event("AutomationResumed", "cluster", message),
+                *zones.puts,
             ),
-            preconditions=(Precondition(keys.CLUSTER, self._access.replica.machine.mod_revision(keys.CLUSTER)),),
+            preconditions=(
+                Precondition(keys.CLUSTER, self._access.replica.machine.mod_revision(keys.CLUSTER)),
+                *zones.preconditions,
+            ),
             reason=message,
         )
         return WriteDecision(change, {"was_paused": True})

@@ -25,6 +25,7 @@ class WhatIfHandler:
         self._access = context.access
         self._members = context.members
         self._planner = context.planner
+        self._dns_check = context.dns_check
 
     async def PredictLoss(self, request: pb.PredictLossRequest, context: Any) -> pb.PredictLossResponse:
         view = await self._access.read_view(request.read, context)
@@ -32,12 +33,13 @@ class WhatIfHandler:
         voters = {member.label: member.healthy for member in members if not member.learner}
         if not voters:
             raise Unavailable("the coordinator has not read the list of etcd members yet", hint="try again")
+        resolved = await self._dns_check.resolve_routes()
 
         def predict(state: View) -> list[pb.LossReport]:
             now_ms = self._access.clock.wall_ms()
             cases = [list(names)] if names else [[id] for id, node in sorted(state.nodes.items()) if node.reachable]
             losses = (resolve_loss(state, members, case) for case in cases)
-            return [encode_report(predict_loss(state, loss, voters, now_ms)) for loss in losses]
+            return [encode_report(predict_loss(state, loss, voters, now_ms, resolved)) for loss in losses]
 
         cost = PLANS_PER_REPORT * (len(view.tasks) + len(view.nodes)) * (1 if names else len(view.nodes))
         try:

@@ -22,6 +22,7 @@ from cloudless.core.external_access.route_checks import (
     check_agent_versions,
     check_certificate,
     check_firewalls,
+    check_managed_name,
     check_proxies,
     check_target,
 )
@@ -87,6 +88,7 @@ class IngressHandlers:
             for endpoint in list_ready(view, host_path.workload, host_path.route.port)
         }
         checks = [
+            *check_managed_name(view, routes[0]),
             *check_proxies(nodes),
             *check_agent_versions(nodes, [host_path.route for host_path in routes]),
             *check_firewalls(nodes, serving),
@@ -189,7 +191,8 @@ def to_route_message(
 def _to_proxy(node: NetworkNode) -> pb.ProxyNode:
     return pb.ProxyNode(
         node_id=node.id,
-        hosts=[node.host, *node.network.addresses],
+        hosts=node.addresses,
+        offline=not node.reachable,
         http_port=node.network.http_port,
         https_port=node.network.https_port,
     )

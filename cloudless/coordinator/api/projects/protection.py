@@ -35,6 +35,7 @@ class ProjectProtectionHandlers:
         self._access = context.access
         self._members = context.members
         self._planner = context.planner
+        self._dns_check = context.dns_check
 
     async def ProtectProject(self, request: pb.ProtectProjectRequest, context: Any) -> pb.ProtectProjectResponse:
         if request.dry_run:
@@ -54,10 +55,11 @@ class ProjectProtectionHandlers:
 
     async def _assess_hosts(self, view: View, namespace: str) -> list[FailureOutcome]:
         members, shows_reasons = self._members.views(), not allowed_namespaces()
+        resolved = await self._dns_check.resolve_routes(namespace)
 
         def assess(state: View) -> list[FailureOutcome]:
             now_ms = self._access.clock.wall_ms()
-            return list(assess_hosts(state, namespace, members, now_ms, shows_reasons=shows_reasons))
+            return list(assess_hosts(state, namespace, members, now_ms, shows_reasons=shows_reasons, resolved=resolved))
 
         cost = PLANS_PER_REPORT * (len(view.tasks) + len(view.nodes)) * len(view.nodes)
         try:

@@ -70,7 +70,9 @@ class RouteCertificateController:
             stop_listening()
 
     def _on_applied(self, applied: Applied) -> None:
-        settings_changed = not applied.kinds.isdisjoint((Kind.NETWORK, Kind.AUTHORITY))
+        settings_changed = not applied.kinds.isdisjoint(
+            (Kind.NETWORK, Kind.AUTHORITY, Kind.DNS_ZONE, Kind.DNS_ZONE_STATUS)
+        )
         if settings_changed or any(map(affects_proxy_secrets, applied.transitions)):
             self._changed.set()
 

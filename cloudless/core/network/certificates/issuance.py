@@ -103,7 +103,9 @@ def resume_order(record: IssuedCertificate) -> IssuedCertificate:
     return replace(record, order=replace(order, resumptions=order.resumptions + 1))
 
 
-def open_order(record: IssuedCertificate, url: str, token: str, answer: str, now_ms: int) -> IssuedCertificate:
+def open_order(
+    record: IssuedCertificate, url: str, token: str, answer: str, now_ms: int, *, uses_dns: bool = False
+) -> IssuedCertificate:
     """Record a new ACME order and its challenge. The proxies need this record to respond to the challenge.
 
     `token` is empty if the CA requires no challenge.
@@ -112,7 +114,7 @@ def open_order(record: IssuedCertificate, url: str, token: str, answer: str, now
     assert order is not None, "start_attempt must be called first"
     if token and url != order.url:
         order = replace(order, validations_ms=(*order.validations_ms, now_ms)[-VALIDATIONS_PER_HOUR_MAX:])
-    return replace(record, order=replace(order, url=url, token=token, answer=answer))
+    return replace(record, order=replace(order, url=url, token=token, answer=answer, uses_dns=uses_dns))
 
 
 def fail_attempt(record: IssuedCertificate, failure: Failure, now_ms: int) -> IssuedCertificate:

@@ -11,13 +11,14 @@ from typing import NamedTuple
 
 from cloudless.core import keys
 from cloudless.core.drill_isolation import is_drill
-from cloudless.core.model import IssuedCertificate
+from cloudless.core.model import DnsZone, IssuedCertificate
 from cloudless.core.network.certificates.certificate_catalog import INTERNAL, account_id, find_issued
 from cloudless.core.network.certificates.clock_skew import is_not_yet_valid
 from cloudless.core.network.certificates.issuance import DAY_MS, MINUTE_MS, next_try_ms, order_at
 from cloudless.core.network.certificates.tls_hosts import CertificateSource, TlsHost, find_served, map_tls_hosts
 from cloudless.core.network.console.publication import CONSOLE_NAMESPACE, list_console_nodes
 from cloudless.core.network.settings import is_proxy_node, network_of
+from cloudless.core.network.zones.zone_catalog import describe_failure, find_zone
 from cloudless.core.state.cluster_view import View
 
 CUSTOM_EXPIRY_WARNING_MS = 21 * DAY_MS
@@ -113,11 +114,15 @@ def find_order_blocker(view: View, tls_host: TlsHost, now_ms: int) -> OrderBlock
         return None
     if is_drill(view):
         return OrderBlocker("a recovery drill does not order certificates", "a real recovery orders it automatically")
+    if select_challenge_zone(view, tls_host, record) is not None:
+        return None
     if tls_host.host.startswith("*."):
+        if find_zone(view, tls_host.host, tls_host.namespace):
+            return OrderBlocker("the DNS zone of this host is not being updated", "see `cloudless dns list`")
         return OrderBlocker(
-            "cannot obtain a wildcard certificate through ACME, because the HTTP challenge does not support "
-            "wildcard hosts; the host needs a custom or internal certificate",
-            f"{_SET_COMMAND.format(tls_host.namespace)}, set `tls: internal`, or list each host explicitly",
+            f"a wildcard certificate needs a DNS challenge, but namespace {tls_host.namespace} may use no DNS zone for "
+            "this host",
+            f"run `cloudless dns add`, {_SET_COMMAND.format(tls_host.namespace)}, or set `tls: internal`",
         )
     if not view.authorities:
         return OrderBlocker(
@@ -127,6 +132,16 @@ def find_order_blocker(view: View, tls_host: TlsHost, now_ms: int) -> OrderBlock
         )
     waited_ms = now_ms - (record.waiting_since_ms or now_ms)
     return _find_proxy_blocker(view, tls_host, patient=record.chain is None and waited_ms < PROXY_START_WAIT_MS)
+
+
+def select_challenge_zone(view: View, tls_host: TlsHost, record: IssuedCertificate) -> DnsZone | None:
+    """Return the zone for a DNS-01 challenge, or None to use HTTP-01.
+
+    The methods alternate after each rejection, because the CA may be unable to reach either the zone or the proxies.
+    """
+    tries_http = order_at(record, tls_host.issuer).refusals % 2 and not tls_host.host.startswith("*.")
+    zone = None if tries_http else find_zone(view, tls_host.host, tls_host.namespace)
+    return None if zone is None or describe_failure(view, zone) else zone
 
 
 def _find_proxy_blocker(view: View, tls_host: TlsHost, *, patient: bool) -> OrderBlocker | None:

@@ -60,7 +60,7 @@ def map_tls_hosts(view: View) -> dict[str, TlsHost]:
         for name in certificate.chain.hosts:
             stored[certificate.namespace, name].append(certificate)
     tls_hosts = {}
-    for host, (namespace, tls) in _map_routed(view).items():
+    for host, (namespace, tls) in map_routed(view).items():
         matching = (*stored[namespace, host], *stored[namespace, "*." + host.partition(".")[2]])
         custom = max(matching, key=lambda candidate: candidate.chain.not_after_ms, default=None)
         if tls is RouteTls.INTERNAL:
@@ -103,7 +103,7 @@ def can_validate(directory: str, host: str) -> bool:
     return "." in host.removeprefix("*.") and not f".{host}".endswith(_PRIVATE_SUFFIXES)
 
 
-def _map_routed(view: View) -> dict[str, tuple[str, RouteTls]]:
+def map_routed(view: View) -> dict[str, tuple[str, RouteTls]]:
     """Map each host name in the ingress routes to its namespace and TLS mode.
 
     If two namespaces use the same host, it belongs to the namespace with the older workload.

@@ -47,6 +47,11 @@ _AUTH_REQUEST_HEADERS: Json = {
     },
     "delete": ["x-original-*", "forwarded", "connection", "upgrade", "expect"],
 }
+# Caddy deletes the headers that `Connection` names, which would let a client remove its identity.
+_RESET_CONNECTION = [
+    always(delete_headers(["connection"])),
+    when({"header": {"Upgrade": ["*"]}}, {"handler": "headers", "request": {"set": {"Connection": ["Upgrade"]}}}),
+]
 _UNAVAILABLE = page(503, "Service Unavailable: the authentication service is not ready")
 
 
@@ -75,6 +80,7 @@ def _authenticate(auth: ForwardAuth, upstream: str, names_port: int) -> Json:
         return _UNAVAILABLE
     path, _, query = split_url(auth.url).rest.partition("?")
     on_success = [always(delete_headers(list(auth.copy_headers))), *map(_copy_header, auth.copy_headers)]
+    on_success += _RESET_CONNECTION
     request = build_subrequest(upstream, names_port) | {
         # GET leaves the body unread, and the question mark drops the client's query.
         "rewrite": {"method": "GET", "uri": literal(f"{path or '/'}?{query}")},

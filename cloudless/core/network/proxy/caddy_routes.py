@@ -27,7 +27,7 @@ _NOT_FOUND = page(404, "Not Found: no route has this host and path")
 # The encoder would hold back the headers of a stream until its first data, and would invalidate byte ranges.
 _COMPRESS = subroute(
     when(
-        {"not": [*STREAMS, {"header": {"Range": ["*"]}}]},
+        {"not": [*STREAMS, {"header": {"Accept": ["*text/event-stream*"]}}, {"header": {"Range": ["*"]}}]},
         {"handler": "encode", "encodings": {"zstd": {}, "gzip": {}}, "prefer": ["zstd", "gzip"]},
     )
 )

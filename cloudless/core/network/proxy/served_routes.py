@@ -142,6 +142,19 @@ def has_moved_host(before: tuple[Item, ...], now: tuple[Item, ...]) -> bool:
     return any(served.upstream not in upstreams and not hosts.isdisjoint(served.route.hosts) for served in old)
 
 
+def list_exposed_upstreams(loaded: tuple[Item, ...], plan: tuple[Item, ...]) -> set[str]:
+    """Return the upstreams of the routes whose `allowFrom` or `forwardAuth` has not been loaded."""
+    old, new = (
+        {
+            (item.upstream, route.hosts, route.paths, route.allow_from, route.forward_auth)
+            for item in items
+            if isinstance(item, ServedRoute) and ((route := item.route).allow_from or route.forward_auth)
+        }
+        for items in (loaded, plan)
+    )
+    return {restriction[0] for restriction in new - old}
+
+
 def disable_rejected(plan: tuple[Item, ...], refused: list[Item]) -> tuple[Item, ...]:
     """Disable the routes and certificates that Caddy rejected, and return the new proxy plan.
 

@@ -12,7 +12,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from math import inf
 
-from cloudless.core.model.service_fault import (
+from cloudless.core.model.network.service_fault import (
     APPLICATION_ERROR,
     FAULT_TASKS_MAX,
     LOCAL_REDIRECT,

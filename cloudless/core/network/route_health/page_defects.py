@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cloudless.core.model.service_fault import EMPTY_PAGE, INCOMPLETE_PAGE, MISSING_ASSET, UNDECODABLE_PAGE
+from cloudless.core.model.network.service_fault import EMPTY_PAGE, INCOMPLETE_PAGE, MISSING_ASSET, UNDECODABLE_PAGE
 from cloudless.core.network.route_health.traffic import ABANDONED, SUCCESSES, Responses
 
 PAGE_DEFECTS = frozenset({EMPTY_PAGE, INCOMPLETE_PAGE, MISSING_ASSET, UNDECODABLE_PAGE})

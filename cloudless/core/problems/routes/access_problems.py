@@ -20,7 +20,8 @@ from cloudless.core.state.cluster_view import Node
 PORT_BLOCKED = "proxy-port-blocked"
 DNS_MISSING = "route-dns-missing"
 DNS_MOVED = "route-dns-moved"
-ACCESS_KINDS = (PORT_BLOCKED, DNS_MISSING, DNS_MOVED)
+DNS_OFFLINE = "route-dns-offline"
+ACCESS_KINDS = (PORT_BLOCKED, DNS_MISSING, DNS_MOVED, DNS_OFFLINE)
 _BOTH_PORTS = "http-and-https"
 
 
@@ -65,6 +66,18 @@ def report_moved_name(host: str, addresses: Sequence[str]) -> ClusterProblem:
         host,
         f"the DNS name {host} now points to {join_names(addresses)} instead of a proxy node",
         "Restore its DNS records, unless you have added a CDN or a load balancer. This warning ends after an hour.",
+    )
+
+
+def report_offline_targets(host: str, node_ids: Sequence[str], *, is_total: bool) -> ClusterProblem:
+    return build_problem(
+        DNS_OFFLINE,
+        host,
+        f"DNS sends {'all' if is_total else 'some'} visitors of {host} to an offline node: {join_names(node_ids)}",
+        "Point its DNS records to other nodes. To automate that, see `cloudless dns --help`.",
+        severity=CRITICAL if is_total else WARNING,
+        causes=[f"node-offline/{node_id}" for node_id in node_ids],
+        nodes=node_ids,
     )
 
 

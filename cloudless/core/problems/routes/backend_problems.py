@@ -10,7 +10,8 @@ from typing import Any
 from cloudless.core.cluster_problem import CRITICAL, ERROR, WARNING, ClusterProblem
 from cloudless.core.external_access.routes import HostPath, count_ready, routes_of
 from cloudless.core.model import WorkloadRecord
-from cloudless.core.model import service_fault as reasons
+from cloudless.core.model.network import service_fault as reasons
+from cloudless.core.model.network.service_fault import ServiceFault
 from cloudless.core.model.node_condition import (
     DOCKER_FIREWALL_MISSING,
     NAME_SERVER_DOWN,
@@ -18,7 +19,6 @@ from cloudless.core.model.node_condition import (
     RUNTIME_FAILURES,
     SHUTTING_DOWN,
 )
-from cloudless.core.model.service_fault import ServiceFault
 from cloudless.core.network.route_health.page_defects import PAGE_DEFECTS
 from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.catalog import build_problem, join_names

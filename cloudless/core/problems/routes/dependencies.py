@@ -8,7 +8,7 @@ from typing import NamedTuple
 from cloudless.core.cluster_problem import CRITICAL, ClusterProblem
 from cloudless.core.compose_labels import SERVICE_ANNOTATION, STOPPED_ANNOTATION
 from cloudless.core.model import StartCondition, TaskState, WorkloadRecord
-from cloudless.core.model.service_fault import BACKUP_FREEZE, DISCONNECTED, PAUSED, PORT_CLOSED
+from cloudless.core.model.network.service_fault import BACKUP_FREEZE, DISCONNECTED, PAUSED, PORT_CLOSED
 from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.routes.route_facts import RouteFacts, is_scaled_to_zero, name_of
 from cloudless.core.text.qualified_names import qualified

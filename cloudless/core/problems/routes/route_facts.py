@@ -11,7 +11,7 @@ from cloudless.core.cluster_problem import WARNING, ClusterProblem
 from cloudless.core.external_access.node_network_status import NetworkNode, list_nodes
 from cloudless.core.external_access.routes import HostPath, build_url
 from cloudless.core.model import TaskState, WorkloadMode, WorkloadRecord
-from cloudless.core.model.service_fault import ServiceFault
+from cloudless.core.model.network.service_fault import ServiceFault
 from cloudless.core.problems.catalog import join_names
 from cloudless.core.state.cluster_view import Task, View
 

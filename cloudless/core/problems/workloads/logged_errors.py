@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 
 from cloudless.core.cluster_problem import ClusterProblem
-from cloudless.core.model.service_fault import (
+from cloudless.core.model.network.service_fault import (
     APPLICATION_ERROR,
     INVALID_RESPONSE,
     MISSING_CONTENT,

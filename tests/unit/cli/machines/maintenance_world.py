@@ -111,6 +111,7 @@ class World:
             "GetVolume": lambda: {"volume": self.volumes[request.name]},
             "ListArtifacts": lambda: {"artifacts": self.artifacts},
             "ListVolumeBackups": lambda: {"repositories": [{"repository": entry} for entry in self.repositories]},
+            "ListDnsZones": dict,
             "PredictLoss": lambda: self._predict_loss(request.lose),
             "PredictDrain": lambda: {"volumes": self._list_drain_moves(request.node_id)},
         }

@@ -202,7 +202,7 @@ async def test_hosts_that_cannot_be_public_and_wildcards_reach_no_authority(tmp_
         await rig.route(PUBLIC, namespace="team", tls=RouteTls.INTERNAL)
         await later(rig)
         assert set(await rig.served()) == {*private, PUBLIC}
-        assert "needs a custom or internal certificate" in rig.status(f"*.{PUBLIC}").problem
+        assert "needs a DNS challenge" in rig.status(f"*.{PUBLIC}").problem
         assert not authority.accounts
 
 

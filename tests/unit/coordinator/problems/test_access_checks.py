@@ -153,3 +153,12 @@ async def test_reserved_names_are_not_resolved():
     site = Site()
     await RouteDnsCheck(clock=site, get_view=lambda: site.shop.view, lookup=site).check()
     assert not site.queries
+
+
+async def test_a_name_that_points_only_to_an_offline_node_is_an_outage():
+    site = Site()
+    assert not await site.set_dns(PROXY)
+    assert await site.dns.resolve_routes() == {HOST: [PROXY]}
+    site.shop.cut_power("h3")
+    (problem,) = await site.run(site.dns, 1)
+    assert (problem.kind, problem.severity, problem.causes) == ("route-dns-offline", "critical", ("node-offline/h3",))

@@ -18,7 +18,9 @@ from tests.unit.core.project_protection.project import build_members
 async def test_declined_standbys_stay_off_until_they_are_requested(field, is_remembered):
     async with serving() as (cluster, api):
         members = SimpleNamespace(views=lambda: build_members(("n1", "n2", "n3")))
-        handlers = ProjectProtectionHandlers(SimpleNamespace(access=api.access, members=members, planner=None))
+        handlers = ProjectProtectionHandlers(
+            SimpleNamespace(access=api.access, members=members, planner=None, dns_check=None)
+        )
         await cluster.cluster.put(keys.CLUSTER, replace(cluster.view.cluster, feature_level="0.12"))
 
         async def adds_standbys(**fields):

@@ -13,6 +13,7 @@ from cloudless.coordinator.api.storage.volumes import VolumeHandlers
 from cloudless.coordinator.controllers.volume_protection import ProtectionController
 from cloudless.coordinator.metrics_collector import collect_standby_metrics
 from cloudless.coordinator.problems.monitor import ProblemMonitor
+from cloudless.coordinator.problems.route_dns_check import RouteDnsCheck
 from cloudless.core import keys
 from cloudless.core.problems.catalog import build_problem
 from cloudless.core.problems.standby_problems import find_standby_problems
@@ -284,6 +285,7 @@ async def test_a_project_is_protected_only_after_the_upgrade_and_remembers_its_e
     async with serving() as (cluster, api):
         members = SimpleNamespace(views=lambda: build_members(("n1", "n2", "n3")))
         context = SimpleNamespace(access=api.access, members=members, planner=SimpleNamespace(make=plan_inline))
+        context.dns_check = RouteDnsCheck(clock=CLOCK, get_view=lambda: cluster.view)
         handlers = ProjectProtectionHandlers(context)
         await cluster.cluster.put(keys.CLUSTER, replace(cluster.view.cluster, feature_level="0.11"))
         with pytest.raises(Conflict, match="feature level"):

@@ -183,6 +183,17 @@ def test_restrictions_and_compression_become_fields_of_the_route(convert):
     assert route["forwardAuth"] == {"url": "http://sso:9091/verify", "copyHeaders": ["Remote-User", "Remote-Groups"]}
 
 
+@pytest.mark.parametrize(("prefix", "is_rejected"), [("/admin", True), ("/admin/", False)])
+def test_a_private_prefix_beside_a_public_router_must_be_a_whole_segment(convert, prefix, is_rejected):
+    labels = [
+        HOST_RULE,
+        f"routers.admin.rule=Host(`app.test`) && PathPrefix(`{prefix}`)",
+        "routers.admin.middlewares=office",
+        "middlewares.office.ipallowlist.sourcerange=192.0.2.0/24",
+    ]
+    assert ("/admin.php" in join_messages(convert({"web": labels}), "refused")) == is_rejected
+
+
 def test_a_project_whose_labels_cannot_be_converted_can_run_its_own_traefik(convert):
     labels = {"web": [HOST_RULE, "routers.web.middlewares=sso", "middlewares.sso.plugin.oidc.url=http://auth"]}
     assert "x-cloudless-keep: true" in join_messages(convert(labels, TRAEFIK), "refused")

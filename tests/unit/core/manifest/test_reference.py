@@ -40,7 +40,7 @@ def paths(value: Any, at: str) -> Iterator[str]:
         and at not in FREE_MAPPINGS
         and not at.endswith(("[].labels", "[].driverOptions", "Headers"))
     ):
-        if at.endswith(("Probe", "schedule", ".http", ".tcp", ".exec", ".image", ".protect")):
+        if at.endswith(("Probe", "schedule", ".http", ".tcp", ".exec", ".image", ".protect", ".forwardAuth")):
             yield at
         for name, held in value.items():
             yield from paths(held, f"{at}.{name}" if at else name)

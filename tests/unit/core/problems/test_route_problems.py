@@ -9,6 +9,7 @@ from cloudless.core.external_access.node_network_status import redact_faults
 from cloudless.core.model import (
     CertificateChain,
     CertificateOrder,
+    ForwardAuth,
     IssuedCertificate,
     NetworkRecord,
     NodeNetwork,
@@ -22,7 +23,7 @@ from cloudless.core.model import (
     StartAfter,
     TaskState,
 )
-from cloudless.core.model.service_fault import ServiceFault
+from cloudless.core.model.network.service_fault import ServiceFault
 from cloudless.core.network.certificates.certificate_catalog import INTERNAL, key_of
 from cloudless.core.network.certificates.issuance import DAY_MS
 from cloudless.core.network.certificates.status import OrderBlocker
@@ -223,3 +224,20 @@ def test_an_offline_proxy_node_mentions_its_visitors_only_if_there_are_visible_r
     assert shop.problems("blog")["node-offline/h1"].message == "node h1 is offline"
     shop.update_node("h1", network=NodeNetwork())
     assert shop.problems()["node-offline/h1"].message == "node h1 is offline"
+
+
+def test_a_route_fails_until_its_authentication_service_listens(monkeypatch):
+    monkeypatch.setattr("cloudless.core.problems.routes.route_problems.START_GRACE_MS", 0)
+    shop = build_site()
+    record = shop.view.workloads["shop", "web"].record
+    route = replace(record.spec.service.routes[0], forward_auth=ForwardAuth(url="http://sso:9091"))
+    shop.cluster.put(
+        keys.workload("shop", "web"), replace(record, spec=replace(record.spec, service=ServiceSpec(routes=(route,))))
+    )
+    assert "shop/sso was not found" in find(shop).message
+    shop.add(
+        "sso", on="h1", ports=(Port(name="http"),), service=ServiceSpec(ports=(ServicePort(name="http", port=9091),))
+    )
+    assert "shop/sso has no ready task on port 9091" in find(shop).message
+    shop.report("sso", TaskState.RUNNING, host="192.0.2.1", ports={"http": 20000})
+    assert not find(shop)

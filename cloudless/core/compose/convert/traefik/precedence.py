@@ -53,6 +53,13 @@ class Precedence:
             raise ValueError("the rule blocks requests that have a certain header, but routes cannot match headers")
         return [Match(match.host, match.path), *self._additional.get((service, match), ())]
 
+    def has_shorter_path(self, service: str, match: Match) -> bool:
+        """Return whether another router of the service receives the paths that only start like the match's path."""
+        return any(
+            other.service == service and other.match.path != match.path
+            for other in self._list_covering(match.host, match.path)
+        )
+
     def _list_overlaps(self) -> Iterator[tuple[str, str, bool]]:
         """Yield each host and path at which the choice of router can change, and whether a rule excludes the path."""
         matches = [candidate.match for candidate in self._candidates]

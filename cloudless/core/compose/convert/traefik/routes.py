@@ -157,6 +157,13 @@ class RouterConverter:
                 routed += self._precedence.list_routes(draft.service.key, match)
             except ValueError as error:
                 rule.reject(str(error))
+            is_private = effects.allow_from is not None or effects.auth_url is not None
+            is_segment = re.search(rf"{re.escape(match.path)}/[`\"]", str(rule.value))
+            if is_private and not is_segment and self._precedence.has_shorter_path(draft.service.key, match):
+                rule.reject(
+                    f"a route matches whole path segments, so paths such as {match.path}.php would lose their "
+                    f"protection; write the prefix as {match.path}/, and add any such path in the same way"
+                )
             if match.excluded_headers:
                 headers = ", ".join(match.excluded_headers)
                 rule.mark_different(f"routes cannot match headers, so requests with {headers} also match", "ingress")

@@ -1,0 +1,1 @@
+"""The records of DNS zones and of faults in the service network."""
