@@ -63,7 +63,7 @@ def add(
     enter it at a hidden prompt. It is stored encrypted. Existing records stay unchanged until you adopt them.
     """
     from cloudless.cli.output.dns_zones import show_zones
-    from cloudless.client.operations.dns_zones import list_updated_zones, set_zone
+    from cloudless.client.operations.dns_zones import list_updated_zones, require_updated, set_zone
     from cloudless.core.text.encodings import decode_text
     from cloudless.rpc.v1.objects_pb2 import DnsZoneSettings
 
@@ -83,7 +83,8 @@ def add(
     options = current()
     with options.client() as client:
         set_zone(client, zone, settings, secret)
-        show_zones(options, list_updated_zones(client))
+        show_zones(options, zones := list_updated_zones(client))
+    require_updated(zones, zone)
 
 
 @dns.command("list", cls=Command)
@@ -105,12 +106,13 @@ def list_all() -> None:
 def adopt(host: str) -> None:
     """Replace the existing A, AAAA or CNAME records of the route HOST with the addresses of the cluster."""
     from cloudless.cli.output.dns_zones import show_zones
-    from cloudless.client.operations.dns_zones import adopt_name, list_updated_zones
+    from cloudless.client.operations.dns_zones import adopt_name, list_updated_zones, require_updated
 
     options = current()
     with options.client() as client:
         adopt_name(client, host)
-        show_zones(options, list_updated_zones(client))
+        show_zones(options, zones := list_updated_zones(client))
+    require_updated(zones, host)
 
 
 @dns.command("delete", cls=Command)

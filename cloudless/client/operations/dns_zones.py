@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from contextlib import AbstractContextManager, suppress
 
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.rpc_catalog import ADOPT_DNS_NAME, DELETE_DNS_ZONE, LIST_DNS_ZONES, SET_DNS_ZONE
 from cloudless.client.transport.sync_client import Client
-from cloudless.errors import MethodNotAllowed, WaitTimeout
+from cloudless.errors import MethodNotAllowed, UserError, WaitTimeout
 from cloudless.rpc.v1 import network_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 from cloudless.rpc.v1.objects_pb2 import DnsZoneSettings
@@ -47,6 +48,18 @@ def list_updated_zones(client: Client) -> list[pb.DnsZoneInfo]:
     with suppress(WaitTimeout):
         wait_for(poll, UPDATE_WAIT_S, "updated: the DNS records")
     return list_zones(client)
+
+
+def require_updated(zones: Iterable[pb.DnsZoneInfo], name: str) -> None:
+    """Raise `UserError` if the leader cannot update the zone or host with this name."""
+    name = name.lower().rstrip(".")
+    for zone in zones:
+        hosts = [host for host in zone.names if name in (zone.name, host.name)]
+        if (hosts or zone.name == name) and (zone.error or any(host.state == "FAILING" for host in hosts)):
+            raise UserError(
+                f"the request is saved, but the records of {name} are not updated",
+                hint="correct the cause that `cloudless dns list` shows; the cluster retries automatically",
+            )
 
 
 def wait_withdrawn(client: Client, node_id: str, timeout_s: float) -> None:

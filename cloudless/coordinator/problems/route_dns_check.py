@@ -35,7 +35,7 @@ CONFIRMATIONS_MIN = 3
 MOVED_WARNING_S = 3600.0
 PROBLEMS_MAX = 16
 """Limits the size of the heartbeats that carry the problems."""
-_RESERVED_SUFFIXES = tuple(".test .example .invalid .local .localhost .example.com .example.net .example.org".split())
+_RESERVED_SUFFIXES = tuple(".test .example .invalid .local .example.com .example.net .example.org".split())
 
 
 @dataclass(slots=True)
@@ -77,10 +77,8 @@ class RouteDnsCheck:
         """Look up the names of a namespace's routes, or of all routes. A slow lookup yields the previous result."""
         routes = (entry for entry in list_routes(self.get_view()) if namespace in ("", entry.workload.namespace))
         names = {entry.host: entry.host.replace("*.", "any-name.") for entry in routes}
-        resolved = {
-            host: self._hosts.get(host, _History()).addresses for host in names if self._is_checked(names[host])
-        }
-        pending = iter(list(resolved))
+        resolved = {host: self._hosts.get(host, _History()).addresses for host in names if _is_dns_name(names[host])}
+        pending = iter(sorted(resolved, key=lambda host: not self._is_checked(names[host])))
 
         async def resolve_pending() -> None:
             for host in pending:
@@ -90,7 +88,8 @@ class RouteDnsCheck:
         with suppress(TimeoutError):
             async with asyncio.timeout(RESOLVE_TIMEOUT_S):
                 await asyncio.gather(*(resolve_pending() for _ in range(LOOKUPS_MAX)))
-        return resolved
+        # A name in a reserved domain is only expected to resolve on some LANs.
+        return {host: addresses for host, addresses in resolved.items() if addresses or self._is_checked(names[host])}
 
     async def _resolve(self, host: str) -> list[str]:
         with suppress(NameNotFound):
@@ -113,8 +112,7 @@ class RouteDnsCheck:
             await asyncio.gather(*(self._check_host(host, proxies, now_s) for _, host in due[:LOOKUPS_MAX]))
 
     def _is_checked(self, host: str) -> bool:
-        is_name = "*" not in host and "." in host and not host.rpartition(".")[2].isdigit()
-        return is_name and not f".{host}".endswith(self.ignored_suffixes)
+        return _is_dns_name(host) and not f".{host}".endswith(self.ignored_suffixes)
 
     async def _check_host(self, host: str, proxies: set[str], now_s: float) -> None:
         history = self._hosts[host]
@@ -139,3 +137,8 @@ class RouteDnsCheck:
                 history.problem = problem
             else:
                 history.due_s = -inf
+
+
+def _is_dns_name(host: str) -> bool:
+    prefix, _, last_label = host.rpartition(".")
+    return bool(prefix) and "*" not in host and not last_label.isdigit() and last_label != "localhost"

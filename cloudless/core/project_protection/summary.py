@@ -105,7 +105,7 @@ def _list_notification_gaps(view: View, namespace: str) -> Iterator[str]:
 def _list_external_dependencies(workloads: Sequence[WorkloadRecord]) -> Iterator[str]:
     specs = [record.spec for record in workloads]
     if any(spec.service.routes or any(port.published for port in spec.service.ports) for spec in specs):
-        yield "DNS records that point to a lost host are not changed; use a load balancer, or update them yourself"
+        yield "DNS records that point to a lost host are not changed; use `cloudless dns add` or a load balancer"
     containers = [spec for spec in specs if spec.executor is ExecutorKind.DOCKER]
     if images := sorted({spec.image for spec in containers if not spec.image_digest}):
         yield f"these images are not backed up, so a new host needs their registry: {', '.join(images)}"

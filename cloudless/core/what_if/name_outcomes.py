@@ -61,7 +61,7 @@ def find_managing_zone(view: View, host: str, namespace: str, resolved: Sequence
 
 
 def map_nodes_by_address(view: View) -> dict[str, Node]:
-    """Omit any address that several nodes share, such as that of a router."""
+    """Omit any address that several nodes share, such as a router's address."""
     owners: dict[str, list[Node]] = {}
     for node in view.nodes.values():
         if info := node.info:

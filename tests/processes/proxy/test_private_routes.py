@@ -76,6 +76,8 @@ async def test_only_a_trusted_proxy_can_report_an_allowed_address(node, source, 
 async def test_no_other_spelling_of_a_private_path_reaches_the_public_route(node, name, status):
     for path in (f"/{name.upper()}", f"//{name}", f"/{name};x/a", f"/;x/{name}", f"/{name}%2Fa", f"/%5C{name}"):
         assert (await node.send_raw(path.replace("f", "%66"), "APP.test:80")).status == status, path
+    for suffix in (".json", ".", "%20", "%00"):
+        assert (await node.send_raw(f"/{name}{suffix}", "app.test")).status == status, suffix
     for path in (f"/a/../{name}", f"/a/%2e%2e/{name}", f"/a/..;/{name}", f"/./{name}"):
         assert (await node.send_raw(path, "app.test")).status == 400, path
 

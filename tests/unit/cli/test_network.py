@@ -76,6 +76,16 @@ def test_a_name_is_reported_if_it_depends_on_one_node_or_points_to_a_dead_one(re
     assert text in check.text
 
 
+@pytest.mark.parametrize(("host", "code"), [("good.app.test", 0), ("bad.app.test", 1)])
+def test_dns_adopt_fails_if_the_records_cannot_be_updated(coordinator, host, code):
+    names = [{"name": "good.app.test", "state": "MANAGED"}, {"name": "bad.app.test", "state": "FAILING"}]
+    coordinator.answer(rpc_catalog.ADOPT_DNS_NAME, pb.DnsZoneResponse())
+    zones = pb.ListDnsZonesResponse(zones=[{"name": "app.test", "names": names}])
+    coordinator.answer(rpc_catalog.LIST_DNS_ZONES, zones)
+    result = run(coordinator, "dns", "adopt", host)
+    assert (result.exit_code, "FAILING" in result.stdout) == (code, True)
+
+
 def test_network_set_sends_only_what_was_given(coordinator):
     coordinator.answer(rpc_catalog.SET_NETWORK, pb.SetNetworkResponse(settings={"proxy_labels": {"edge": "true"}}))
     result = run(coordinator, "network", "set", "--trusted-ranges", "", "--acme-email", "")

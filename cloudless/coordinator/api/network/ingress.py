@@ -93,7 +93,7 @@ class IngressHandlers:
             *check_agent_versions(nodes, [host_path.route for host_path in routes]),
             *check_firewalls(nodes, serving),
             *([check_certificate(certificate, now_ms)] if certificate else []),
-            *self._check_logins(view, routes),
+            *self._check_access(view, routes),
             *(check_target(view, host_path) for host_path in routes),
             *await check_task_ports(view, routes, self._try_port),
             *_check_responses(view, routes, nodes, now_ms),
@@ -109,10 +109,12 @@ class IngressHandlers:
             ],
         )
 
-    def _check_logins(self, view: View, routes: Sequence[HostPath]) -> Iterator[Check]:
+    def _check_access(self, view: View, routes: Sequence[HostPath]) -> Iterator[Check]:
         for name in dict.fromkeys(host_path.route.basic_auth for host_path in routes if host_path.route.basic_auth):
             problems = find_login_problems(view, self._open_sealed, routes[0].workload.namespace, name)
             yield from (Check("login", Verdict.PROBLEM, f"secret {name}: {problem}") for problem in problems)
+        for entry in (entry for entry in routes if entry.route.allow_from):
+            yield Check("route", Verdict.OK, f"path {entry.path} admits only {', '.join(entry.route.allow_from)}")
         outages = filter(None, (find_auth_outage(view, host_path) for host_path in routes))
         yield from dict.fromkeys(Check("login", Verdict.PROBLEM, outage.message, outage.hint) for outage in outages)
 

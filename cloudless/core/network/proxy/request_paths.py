@@ -57,7 +57,10 @@ def match_prefix(path: str, route: Route) -> Json:
     """
     parts = [_quote(part) for part in path.split("/")]
     if route.is_private:
-        return {"path_regexp": {"pattern": "(?i)^" + r"((;[^/]*)?[/\\])+".join(parts) + r"([/\\;]|$)"}}
+        # Some frameworks ignore a format suffix or trailing blanks. Basic auth leaves such paths to other routes,
+        # because existing sites may depend on that.
+        suffix = r"|[.\x00-\x20]" if route.allow_from or route.forward_auth else ""
+        return {"path_regexp": {"pattern": "(?i)^" + r"((;[^/]*)?[/\\])+".join(parts) + rf"([/\\;]|${suffix})"}}
     return {"path_regexp": {"pattern": "(?i)^" + "/".join(parts) + "(/|$)"}}
 
 

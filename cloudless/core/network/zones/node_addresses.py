@@ -76,7 +76,7 @@ class _History:
 
 
 class FlapDamper:
-    """Withdraws a node at once, and adds it again only after it has been healthy for some time."""
+    """Withdraws a node immediately, and adds it again only after it has been healthy for some time."""
 
     def __init__(self) -> None:
         self._histories: dict[str, _History] = {}

@@ -149,10 +149,15 @@ async def test_the_warning_about_a_moved_name_expires():
     assert not await site.set_dns("198.51.100.1")
 
 
-async def test_reserved_names_are_not_resolved():
+async def test_reserved_names_are_resolved_only_on_request_and_may_be_missing():
     site = Site()
-    await RouteDnsCheck(clock=site, get_view=lambda: site.shop.view, lookup=site).check()
+    dns = RouteDnsCheck(clock=site, get_view=lambda: site.shop.view, lookup=site)
+    await dns.check()
     assert not site.queries
+    site.answer = socket.EAI_NONAME
+    assert await dns.resolve_routes() == {}
+    site.answer = PROXY
+    assert await dns.resolve_routes() == {HOST: [PROXY]}
 
 
 async def test_a_name_that_points_only_to_an_offline_node_is_an_outage():
