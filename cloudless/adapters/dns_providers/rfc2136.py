@@ -70,4 +70,5 @@ class Rfc2136:
             raise OSError(f"the DNS server {server} is unreachable over TCP: {error}") from error
         except dns.exception.DNSException as error:
             hint = "check the key's name, algorithm and secret, and that it may update and transfer the zone"
-            raise OSError(f"the DNS server {server} rejected {request} ({error}); {hint}") from error
+            cause = "invalid signature" if isinstance(error, dns.tsig.PeerBadSignature) else error
+            raise OSError(f"the DNS server {server} rejected {request} ({cause}); {hint}") from error

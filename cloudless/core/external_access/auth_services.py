@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from cloudless.core.compose_labels import STOPPED_ANNOTATION
 from cloudless.core.external_access.routes import HostPath, count_ready
 from cloudless.core.model import PortProtocol, WorkloadRecord
 from cloudless.core.network.map.service_map_entry_builder import derive_service
@@ -36,6 +37,9 @@ def find_auth_outage(view: View, entry: HostPath) -> AuthOutage | None:
     declared = map_tcp_ports(service).get(address.port)
     if count_ready(view, workload, declared) if declared else _is_discovered(view, workload, address.port):
         return None
+    if STOPPED_ANNOTATION in workload.annotations and not workload.spec.replicas:
+        hint = f"run `cloudless compose -p {service.namespace} start {service.name}`"
+        return AuthOutage(f"the authentication service {name} is stopped", hint, workload)
     return AuthOutage(
         f"the authentication service {name} has no ready task on port {address.port}",
         f"check the port in `forwardAuth.url`, and run `cloudless workload explain {name}`",

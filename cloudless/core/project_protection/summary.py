@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
+from cloudless.core.external_access.routes import list_routes
 from cloudless.core.identity.privileges import get_namespace_settings
 from cloudless.core.model import ExecutorKind, RestartCondition, WorkloadRecord
 from cloudless.core.notifications.destinations import is_paused, list_destinations, status_of
@@ -24,6 +25,7 @@ from cloudless.core.project_protection.total_loss import assess_total_loss, asse
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volume_backups.placement import list_assignments
 from cloudless.core.volumes.inherited_protection import list_project_workloads
+from cloudless.core.what_if.name_outcomes import find_managing_zone
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,6 +49,7 @@ def summarize_protection(
             *_list_standby_gaps(view, namespace, voter_count),
             *_list_backup_gaps(view, namespace, now_ms),
             *_list_notification_gaps(view, namespace),
+            *_list_dns_gaps(view, namespace),
             *_list_external_dependencies(list_project_workloads(view, namespace)),
             "files that a container writes outside its volumes are lost with the container",
         ),
@@ -102,11 +105,17 @@ def _list_notification_gaps(view: View, namespace: str) -> Iterator[str]:
         yield "an outage of all hosts sends no notification; run `cloudless notify add NAME URL --heartbeat`"
 
 
-def _list_external_dependencies(workloads: Sequence[WorkloadRecord]) -> Iterator[str]:
-    specs = [record.spec for record in workloads]
-    if any(spec.service.routes or any(port.published for port in spec.service.ports) for spec in specs):
+def _list_dns_gaps(view: View, namespace: str) -> Iterator[str]:
+    hosts = {entry.host for entry in list_routes(view) if entry.workload.namespace == namespace}
+    if hosts and all(find_managing_zone(view, host, namespace, ()) for host in hosts):
+        return
+    services = [record.spec.service for record in list_project_workloads(view, namespace)]
+    if any(service.routes or any(port.published for port in service.ports) for service in services):
         yield "DNS records that point to a lost host are not changed; use `cloudless dns add` or a load balancer"
-    containers = [spec for spec in specs if spec.executor is ExecutorKind.DOCKER]
+
+
+def _list_external_dependencies(workloads: Sequence[WorkloadRecord]) -> Iterator[str]:
+    containers = [record.spec for record in workloads if record.spec.executor is ExecutorKind.DOCKER]
     if images := sorted({spec.image for spec in containers if not spec.image_digest}):
         yield f"these images are not backed up, so a new host needs their registry: {', '.join(images)}"
     if names := [record.name for record in workloads if record.spec.executor is ExecutorKind.PROCESS]:

@@ -76,7 +76,7 @@ def test_a_name_is_reported_if_it_depends_on_one_node_or_points_to_a_dead_one(re
     assert text in check.text
 
 
-@pytest.mark.parametrize(("host", "code"), [("good.app.test", 0), ("bad.app.test", 1)])
+@pytest.mark.parametrize(("host", "code"), [("good.app.test", 0), ("bad.app.test", 2)])
 def test_dns_adopt_fails_if_the_records_cannot_be_updated(coordinator, host, code):
     names = [{"name": "good.app.test", "state": "MANAGED"}, {"name": "bad.app.test", "state": "FAILING"}]
     coordinator.answer(rpc_catalog.ADOPT_DNS_NAME, pb.DnsZoneResponse())

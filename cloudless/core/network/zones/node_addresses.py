@@ -84,7 +84,8 @@ class FlapDamper:
     def select_addresses(self, view: View, zone: DnsZone, now_s: float) -> frozenset[str]:
         """Call this periodically. Without a stable node, any node that serves requests is better than a dead one."""
         healthy = {node.id: node for node in list_healthy(view)}
-        known = healthy.keys() | (self._histories.keys() & view.nodes.keys())
+        down = {node.id for node in view.nodes.values() if node.info and (node.in_planned_reboot or not node.reachable)}
+        known = healthy.keys() | down | (self._histories.keys() & view.nodes.keys())
         self._histories = {node_id: self._histories.get(node_id) or _History() for node_id in sorted(known)}
         for node_id, history in self._histories.items():
             if node_id not in healthy:

@@ -14,6 +14,7 @@ from cloudless.core.model import NodeSpec
 from cloudless.core.model.node import PUBLIC_ADDRESS_LABEL, REBOOT_LABEL
 from cloudless.core.network.zones.record_sets import RecordSet
 from cloudless.core.problems.routes.zone_problems import find_zone_problems
+from cloudless.core.project_protection.summary import summarize_protection
 from cloudless.core.what_if.name_outcomes import list_name_outcomes
 from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.offline.member_rebuild import invalidate_outdated_records
@@ -35,6 +36,28 @@ async def test_a_failed_node_is_withdrawn_at_once_and_returns_later_each_time(tm
                 await cluster.set_online(1, is_online)
                 await asyncio.sleep(after_s)
                 assert dns.values() == cluster.addresses(*numbers)
+
+
+@virtually
+async def test_a_new_leader_delays_the_return_of_a_node_that_was_already_down(tmp_path):
+    async with zone_cluster(tmp_path, dns := MemoryProvider()) as cluster:
+        await cluster.set_online(1, False)
+        async with cluster.leading():
+            await cluster.read_zone()
+            await cluster.set_online(1, True)
+            for numbers in ((2, 3), (1, 2, 3)):
+                await asyncio.sleep(20)
+                assert dns.values() == cluster.addresses(*numbers)
+
+
+@virtually
+async def test_the_protection_check_warns_about_dns_until_the_name_is_managed(tmp_path):
+    async with zone_cluster(tmp_path, MemoryProvider()) as cluster:
+        ((namespace, _),) = cluster.rig.view.workloads
+        assert "dns add" in str(summarize_protection(cluster.rig.view, namespace, (), 3, 0).unprotected)
+        async with cluster.leading():
+            await cluster.read_zone()
+            assert "dns add" not in str(summarize_protection(cluster.rig.view, namespace, (), 3, 0).unprotected)
 
 
 @virtually

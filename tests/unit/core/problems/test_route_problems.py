@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cloudless.core import keys
+from cloudless.core.compose.releases.services import as_stopped
 from cloudless.core.external_access.node_network_status import redact_faults
 from cloudless.core.model import (
     CertificateChain,
@@ -239,5 +240,9 @@ def test_a_route_fails_until_its_authentication_service_listens(monkeypatch):
         "sso", on="h1", ports=(Port(name="http"),), service=ServiceSpec(ports=(ServicePort(name="http", port=9091),))
     )
     assert "shop/sso has no ready task on port 9091" in find(shop).message
+    sso = shop.view.workloads["shop", "sso"].record
+    shop.cluster.put(keys.workload("shop", "sso"), as_stopped(sso))
+    assert "shop/sso is stopped" in find(shop).message
+    shop.cluster.put(keys.workload("shop", "sso"), sso)
     shop.report("sso", TaskState.RUNNING, host="192.0.2.1", ports={"http": 20000})
     assert not find(shop)
