@@ -52,6 +52,9 @@ In `reboot-all`, each host stays off for {BOOT_DELAY_S} s. Like a load balancer 
 skips a host while its port 443 is closed. During an upgrade, no container may restart. `upgrade-interrupted` kills the
 client and its SSH connections during an installation, a coordinator's restart and an agent's restart.
 
+In the `dns-` rows, the cluster manages a zone in Knot with a TTL of 30 s. The visitor knows only the host name, and
+always uses the oldest response that the TTL allows. `dns-power-cut` is otherwise the same as `power-cut`.
+
 A visitor outside the cluster sends HTTPS requests to the three hosts in turn, each on a new connection and without
 retries. The visitor pauses for {READ_PAUSE_S:g} s between reads and for {WRITE_PAUSE_S:g} s between writes. \
 A request fails if its status is
