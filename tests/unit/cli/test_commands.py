@@ -711,14 +711,18 @@ def test_leave_reports_an_unknown_outcome_when_the_member_list_is_unavailable(co
 
 
 def test_leave_suggests_remove_for_a_stopped_coordinator(coordinator, monkeypatch):
-    monkeypatch.setattr("cloudless.client.operations.cluster.members.LEAVE_TIMEOUT_S", 1.0)
+    def give_up(client, failure, attempts):
+        raise failure.error
+
+    # A short timeout could end during an attempt, which would make the outcome uncertain.
+    monkeypatch.setattr("cloudless.client.transport.sync_client.Client._wait_before_retry", give_up)
     statuses = [{"record": {"id": name, "api_address": coordinator.address}} for name in ("c1", "c2")]
     coordinator.answer(rpc_catalog.GET_STATUS, cluster_pb2.GetStatusResponse(coordinators=statuses))
     coordinator.answer(
         rpc_catalog.LIST_MEMBERS, cluster_pb2.ListMembersResponse(members=[{"name": "c1"}, {"name": "c2"}])
     )
     coordinator.answer(rpc_catalog.LEAVE_CLUSTER, lambda _: Unavailable("stopped"))
-    result = run(coordinator, "cluster", "leave", "c2", "--yes", "--timeout", "1")
+    result = run(coordinator, "cluster", "leave", "c2", "--yes")
     assert (result.exit_code, "`cloudless cluster remove c2`" in result.stderr) == (3, True)
 
 
