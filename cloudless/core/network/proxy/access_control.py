@@ -1,4 +1,4 @@
-"""Generate the Caddy handlers that restrict a route. A request must pass all of them, and any error ends it."""
+"""Generate the Caddy handlers that restrict a route. A request is rejected unless all of them succeed."""
 
 from __future__ import annotations
 
