@@ -34,6 +34,7 @@ COMMITS = {
     "0.9.0": "bdbd2dc84368451d97f540ba2ce36abd7d85b6ee",
     "0.10.0": "d9d1284df58db3e7860b27cb5952fb6495c9ee8d",
     "0.11.0": "ad522efcea28b3841efdb88609deee5adaafa4d4",
+    "0.12.0": "25e51d7ce3231d51c310557287ce7277b4b8c048",
 }
 """The commit of each release, oldest first.
 

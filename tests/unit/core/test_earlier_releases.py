@@ -51,6 +51,7 @@ ABILITIES = {
     "0.9.0": "fields-of-0.9",
     "0.10.0": "fields-of-0.10 protect-volumes",
     "0.11.0": "fields-of-0.11",
+    "0.12.0": "fields-of-0.12",
 }
 """By release: the features that its agents name, beside those that earlier ones do."""
 
