@@ -1,4 +1,4 @@
-"""A cluster of three test hosts that was installed with `cloudless node add`, as the manual describes.
+"""A cluster of test hosts that was installed with `cloudless node add`, as the manual describes.
 
 The installed hosts are cached, so consecutive scenarios install the cluster only once for each version of the source.
 """
@@ -34,17 +34,18 @@ _CLI = (sys.executable, "-P", "-m", "cloudless.cli.main")
 
 
 class HostCluster:
-    """The hosts h1, h2 and h3, each of which is a coordinator and a node, and an admin's CLI.
+    """The hosts h1, h2 and so on, each of which is a coordinator and a node, and an admin's CLI.
 
     With `release`, the hosts and the CLI run that earlier release instead of this checkout.
     """
 
-    def __init__(self, trial: Trial, release: str = "") -> None:
+    def __init__(self, trial: Trial, release: str = "", host_count: int = 3) -> None:
         self._trial = trial
         self._source = unpack(trial.root / "release", release) if release else ROOT
-        self._cache_prefix = "release" if release else "cluster"
+        self._cache_prefix = f"release{release}x{host_count}" if release else f"cluster{host_count}"
         self._directory = trial.root / "cluster"
-        self.hosts = {host.name: host for host in (Host(number, self._directory) for number in (1, 2, 3))}
+        hosts = (Host(number, self._directory) for number in range(1, host_count + 1))
+        self.hosts = {host.name: host for host in hosts}
         self._environment = {
             "PATH": os.environ["PATH"],
             "HOME": str(self._directory / "admin"),
@@ -66,7 +67,7 @@ class HostCluster:
                 self._install()
                 self._save_snapshot(snapshot)
         self._boot()
-        wait_until(lambda: (status := self.find_status()) and status["health"] == "ok" and status["nodesReady"] == 3)
+        wait_until(self._is_ready)
         self._trial.note("the cluster is ready")
 
     def use_current_cli(self) -> None:
@@ -113,6 +114,10 @@ class HostCluster:
         """Return the start times of the running containers. Docker also reveals a stop by the fence watchdog."""
         command = "docker ps -q | sort | xargs -r docker inspect -f '{{.State.StartedAt}}'"
         return [host.run(command) for host in self.hosts.values()]
+
+    def _is_ready(self) -> bool:
+        status = self.find_status()
+        return status is not None and status["health"] == "ok" and status["nodesReady"] == len(self.hosts)
 
     def _boot(self) -> None:
         for host in self.hosts.values():
