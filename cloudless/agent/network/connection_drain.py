@@ -5,6 +5,10 @@ all reachable nodes have applied that map revision, and which tasks are *busy* w
 Without a coordinator, only the requests of this node's own proxy are known. `core.network.map.local_task_endpoints`
 defines the timeouts.
 
+The coordinator's confirmation does not cover this node. The agent's own entry for a task overrides the coordinator's,
+so the agent can acknowledge the revision while its components still list the task. The drain therefore also waits for
+the local components. The proxy has counted a task's requests only once it has applied the removal.
+
 The last task behind a published port is stopped without a delay, because no other task could take its connections.
 This does not apply if the service has or had routes. A proxy may still have requests in flight after an update has
 removed the last route.
@@ -21,6 +25,7 @@ from loguru import logger
 
 from cloudless.agent.network.change_notifier import ChangeNotifier
 from cloudless.agent.network.local_service_map import LocalMap
+from cloudless.agent.network.service_map_applier import MapApplier
 from cloudless.core.network.map.local_task_endpoints import find_drain_s, find_request_wait_s
 from cloudless.core.tasks.state_machine_types import LocalTask
 
@@ -37,10 +42,13 @@ class ConnectionDrain:
     `find_unanswered_s` returns the seconds since a coordinator last responded. `outcomes` counts the waits by result.
     """
 
-    def __init__(self, local_map: LocalMap, changes: ChangeNotifier, find_unanswered_s: Callable[[], float]) -> None:
+    def __init__(
+        self, local_map: LocalMap, applier: MapApplier, changes: ChangeNotifier, find_unanswered_s: Callable[[], float]
+    ) -> None:
         self.outcomes = Counter({"drained": 0, "timeout": 0})
         self.locally_busy_task_ids: frozenset[str] = frozenset()
         self._local_map = local_map
+        self._applier = applier
         self._changes = changes
         self._find_unanswered_s = find_unanswered_s
         self._awaited: list[int] = []
@@ -104,6 +112,7 @@ class ConnectionDrain:
                 await self._changes.until(lambda: not self._local_map.assembly.has_task(task.id))
                 with self._await_current_revision() as revision:
                     await self._changes.until(lambda: self._propagated_revision >= revision)
+                    await self._applier.wait_for(self._applier.parts, limit_s)
                     await asyncio.sleep(SHUTDOWN_SETTLE_S if task.interrupted else SETTLE_S)
         except TimeoutError:
             logger.info(
@@ -116,6 +125,7 @@ class ConnectionDrain:
         return True
 
     async def _wait_for_requests(self, task: LocalTask, deadline_s: float) -> bool:
+        await self._applier.wait_for(["proxy"], deadline_s - asyncio.get_running_loop().time())
         if not self._is_busy(task.id):
             return True
         logger.info("stopping task {task}: waiting for its proxied requests to finish", task=task.id)

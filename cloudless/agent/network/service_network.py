@@ -49,7 +49,7 @@ class ServiceNetwork(TaskHooks):
         self.local_map = LocalMap()
         self.changes = ChangeNotifier()
         self.applier = MapApplier(self.local_map, self.changes, clock)
-        self.drain = ConnectionDrain(self.local_map, self.changes, find_unanswered_s)
+        self.drain = ConnectionDrain(self.local_map, self.applier, self.changes, find_unanswered_s)
         self.files: MapFiles | None = None
         self._host = host
         self._on_changed = on_changed

@@ -137,6 +137,37 @@ async def test_without_a_coordinator_the_requests_of_the_own_proxy_are_waited_fo
         assert await measure_stop(cluster, own, own, 12, local("t1")) == pytest.approx(12, abs=0.3)
 
 
+@pytest.mark.parametrize(
+    ("apply_s", "request_s", "stop_after_s", "waits_s"),
+    [(0.4, 10, 0, 10.4), (7, 10, 0, 17), (2, 0, 0, 2), (3600, 0, 0, 30), (3600, 0, 8, 8), (0.4, 3600, 0, 30)],
+)
+@virtually
+async def test_the_stop_signal_waits_until_the_local_proxy_has_counted_its_requests(
+    apply_s, request_s, stop_after_s, waits_s
+):
+    async with (
+        serving("0.5") as (cluster, sessions),
+        Node().following(sessions) as own,
+        Node("n2").following(sessions),
+    ):
+        own.network.after_step(local("t1"))
+        spec = build_task_template(ports=PORTS, stop_after_s=stop_after_s)
+        stopped = desired("t1", desired=Desired.STOPPED, spec=spec)
+        await cluster.put(keys.task_desired("t1"), stopped)
+        await CLOCK.sleep(1)
+        assert own.proxy.task_ids == ["t1"], "the node has acknowledged the removal, but its own entry overrides it"
+
+        own.proxy.takes_s = apply_s
+        loop, set_busy = asyncio.get_running_loop(), own.network.drain.set_locally_busy_tasks
+        loop.call_later(apply_s - 0.01, set_busy, frozenset({"t1"}))
+        loop.call_later(apply_s + request_s, set_busy, frozenset())
+        task = local("t1", desired=stopped, state=TaskState.STOPPING)
+        started_s = CLOCK.monotonic_s()
+        own.network.after_step(task)
+        await own.network.before_stop(task)
+        assert CLOCK.monotonic_s() - started_s == pytest.approx(waits_s, abs=0.3)
+
+
 @virtually
 async def test_the_tracker_matches_addresses_to_removed_tasks_and_survives_a_short_outage_of_caddy():
     addresses = {"10-0-0-1._host.cloudless.:20000", "10-0-0-9._host.cloudless.:20001"}
