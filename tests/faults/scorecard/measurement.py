@@ -67,8 +67,11 @@ class Measurement:
 
     def _score_visitor(self) -> None:
         score, visitor = self._score, self.shop.visitor
-        score.requests, score.failed_requests = len(visitor.reads + visitor.writes), len(visitor.list_failures())
-        score.failed_s = count_failed_seconds(visitor.reads + visitor.writes)
+        score.requests, score.failed_requests = len(visitor.list_requests()), len(visitor.list_failures())
+        score.failed_s = count_failed_seconds(visitor.list_requests())
+        if visitor.slow_reads:
+            finished = sum(not request.error for request in visitor.slow_reads)
+            score.notes.append(f"{finished} of {len(visitor.slow_reads)} slow requests finished.")
         score.longest_gap_s = round(max(map(measure_longest_gap_s, (visitor.reads, visitor.writes))), 1)
         lost, limit_s = visitor.find_lost_writes(), self.shop.loss_limit_s
         score.acknowledged_writes, score.lost_writes = len(visitor.acknowledged), None if lost is None else len(lost)

@@ -147,3 +147,5 @@ ROWS = (
         **_UPGRADE,
     ),
 )
+RELEASE_ROWS = tuple(row for row in ROWS if isinstance(row.incident, Release))
+"""These rows also run on a single host."""

@@ -25,8 +25,9 @@ from tests.faults.scorecard.alerting.row import AlertScore
 from tests.faults.scorecard.alerting.rows import FAULT_ROWS
 from tests.faults.scorecard.measurement import Measurement
 from tests.faults.scorecard.row import Row, Score
-from tests.faults.scorecard.rows import ROWS
+from tests.faults.scorecard.rows import RELEASE_ROWS, ROWS
 from tests.faults.scorecard.testbed import Testbed
+from tests.faults.scorecard.visitor import SLOW_REQUEST_S, SLOW_TIMEOUT_S
 from tests.integration.console_page import BROWSERS
 
 _SCENARIO = Scenario((), needs=(Need.HOSTS, Need.LOOP, Need.CGROUP, Need.DOCKER, Need.POSTGRESQL))
@@ -35,7 +36,7 @@ _ALL_FAULTS = "alerts"
 
 
 def main() -> int:
-    options = _parse_options()
+    options = parse_options(sys.argv[1:])
     if not sandbox.is_inside():
         _restart_in_sandbox(options.rows)
     met = [
@@ -63,15 +64,24 @@ def select_rows(names: list[str]) -> list[Row]:
     return rows
 
 
-def _parse_options() -> argparse.Namespace:
+def parse_options(arguments: list[str]) -> argparse.Namespace:
     choices = report.DESCRIPTIONS | {_ALL_FAULTS: f"The rows from {FAULT_ROWS[0].name} to {FAULT_ROWS[-1].name}"}
     parser = argparse.ArgumentParser(
         prog="scripts/faults site",
-        description="Measure how incidents affect the visitors of a site on three hosts.",
+        description="Measure how incidents affect the visitors of a site.",
         epilog="rows:\n" + "\n".join(f"  {name:22} {description}" for name, description in choices.items()),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("rows", nargs="*", metavar="ROW", help="the rows to run; default: all")
+    parser.add_argument(
+        "--hosts", type=int, choices=(1, 3), default=3, help="default: %(default)s; one host runs only the release rows"
+    )
+    parser.add_argument(
+        "--slow-requests",
+        action="store_true",
+        help=f"in the release rows that allow no failed request, add requests that take {SLOW_REQUEST_S} s, "
+        f"and use a timeout of {SLOW_TIMEOUT_S:g} s",
+    )
     parser.add_argument("--json", type=Path, help="merge the results into this JSON file")
     parser.add_argument("--keep", action="store_true", help="keep the logs even if all goals are met")
     parser.add_argument(
@@ -81,9 +91,14 @@ def _parse_options() -> argparse.Namespace:
         metavar="N",
         help=f"the duration of {ordinary_work.NAME}; default: %(default)s",
     )
-    options = parser.parse_args()
+    options = parser.parse_args(arguments)
     if unknown := [name for name in options.rows if name not in choices]:
         parser.error(f"there is no row named {unknown[0]}; --help lists the rows")
+    if options.hosts == 1:
+        supported = [row.name for row in RELEASE_ROWS]
+        if unsupported := [name for name in options.rows if name not in supported]:
+            parser.error(f"the row {unsupported[0]} needs three hosts; omit --hosts")
+        options.rows = options.rows or supported
     options.rows = options.rows or list(report.DESCRIPTIONS)
     if _ALL_FAULTS in options.rows:
         options.rows += [row.name for row in FAULT_ROWS]
@@ -106,9 +121,9 @@ def _restart_in_sandbox(names: list[str]) -> None:
 
 def _run_cluster(release: str, names: list[str], options: argparse.Namespace) -> list[bool]:
     trial = Trial(_SCENARIO, Path(tempfile.mkdtemp(prefix="faults-site-")), binary_lookup.find().path)
-    print(f"Starting three hosts in {trial.root}.", flush=True)
+    print(f"Starting the cluster in {trial.root}.", flush=True)
     try:
-        met = _run_rows(Testbed(trial, release), names, options)
+        met = _run_rows(Testbed(trial, release, options.hosts), names, options)
     finally:
         for error in trial.close():
             print(f"The cleanup failed: {error}", file=sys.stderr)
@@ -121,23 +136,25 @@ def _run_cluster(release: str, names: list[str], options: argparse.Namespace) ->
 
 def _run_rows(testbed: Testbed, names: list[str], options: argparse.Namespace) -> list[bool]:
     """Save each score when its row finishes, and return whether each row met its goals."""
-    environment, met = {"machine": machine_facts(), "versions": versions()}, []
-    for name, score in _measure_rows(testbed, names, options.work_minutes):
+    environment, met = {"machine": machine_facts(), "versions": versions(), "hosts": options.hosts}, []
+    for name, score in _measure_rows(testbed, names, options):
         met.append(not score.missed_goals)
         if options.json:
             report.save_score(options.json, name, score, environment)
     return met
 
 
-def _measure_rows(testbed: Testbed, names: list[str], work_minutes: float) -> Iterator[tuple[str, Score | AlertScore]]:
+def _measure_rows(
+    testbed: Testbed, names: list[str], options: argparse.Namespace
+) -> Iterator[tuple[str, Score | AlertScore]]:
     """The alerting rows run first, because they would count the late all-clear of a host outage as unexpected."""
-    for index, (name, score) in enumerate(_measure_alerting(testbed, names, work_minutes)):
+    for index, (name, score) in enumerate(_measure_alerting(testbed, names, options.work_minutes)):
         if index == 0:
             print(alerting_report.HEADER)
         print(alerting_report.format_line(name, score), flush=True)
         yield name, score
     if rows := select_rows(names):
-        yield from _measure_shops(testbed, rows)
+        yield from _measure_shops(testbed, rows, has_slow_requests=options.slow_requests)
 
 
 def _measure_alerting(testbed: Testbed, names: list[str], work_minutes: float) -> Iterator[tuple[str, AlertScore]]:
@@ -147,13 +164,15 @@ def _measure_alerting(testbed: Testbed, names: list[str], work_minutes: float) -
         yield ordinary_work.NAME, ordinary_work.OrdinaryWork(testbed, work_minutes).run()
 
 
-def _measure_shops(testbed: Testbed, rows: list[Row]) -> Iterator[tuple[str, Score]]:
+def _measure_shops(testbed: Testbed, rows: list[Row], *, has_slow_requests: bool) -> Iterator[tuple[str, Score]]:
     testbed.images.prepare_shop()
     outages_s: dict[str, float] = {}
     print(report.HEADER, flush=True)
     for number, row in enumerate(rows, 1):
         limit_s = outages_s[row.shorter_than] if row.shorter_than else row.outage_limit_s
         measurement = Measurement(testbed, replace(row, outage_limit_s=limit_s), f"shop{number:02}")
+        if has_slow_requests and row in RELEASE_ROWS and not row.outage_limit_s:
+            measurement.shop.visitor.add_slow_requests()
         score = measurement.run()
         outages_s[row.name] = score.outage_s
         print(report.format_line(row, score), flush=True)

@@ -28,9 +28,9 @@ POLL_S = 1.0
 class Testbed:
     """Everything stops when the trial is closed."""
 
-    def __init__(self, trial: Trial, release: str = "") -> None:
+    def __init__(self, trial: Trial, release: str = "", host_count: int = 3) -> None:
         self.directory = trial.root
-        self.cluster = HostCluster(trial, release)
+        self.cluster = HostCluster(trial, release, host_count)
         self.cluster.start()
         self.addresses = [host.address for host in self.cluster.hosts.values()]
         self._stack = ExitStack()

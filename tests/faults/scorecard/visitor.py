@@ -17,6 +17,9 @@ from tests.faults.site.hosting import connect_https
 TIMEOUT_S = 5.0
 READ_PAUSE_S = 0.1
 WRITE_PAUSE_S = 0.25
+SLOW_REQUEST_S = 10
+SLOW_TIMEOUT_S = 15.0
+SLOW_CONNECTIONS = 5
 _ORDERS = "/cgi-bin/orders"
 
 
@@ -48,11 +51,13 @@ class Visitor:
     def __init__(self, domain: str, addresses: Sequence[str], trust: ssl.SSLContext) -> None:
         self.reads: list[Request] = []
         self.writes: list[Request] = []
+        self.slow_reads: list[Request] = []
         self.acknowledged: set[str] = set()
         self.resolve: Callable[[], Sequence[str]] = lambda: self._addresses
         self.places_orders = True
         """Without a database, the visitor reads the page instead."""
         self._domain, self._addresses, self._trust = domain, addresses, trust
+        self._timeout_s = TIMEOUT_S
         self._stopping = threading.Event()
         self._threads = [
             threading.Thread(target=self._run, args=load, daemon=True)
@@ -73,8 +78,20 @@ class Visitor:
     def use_addresses(self, addresses: Sequence[str]) -> None:
         self._addresses = addresses
 
+    def add_slow_requests(self) -> None:
+        """Also keep staggered slow requests in flight, and raise the timeout. Call this before the `with` block."""
+        self._timeout_s = SLOW_TIMEOUT_S
+        for number in range(SLOW_CONNECTIONS):
+            delay_s = number * SLOW_REQUEST_S / SLOW_CONNECTIONS
+            thread = threading.Timer(delay_s, self._run, (self._read_slow_page, self.slow_reads, READ_PAUSE_S, number))
+            thread.daemon = True
+            self._threads.append(thread)
+
+    def list_requests(self) -> list[Request]:
+        return self.reads + self.writes + self.slow_reads
+
     def list_failures(self) -> list[Request]:
-        return sorted(request for request in self.reads + self.writes if request.error)
+        return sorted(request for request in self.list_requests() if request.error)
 
     def sees_version(self, version: str) -> bool:
         """Return whether every address serves this version of the page."""
@@ -95,8 +112,8 @@ class Visitor:
                 continue
         return None
 
-    def _run(self, send: Callable[[str], object], requests: list[Request], pause_s: float) -> None:
-        for number in itertools.count():
+    def _run(self, send: Callable[[str], object], requests: list[Request], pause_s: float, first_host: int = 0) -> None:
+        for number in itertools.count(first_host):
             addresses = self.resolve()
             address = addresses[number % len(addresses)]
             started_s, failure = time.monotonic() - self._started_s, ""
@@ -111,6 +128,10 @@ class Visitor:
     def _read_page(self, address: str) -> str:
         return self._send(address, "GET", "/")
 
+    def _read_slow_page(self, address: str) -> None:
+        if (response := self._send(address, "GET", f"/cgi-bin/slow?{SLOW_REQUEST_S}")) != "done":
+            raise HTTPException(f"the slow page returned {response!r}")
+
     def _place_order(self, address: str) -> None:
         if not self.places_orders:
             self._read_page(address)
@@ -121,7 +142,7 @@ class Visitor:
         self.acknowledged.add(number)
 
     def _send(self, address: str, method: str, path: str, body: str | None = None) -> str:
-        with closing(connect_https(address, self._domain, self._trust, TIMEOUT_S)) as connection:
+        with closing(connect_https(address, self._domain, self._trust, self._timeout_s)) as connection:
             connection.request(method, path, body)
             response = connection.getresponse()
             text = response.read().decode().strip()

@@ -2,7 +2,7 @@
 FROM cloudless-test/postgres:1 AS files
 RUN /bin/busybox --install -s /bin && ln -s "$(which psql)" /bin/psql
 COPY web worker /bin/
-COPY orders /www/cgi-bin/
+COPY orders slow /www/cgi-bin/
 
 FROM scratch
 COPY --from=files / /
