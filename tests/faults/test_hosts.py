@@ -10,7 +10,7 @@ import pytest
 
 from cloudless.coordinator.notifications.delivery_loop import PERIOD_S
 from tests.faults.hosts.cluster import IMAGE, SSH_OPTIONS, HostCluster
-from tests.faults.hosts.host import GATEWAY, MEMORY_BYTES
+from tests.faults.hosts.host import GATEWAY, SMALL_HOST
 from tests.faults.hosts.incident import Incident
 from tests.faults.hosts.root_image import BUSYBOX_ARCHIVE
 from tests.faults.hosts.service import SITE, build_manifest
@@ -33,7 +33,7 @@ def read_used():
     return usage - sum(int(stat[("" if v2 else "total_") + name]) for name in ("active_file", "inactive_file"))
 blocks = []
 while True:
-    if read_used() < {MEMORY_BYTES} - (50 << 20):
+    if read_used() < {SMALL_HOST.memory_mib << 20} - (50 << 20):
         blocks.append(os.urandom(4 << 20))
     else:
         time.sleep(1)

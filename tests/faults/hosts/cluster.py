@@ -18,7 +18,7 @@ from typing import Any
 
 from tests.architecture.tree import ROOT
 from tests.faults.hosts.directory_lock import lock_directory
-from tests.faults.hosts.host import Host, create_network, delete_network
+from tests.faults.hosts.host import SMALL_HOST, Host, HostSize, create_network, delete_network
 from tests.faults.hosts.root_image import BUSYBOX_ARCHIVE, CACHE, ROOT_IMAGE, SSH_KEY
 from tests.faults.rig.trial import Trial
 from tests.integration.earlier_release import unpack
@@ -39,12 +39,12 @@ class HostCluster:
     With `release`, the hosts and the CLI run that earlier release instead of this checkout.
     """
 
-    def __init__(self, trial: Trial, release: str = "", host_count: int = 3) -> None:
+    def __init__(self, trial: Trial, release: str = "", host_count: int = 3, host_size: HostSize = SMALL_HOST) -> None:
         self._trial = trial
         self._source = unpack(trial.root / "release", release) if release else ROOT
-        self._cache_prefix = f"release{release}x{host_count}" if release else f"cluster{host_count}"
+        self._cache_prefix = f"cluster{release}_{host_count}x{host_size.disk_mib}"
         self._directory = trial.root / "cluster"
-        hosts = (Host(number, self._directory) for number in range(1, host_count + 1))
+        hosts = (Host(number, self._directory, host_size) for number in range(1, host_count + 1))
         self.hosts = {host.name: host for host in hosts}
         self._environment = {
             "PATH": os.environ["PATH"],
@@ -73,6 +73,18 @@ class HostCluster:
     def use_current_cli(self) -> None:
         self._environment["PYTHONPATH"] = str(ROOT)
 
+    def set_cli_variable(self, name: str, value: str) -> None:
+        self._environment[name] = value
+
+    def replace_all_machines(self) -> None:
+        """Boot every host from a new Debian installation, and give the admin an empty home directory."""
+        self._close()
+        shutil.rmtree(self._directory / "admin", ignore_errors=True)
+        (self._directory / "admin").mkdir(parents=True)
+        for host in self.hosts.values():
+            host.install_new_disk()
+        self._boot()
+
     def run(self, *arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         """Run the CLI."""
         return subprocess.run(
@@ -84,12 +96,12 @@ class HostCluster:
             timeout=CLI_TIMEOUT_S,
         )
 
-    def spawn(self, *arguments: str, log: Path) -> subprocess.Popen[bytes]:
+    def spawn(self, *arguments: str, log: Path, cwd: Path | None = None) -> subprocess.Popen[bytes]:
         """Start the CLI in the background, and write its output to `log`."""
         with log.open("wb") as output:
             return subprocess.Popen(
                 [*_CLI, *arguments],
-                cwd=log.parent,
+                cwd=cwd or log.parent,
                 env=self._environment,
                 stdin=subprocess.DEVNULL,
                 stdout=output,
@@ -126,10 +138,7 @@ class HostCluster:
             host.wait_until_booted()
 
     def _install(self) -> None:
-        (self._directory / "admin").mkdir(parents=True)
-        for host in self.hosts.values():
-            host.install_new_disk()
-        self._boot()
+        self.replace_all_machines()
         for host in self.hosts.values():
             host.run(f"docker import {BUSYBOX_ARCHIVE} {IMAGE}")
         targets = [f"root@{host.address}" for host in self.hosts.values()]

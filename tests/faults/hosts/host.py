@@ -1,15 +1,19 @@
 """A test host, with its own systemd, sshd, Docker engine, network, disk and memory limit.
 
 A host consists of Linux namespaces, so it shares the kernel and the page cache with this machine. A power cut therefore
-kills all of its processes but does not discard unsynced writes. Hosts need the sandbox of `scripts/faults`.
+discards unflushed writes only on request, and only in /var/lib. Hosts need the sandbox of `scripts/faults`.
 """
 
 from __future__ import annotations
 
+import fcntl
+import os
 import secrets
 import shutil
+import struct
 import subprocess
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 import psutil
@@ -17,14 +21,22 @@ import psutil
 from tests.faults.hosts.root_image import ROOT_IMAGE
 from tests.waiting import wait_until
 
-DISK_SIZE = "1500M"
-MEMORY_BYTES = 1 << 30
 GATEWAY = "10.91.0.250"
 """The address of the test process in the hosts' network."""
 COMMAND_TIMEOUT_S = 120
 BRIDGE = "hosts"
 _PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
 _JOIN_CGROUPS = 'while [ "$1" != -- ]; do echo $$ >"$1/cgroup.procs"; shift; done; shift; exec "$@"'
+_EXT4_IOC_SHUTDOWN, _EXT4_NO_LOG_FLUSH = 0x8004587D, 2
+
+
+@dataclass(frozen=True)
+class HostSize:
+    disk_mib: int
+    memory_mib: int
+
+
+SMALL_HOST = HostSize(disk_mib=1500, memory_mib=1024)
 
 
 def create_network() -> None:
@@ -40,10 +52,12 @@ def delete_network() -> None:
 class Host:
     """One host. `directory` contains its files, and can be copied while the host is off."""
 
-    def __init__(self, number: int, parent: Path) -> None:
+    def __init__(self, number: int, parent: Path, size: HostSize = SMALL_HOST) -> None:
         self.name = f"h{number}"
         self.address = f"10.91.0.{number}"
         self.directory = parent / self.name
+        self._size = size
+        self._disk = self.directory / "disk"
         self._mac = f"02:91:00:00:00:{number:02x}"
         self._process: subprocess.Popen[bytes] | None = None
         self._cgroups: list[Path] = []
@@ -52,12 +66,12 @@ class Host:
         """Replace all files of the host with those of a new Debian installation."""
         shutil.rmtree(self.directory, ignore_errors=True)
         self.directory.mkdir(parents=True)
-        command = ["mkfs.ext4", "-q", "-m0", "-d", ROOT_IMAGE / "var/lib", self.directory / "disk", DISK_SIZE]
+        command = ["mkfs.ext4", "-q", "-m0", "-d", ROOT_IMAGE / "var/lib", self._disk, f"{self._size.disk_mib}M"]
         subprocess.run(command, check=True, capture_output=True)
 
     def switch_on(self) -> None:
         self._connect()
-        self._cgroups = _create_cgroups(f"host-{secrets.token_hex(4)}")
+        self._cgroups = _create_cgroups(f"host-{secrets.token_hex(4)}", self._size.memory_mib << 20)
         command = [
             "sh", "-ec", _JOIN_CGROUPS, "sh", *self._cgroups, "--", "nsenter", f"--net=/run/netns/{self.name}",
             "unshare", "--mount", "--uts", "--ipc", "--pid", "--cgroup", "--fork",
@@ -83,18 +97,22 @@ class Host:
         """Return whether systemd has exited while the power is still on."""
         return self._process is not None and self._process.poll() is not None
 
-    def cut_power(self) -> None:
+    def cut_power(self, *, drop_unflushed_writes: bool = False) -> None:
         """Stop the host immediately. Its link goes down first, so that no peer receives a TCP reset."""
         if self._process is None:
             return
         _ip(f"link delete {self.name}")
         if init := self._find_init():
+            if drop_unflushed_writes:
+                self._shut_down_disk(init)
             init.kill()
         self._process.wait(COMMAND_TIMEOUT_S)
         self._process = None
         _ip(f"netns delete {self.name}")
         for cgroup in self._cgroups:
             subprocess.run(["find", cgroup, "-depth", "-type", "d", "-delete"], check=False)
+        if drop_unflushed_writes:  # The next boot must not reuse the file system that was shut down.
+            wait_until(lambda: not self._list_loop_devices(), period_s=0.2)
 
     def run(self, script: str, *, check: bool = True) -> str:
         """Run a shell script as root and return its output. The script is not in the host's cgroups."""
@@ -110,6 +128,20 @@ class Host:
     def save_journal(self) -> None:
         if self._find_init():
             (self.directory / "journal.log").write_text(self.run("journalctl --merge -o short-precise", check=False))
+
+    def _shut_down_disk(self, init: psutil.Process) -> None:
+        """Make ext4 discard its dirty pages and its uncommitted journal entries."""
+        descriptor = os.open(f"/proc/{init.pid}/root/var/lib", os.O_RDONLY)
+        try:
+            own_devices = [device.stat().st_rdev for device in self._list_loop_devices()]
+            assert os.fstat(descriptor).st_dev in own_devices, f"/var/lib of {self.name} is not on the host's own disk"
+            fcntl.ioctl(descriptor, _EXT4_IOC_SHUTDOWN, struct.pack("I", _EXT4_NO_LOG_FLUSH))
+        finally:
+            os.close(descriptor)
+
+    def _list_loop_devices(self) -> list[Path]:
+        command = ["losetup", "--noheadings", "--output=NAME", "--associated", self._disk]
+        return [Path(name) for name in subprocess.check_output(command, text=True).split()]
 
     def _find_init(self) -> psutil.Process | None:
         with suppress(psutil.NoSuchProcess):
@@ -134,7 +166,7 @@ def _ip(arguments: str) -> None:
     subprocess.run(["ip", *arguments.split()], check=True)
 
 
-def _create_cgroups(name: str) -> list[Path]:
+def _create_cgroups(name: str, memory_bytes: int) -> list[Path]:
     """Create a cgroup for a host in every hierarchy, and limit the host's memory."""
     base = Path("/sys/fs/cgroup")
     cgroups = []
@@ -150,6 +182,6 @@ def _create_cgroups(name: str) -> list[Path]:
                 (cgroup / setting).write_text((cgroup.parent / setting).read_text())
         for setting in ("memory.limit_in_bytes", "memory.max"):
             if (cgroup / setting).exists():
-                (cgroup / setting).write_text(str(MEMORY_BYTES))
+                (cgroup / setting).write_text(str(memory_bytes))
         cgroups.append(cgroup)
     return cgroups

@@ -66,13 +66,16 @@ def _add_program(name: str, source: Path) -> None:
         shutil.copy(source, target)
 
 
-def _install_debian(root: Path) -> None:
+def bootstrap_debian(target: Path, *options: str) -> None:
+    """Install this machine's Debian release into a directory or a tar archive."""
     release = platform.freedesktop_os_release()["VERSION_CODENAME"]
     candidates = (Path("/etc/apt/sources.list.d/debian.sources"), Path("/etc/apt/sources.list"))
     sources = next(path for path in candidates if path.exists())
-    subprocess.run(
-        ["mmdebstrap", "--quiet", "--variant=minbase", f"--include={PACKAGES}", release, root, sources], check=True
-    )
+    subprocess.run(["mmdebstrap", "--quiet", "--variant=minbase", *options, release, target, sources], check=True)
+
+
+def _install_debian(root: Path) -> None:
+    bootstrap_debian(root, f"--include={PACKAGES}")
     for name in ("resolv.conf", "machine-id"):
         (root / "etc" / name).write_text("")
 
