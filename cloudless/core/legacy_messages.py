@@ -49,6 +49,12 @@ def parse_subject(code: str, message: str) -> str | None:
     return "" if code in MARKERS and MARKERS[code] in message else None
 
 
+def parse_kept_paths(warning: str, folder: str) -> list[str]:
+    """Return the paths that a `folder_warning` lists for a folder. Long or unusual names are cut or escaped."""
+    match = re.search(rf"pushed folder {re.escape(folder)}: (.*?)(?: and \d+ more)?(?:; |$)", warning)
+    return match[1].split(", ") if match else []
+
+
 def parse_folder_warning(message: str) -> str:
     """Return the parts of a task's message that newer agents also report as `folder_warning`."""
     return "; ".join(part for part in message.split("; ") if KEPT_FILES_MARKER in part)

@@ -68,6 +68,11 @@ class Shell:
         assert done.returncode == code, done.stderr + done.stdout
         return done
 
+    def paste(self, command):
+        """Run a command line that cloudless has printed."""
+        script = f'cloudless() {{ {sys.executable} -m cloudless.cli.main "$@"; }}; {command}'
+        subprocess.run(["sh", "-c", script], cwd=self.folder, env=self.environment, check=True, timeout=TIMEOUT_S)
+
     def docker(self, *words):
         done = subprocess.run(["docker", *words], env=self.environment, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stderr
@@ -214,6 +219,28 @@ def test_notes_that_a_service_has_changed_are_kept_and_named(shell):
     )
     assert shell.compose("exec", "app", "cat", "/data/f").stdout == "theirs\n"
     assert "keeps its own" not in shell.compose("up", "-d").stderr
+    shell.paste(re.search(r"cloudless compose .* tee .*", output)[0])
+    assert shell.compose("exec", "app", "cat", "/data/f").stdout == "mine\n"
+
+
+def test_generated_files_are_downloaded_and_their_edits_are_deployed(shell):
+    shell.write(
+        "compose.yaml",
+        f"services: {{app: {{image: '{IMAGE}', command: sleep 999, volumes: ['./files:/data'], {QUICK}}}}}",
+    )
+    generate = "mkdir keys; echo generated | tee app.conf keys/key; chmod 600 app.conf; chown -R 991 ."
+    shell.compose("run", "--rm", "-w", "/data", "app", "sh", "-c", generate)
+    assert (shell.folder / "files/app.conf").read_text() == "generated\n"
+
+    output = shell.compose("run", "app", "sh", "-c", "echo rotated > /data/keys/key; exit 3", code=3).stderr
+    assert (shell.folder / "files/keys/key").read_text() == "generated\n"
+
+    shell.write("files/app.conf", "edited\n")
+    assert "keeps its own" not in shell.compose("up", "-d").stderr
+    state = shell.compose("exec", "-w", "/data", "app", "sh", "-c", "cat app.conf keys/key; stat -c %u:%a app.conf .")
+    assert state.stdout.split() == ["edited", "rotated", "991:600", "991:755"]
+    shell.paste(re.search(r"`(cloudless volume export .*)`", output)[1])
+    assert (shell.folder / "files/keys/key").read_text() == "rotated\n"
 
 
 def test_uploads_that_another_checkout_lacks_are_named_before_they_are_deleted(shell):

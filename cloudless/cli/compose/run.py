@@ -26,6 +26,7 @@ from cloudless.client.compose.run import (
     prepare_one_off,
     start_one_off,
 )
+from cloudless.client.compose.writable_folders.generated_files import download_generated_files
 from cloudless.core.compose.plan.manifests import Manifest
 from cloudless.errors import PermanentError
 
@@ -39,6 +40,13 @@ def run_once(deployment: Deployment, options: RunOptions, *, interactive: bool, 
     first.
     """
     manifest = prepare_one_off(deployment, options, DockerTakeoverHook())
+    with download_generated_files(deployment, options, manifest):
+        return _run_task(deployment, options, manifest, interactive=interactive, terminal=terminal)
+
+
+def _run_task(
+    deployment: Deployment, options: RunOptions, manifest: Manifest, *, interactive: bool, terminal: bool
+) -> int:
     has_input = interactive and _has_input()
     saves_output = interactive and bool(options.command) and _saves_output(terminal=terminal)
     if has_input or saves_output:

@@ -39,6 +39,10 @@ class TerminalHooks(Hooks):
         click.echo("Otherwise the paths are copied to the cluster, one way, by each `compose up`.", err=True)
         return click.confirm("Use bind mounts for this project?", default=True, err=True)
 
+    def offer_to_replace(self, directory: str, names: str) -> bool:
+        question = f"The command changed {names}. Replace your versions in {directory}?"
+        return self.is_interactive() and click.confirm(question, err=True)
+
     def raise_on_interrupt(self) -> AbstractContextManager[None]:
         return interrupt_on_signals()
 

@@ -57,6 +57,10 @@ class Hooks:
         """Return whether the user wants to mount the local `paths` from `node` instead of copying them."""
         return False
 
+    def offer_to_replace(self, directory: str, names: str) -> bool:
+        """Return whether the user wants to replace local files with the versions that a one-off command wrote."""
+        return False
+
     def raise_on_interrupt(self) -> AbstractContextManager[None]:
         """Make an interruption of the `with` block raise an exception, so that the operation can clean up."""
         return nullcontext()

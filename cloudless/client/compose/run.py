@@ -22,11 +22,13 @@ from cloudless.client.compose.service_tasks.run_volumes import add_run_volumes, 
 from cloudless.client.compose.service_tasks.temporary_workloads import remove_on_exit, with_unique_name
 from cloudless.client.compose.takeover.hook import NO_TAKEOVER, TakeoverHook
 from cloudless.client.compose.up import apply_and_start
+from cloudless.client.compose.writable_folders.kept_files import describe_kept_files, read_folder_warning
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.exec import execute_command
 from cloudless.client.operations.tasks.logs import read_logs
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.operations.workloads.rollouts import raise_if_blocked
+from cloudless.client.progress import warn
 from cloudless.client.transport.rpc_catalog import GET_ROLLOUT, GET_TASK
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.manifests import Manifest, copy_manifest
@@ -219,7 +221,10 @@ def start_one_off(deployment: Deployment, options: RunOptions, manifest: Manifes
 
     with remove_on_exit(client, manifest, deployment.hooks):
         apply_manifests(client, deployment.conversion, {options.service: manifest}, images=ResolvedImages())
-        yield wait_for(poll, options.timeout_s, f"started: {name}")
+        task = wait_for(poll, options.timeout_s, f"started: {name}")
+        if warning := read_folder_warning(task):
+            warn(describe_kept_files(deployment, warning))
+        yield task
 
 
 def follow_task(client: Client, task: Task, write: Callable[[str, bytes], None], timeout_s: float) -> int:

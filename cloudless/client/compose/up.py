@@ -13,14 +13,13 @@ repeated after any interruption.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
 
 from cloudless.client.compose.conversion_notes import report_conversion_notes, warn_about_services
 from cloudless.client.compose.deployed_project import (
     list_image_volume_copies,
-    list_tasks,
     list_volumes,
     read_deployed_project,
 )
@@ -40,6 +39,7 @@ from cloudless.client.compose.safeguards.docker_writers import require_no_docker
 from cloudless.client.compose.service_lifecycle import remove_workloads
 from cloudless.client.compose.service_startup import run_services
 from cloudless.client.compose.takeover.hook import NO_TAKEOVER, TakeoverHook
+from cloudless.client.compose.writable_folders.kept_files import report_kept_files
 from cloudless.client.operations.polling import wait_exposed, wait_for_network
 from cloudless.client.progress import report, warn
 from cloudless.core import feature_gates
@@ -54,8 +54,7 @@ from cloudless.core.compose.plan.up import (
 from cloudless.core.compose.plan.write_conflicts import (
     require_no_write_conflict,
 )
-from cloudless.core.legacy_messages import parse_folder_warning
-from cloudless.errors import RolloutFailed, StoreTimeout, TooLarge, Unavailable
+from cloudless.errors import TooLarge
 from cloudless.rpc.v1.workload_pb2 import ApplyResult, ResolvedImages
 
 
@@ -123,7 +122,7 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
     with (
         nullcontext() if is_migration else _report_interruption(deployment),
         takeover.perform() if takeover is not None else nullcontext(),
-        _report_kept_files(deployment),
+        report_kept_files(deployment),
     ):
         deployment.save_record()
         with deployment.stopwatch.measure("push"):
@@ -210,45 +209,6 @@ def _report_interruption(deployment: Deployment) -> Iterator[None]:
         if deployment.is_submitted:
             report("the deployment continues in the cluster; run `cloudless compose ps` to check its progress")
         raise
-
-
-@contextmanager
-def _report_kept_files(deployment: Deployment) -> Iterator[None]:
-    """Warn if a volume kept its existing files instead of receiving the newer files from an uploaded folder. Only tasks
-    that report such files during the `with` block are included.
-
-    Only the first task that mounts a new folder version reports these files. That task may have exited since then, or
-    may have failed because of those files.
-    """
-    existing = _find_kept_files(deployment)
-
-    def report_warnings() -> None:
-        for message in dict.fromkeys(
-            text for task, text in _find_kept_files(deployment).items() if task not in existing
-        ):
-            for name, folder in deployment.conversion.prerequisites.folders.items():
-                message = message.replace(f"pushed folder {name}:", f"pushed folder {folder.path}:")
-            warn(message)
-
-    try:
-        yield
-    except (RolloutFailed, StoreTimeout):
-        with suppress(Unavailable):
-            report_warnings()
-        raise
-    report_warnings()
-
-
-def _find_kept_files(deployment: Deployment) -> dict[str, str]:
-    """Collect the warnings about volumes that kept their existing files instead of receiving the files from an uploaded
-    folder. The warnings are keyed by task ID.
-    """
-    tasks = list_tasks(deployment.client, deployment.namespace) if deployment.conversion.prerequisites.folders else ()
-    return {
-        task.desired.id: warning
-        for task in tasks
-        if (warning := task.observed.folder_warning or parse_folder_warning(task.observed.message))
-    }
 
 
 def _report_leftovers(deployment: Deployment) -> None:

@@ -22,7 +22,7 @@ from cloudless.core.volumes.database_detection import SERVER_MARKERS
 from cloudless.core.volumes.folder_sync import ROOT, find_changed, parent_of
 
 BULK_DELETION_MIN_FILES = 5
-_SQLITE_SIDE_FILE_SUFFIXES = ("-wal", "-shm", "-journal")
+SQLITE_SIDE_FILE_SUFFIXES = ("-wal", "-shm", "-journal")
 
 
 def find_protected_paths(
@@ -54,7 +54,7 @@ def find_protected_paths(
     protected = _find_deleted_in_bulk(applied, new)
     directories = {entry.path for entry in (*applied, *new) if entry.kind is EntryKind.DIRECTORY}
     for main in sorted({_get_sqlite_main_file(path) for path in changed} - directories):
-        side_files = [main + suffix for suffix in _SQLITE_SIDE_FILE_SUFFIXES if main + suffix not in directories]
+        side_files = [main + suffix for suffix in SQLITE_SIDE_FILE_SUFFIXES if main + suffix not in directories]
         if is_in_use(main) and (any(log in paths or exists(log) for log in side_files) or is_sqlite(main)):
             protected |= dict.fromkeys((main, *side_files), main)
     return protected | {
@@ -90,7 +90,7 @@ def _find_deleted_in_bulk(applied: Index, new: Index) -> dict[str, str]:
 
 def _get_sqlite_main_file(path: str) -> str:
     return next(
-        (path.removesuffix(suffix) for suffix in _SQLITE_SIDE_FILE_SUFFIXES if basename(path)[1:].endswith(suffix)),
+        (path.removesuffix(suffix) for suffix in SQLITE_SIDE_FILE_SUFFIXES if basename(path)[1:].endswith(suffix)),
         path,
     )
 

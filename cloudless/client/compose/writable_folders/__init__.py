@@ -1,0 +1,1 @@
+"""Reconcile the local copy of a writable folder with the files that tasks have written to its volume."""

@@ -1,0 +1,94 @@
+"""Report the local edits that a volume has not received, with the commands that apply them."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path, PurePosixPath
+
+from cloudless.client.compose.deployed_project import list_tasks
+from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.releases.history import format_selection
+from cloudless.client.progress import warn
+from cloudless.core.compose.convert.inputs_and_outputs import Folder
+from cloudless.core.legacy_messages import parse_folder_warning, parse_kept_paths
+from cloudless.core.volumes.database_detection import SQLITE_HEADER
+from cloudless.errors import RolloutFailed, StoreTimeout, Unavailable
+from cloudless.rpc.v1.workload_pb2 import Task
+
+
+@contextmanager
+def report_kept_files(deployment: Deployment) -> Iterator[None]:
+    """Warn about the kept files that tasks report during the `with` block.
+
+    Only the first task that mounts a new folder version reports these files. That task may have exited since then, or
+    may have failed because of those files.
+    """
+    existing = _find_warnings(deployment)
+
+    def report_warnings() -> None:
+        messages = (message for task_id, message in _find_warnings(deployment).items() if task_id not in existing)
+        for message in dict.fromkeys(messages):
+            warn(describe_kept_files(deployment, message))
+
+    try:
+        yield
+    except (RolloutFailed, StoreTimeout):
+        with suppress(Unavailable):
+            report_warnings()
+        raise
+    report_warnings()
+
+
+def read_folder_warning(task: Task) -> str:
+    return task.observed.folder_warning or parse_folder_warning(task.observed.message)
+
+
+def describe_kept_files(deployment: Deployment, message: str) -> str:
+    """Add the local paths and the remedy to a task's folder warning."""
+    commands = []
+    for name, folder in deployment.conversion.prerequisites.folders.items():
+        commands += [_suggest_overwrite(deployment, folder, path) for path in parse_kept_paths(message, name)]
+        message = message.replace(f"pushed folder {name}:", f"pushed folder {folder.path}:")
+    if not any(commands):
+        return message
+    remedy = "Your edits were not applied. To overwrite the service's changes, run this and restart the service:"
+    return "\n".join((message, remedy, *(f"  {command}" for command in commands if command)))
+
+
+def _find_warnings(deployment: Deployment) -> dict[str, str]:
+    tasks = list_tasks(deployment.client, deployment.namespace) if deployment.conversion.prerequisites.folders else ()
+    return {task.desired.id: warning for task in tasks if (warning := read_folder_warning(task))}
+
+
+def _suggest_overwrite(deployment: Deployment, folder: Folder, path: str) -> str:
+    """Unlike `compose cp`, the command keeps the file's owner and also works while the service is crashing."""
+    local = Path(folder.path) if folder.is_file else Path(folder.path, path)
+    target = next(_list_targets(deployment, folder, PurePosixPath(path)), None)
+    if target is None or not _is_ordinary_file(local):
+        return ""
+    preview = deployment.preview
+    selection = format_selection(deployment.project.name, preview.project if preview else deployment.namespace)
+    if preview:
+        selection += f" --preview {preview.name}"
+    command = f"cloudless compose {selection} run --no-deps --entrypoint tee {shlex.join(target)}"
+    return f"{command} < {shlex.quote(str(local))} > /dev/null"
+
+
+def _list_targets(deployment: Deployment, folder: Folder, path: PurePosixPath) -> Iterator[tuple[str, str]]:
+    """Yield each service that can write a file of the folder, with the file's path in the container."""
+    for service, manifest in deployment.full_conversion.manifests.items():
+        for mount in manifest["spec"].get("volumes", ()):
+            sub_path = mount.get("subPath", "")
+            if mount.get("claim") == folder.name and not mount.get("readOnly") and path.is_relative_to(sub_path):
+                yield service, str(mount["mountPath"] / path.relative_to(sub_path))
+
+
+def _is_ordinary_file(path: Path) -> bool:
+    """Return whether the path is a readable file and not a database, which overwriting could corrupt."""
+    with suppress(OSError):
+        if path.is_file():
+            with path.open("rb") as file:
+                return file.read(len(SQLITE_HEADER)) != SQLITE_HEADER
+    return False
