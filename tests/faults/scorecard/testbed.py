@@ -14,7 +14,7 @@ from cloudless.adapters.caddy.binary_lookup import find_caddy
 from tests.backup_servers import sftp_server
 from tests.docker_engine import DockerDaemon
 from tests.faults.hosts.cluster import HostCluster
-from tests.faults.hosts.host import GATEWAY
+from tests.faults.hosts.host import GATEWAY, SMALL_HOST, HostSize
 from tests.faults.rig.trial import Trial
 from tests.faults.scorecard.images import ImagePublisher
 from tests.faults.site.hosting import run_authority
@@ -28,9 +28,9 @@ POLL_S = 1.0
 class Testbed:
     """Everything stops when the trial is closed."""
 
-    def __init__(self, trial: Trial, release: str = "", host_count: int = 3) -> None:
+    def __init__(self, trial: Trial, release: str = "", host_count: int = 3, host_size: HostSize = SMALL_HOST) -> None:
         self.directory = trial.root
-        self.cluster = HostCluster(trial, release, host_count)
+        self.cluster = HostCluster(trial, release, host_count, host_size)
         self.cluster.start()
         self.addresses = [host.address for host in self.cluster.hosts.values()]
         self._stack = ExitStack()
@@ -71,17 +71,21 @@ class Testbed:
         config.write_text(json.dumps({"version": "0.1", "storage": storage, "http": {"addr": address}}))
         with (self.directory / "registry.log").open("wb") as log:
             self._stack.callback(subprocess.Popen(["docker-registry", "serve", config], stdout=log, stderr=log).kill)
+        self.configure_engines(address)
+        return address
+
+    def configure_engines(self, registry: str) -> None:
         for host in self.cluster.hosts.values():
             settings = json.loads(host.run("cat /etc/docker/daemon.json", check=False) or "{}")
-            settings["insecure-registries"] = [address]
+            settings["insecure-registries"] = [registry]
             # This driver is the default with cgroup v2. It makes each container compete with the cloudless units.
             settings["exec-opts"] = ["native.cgroupdriver=systemd"]
             host.run(f"echo '{json.dumps(settings)}' >/etc/docker/daemon.json; systemctl restart docker")
-        return address
 
     def _start_publisher(self, registry: str) -> ImagePublisher:
         engine = DockerDaemon(Path(tempfile.mkdtemp(prefix="cldocker-")))
         engine.more_flags = (f"--insecure-registry={registry}",)
         self._stack.callback(engine.discard)
         engine.start()
+        self.docker_host = engine.host
         return ImagePublisher(engine, registry)

@@ -10,8 +10,17 @@ from tests.faults.scorecard.alerting.row import AlertScore
 from tests.faults.scorecard.alerting.rows import SERVER_ERRORS
 from tests.faults.scorecard.release import Release
 from tests.faults.scorecard.row import Score, check_visitor_goals
-from tests.faults.scorecard.run import group_by_cluster, select_rows
+from tests.faults.scorecard.run import group_by_cluster, parse_options, select_rows
 from tests.faults.scorecard.visitor import Request, count_failed_seconds, measure_longest_gap_s
+
+
+def test_a_single_host_runs_only_the_release_rows(capsys):
+    rows = parse_options(["--hosts", "1"]).rows
+    assert "slow-start" in rows
+    assert "power-cut" not in rows
+    with pytest.raises(SystemExit):
+        parse_options(["--hosts", "1", "power-cut"])
+    assert "power-cut needs three hosts" in capsys.readouterr().err
 
 
 def test_a_timeout_counts_with_its_duration_and_concurrent_failures_count_once():
