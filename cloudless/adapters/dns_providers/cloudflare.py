@@ -10,12 +10,14 @@ import itertools
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from libcloud.common.types import LibcloudError
 from libcloud.dns.drivers.cloudflare import CloudFlareDNSDriver
 
-from cloudless.adapters.dns_providers.provider import REQUEST_TIMEOUT_S, TYPES, Login
+from cloudless.adapters.dns_providers.provider import REQUEST_TIMEOUT_S, TYPES, Login, ZoneFullError
 from cloudless.core.network.zones.record_sets import RecordSet, Replacement
 
 PAGE_SIZE = 5000
+_QUOTA_EXCEEDED_CODE = 81045
 _ZONES = "/client/v4/zones"
 
 
@@ -47,7 +49,12 @@ class Cloudflare:
             batch["deletes"] += ({"id": record["id"]} for value, record in records.items() if value not in new.values)
             if old is steps[-1].old or old.ttl_s != new.ttl_s:
                 batch["patches"] += ({**fields, "id": records[value]["id"]} for value in new.values if value in records)
-        self._connection.request(f"{self._path}/batch", method="POST", data=batch)
+        try:
+            self._connection.request(f"{self._path}/batch", method="POST", data=batch)
+        except LibcloudError as error:
+            if f"{_QUOTA_EXCEEDED_CODE}: " in str(error.value):  # Libcloud has no field for the code.
+                raise ZoneFullError from error
+            raise
 
     def _list_records(self) -> dict[tuple[str, str], dict[str, Any]]:
         """Return the records by name and type, and then by value."""

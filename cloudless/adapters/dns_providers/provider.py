@@ -11,6 +11,10 @@ REQUEST_TIMEOUT_S = 10
 TYPES = ("A", "AAAA", "CNAME", "NS", "TXT")
 
 
+class ZoneFullError(Exception):
+    """A write would exceed the provider's record quota."""
+
+
 class Login(NamedTuple):
     zone: str
     server: str
@@ -19,7 +23,7 @@ class Login(NamedTuple):
 
 
 class Provider(Protocol):
-    """The methods block, and raise the exceptions of the provider's library."""
+    """The methods block, and raise ZoneFullError or the exceptions of the provider's library."""
 
     def read(self) -> Iterable[RecordSet]:
         """Return the zone's record sets of the `TYPES`."""

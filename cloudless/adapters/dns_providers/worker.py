@@ -8,8 +8,8 @@ import signal
 import sys
 from typing import Any
 
-from cloudless.adapters.dns_providers.provider import Login, Provider
-from cloudless.core.network.zones.record_sets import RecordSet, Replacement
+from cloudless.adapters.dns_providers.provider import Login, Provider, ZoneFullError
+from cloudless.core.network.zones.record_sets import ZONE_FULL, RecordSet, Replacement
 
 LIFETIME_S = 70
 """Ends the worker of a coordinator that was killed."""
@@ -52,6 +52,8 @@ def _write_all(provider: Provider, transactions: dict[str, Any], login: Login) -
             continue
         try:
             provider.write([Replacement(RecordSet(*old), RecordSet(*new)) for old, new in steps])
+        except ZoneFullError:
+            errors[name] = ZONE_FULL
         except Exception as error:
             errors[name] = _describe(error, login)
     return errors

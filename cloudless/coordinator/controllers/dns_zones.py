@@ -28,6 +28,7 @@ from cloudless.core.network.zones.zone_plan import (
     describe_names,
     list_hosts,
     map_challenges,
+    plan_swaps,
     plan_transactions,
 )
 from cloudless.core.plan import Change, PutRecord
@@ -157,15 +158,23 @@ class _ZoneUpdater:
             names = sorted((name for name in planned if name not in errors), key=failing.__contains__)
             if not names:
                 break
-            self._is_verified = False
-            self._published_at_s |= dict.fromkeys(goal.addresses, self._now_s())
-            await self._save_status(goal.zone)
-            await self._controller.replica.require_latest_term(self._term)
-            logger.info("updating the DNS records of {}", ", ".join(names))
-            contents, failed = await self._call_provider(goal.zone, {name: planned[name] for name in names})
+            contents, failed = await self._apply(goal, {name: planned[name] for name in names})
+            errors |= failed
+        if swaps := plan_swaps(goal, contents, errors):
+            contents, failed = await self._apply(goal, swaps)
             errors |= failed
         ignored = "the provider accepted a change, but does not list it"
         return contents, {name: errors.get(name, ignored) for name in plan_transactions(goal, contents)}
+
+    async def _apply(
+        self, goal: ZoneGoal, transactions: Mapping[str, Sequence[Replacement]]
+    ) -> tuple[ZoneContents, dict[str, str]]:
+        self._is_verified = False
+        self._published_at_s |= dict.fromkeys(goal.addresses, self._now_s())
+        await self._save_status(goal.zone)
+        await self._controller.replica.require_latest_term(self._term)
+        logger.info("updating the DNS records of {}", ", ".join(transactions))
+        return await self._call_provider(goal.zone, transactions)
 
     async def _call_provider(
         self, zone: DnsZone, transactions: Mapping[str, Sequence[Replacement]]

@@ -13,8 +13,9 @@ from tests.unit.coordinator.dns_zones.zone_cluster import ZONE
 
 
 class CloudflareApi:
-    def __init__(self):
+    def __init__(self, quota=200):
         self.records = {}
+        self.quota = quota
 
     def respond(self, path, query, authorization, body):
         if authorization != f"Bearer {SECRET}":
@@ -26,14 +27,16 @@ class CloudflareApi:
             batch = json.loads(body)
             if any(record["id"] not in self.records for record in batch["deletes"] + batch["patches"]):
                 return self._fail(404, "Record does not exist")
+            if len(self.records) - len(batch["deletes"]) + len(batch["posts"]) > self.quota:
+                return self._fail(400, "Record quota exceeded.", code=81045)
             for record in batch["deletes"]:
                 del self.records[record["id"]]
             for record in batch["patches"] + [{"id": secrets.token_hex(), **record} for record in batch["posts"]]:
                 self.records.setdefault(record["id"], {}).update(record)
         return 200, json.dumps({"success": True, "result": result, "result_info": {"total_pages": len(self.records)}})
 
-    def _fail(self, status, message):
-        return status, json.dumps({"success": False, "errors": [{"code": 1, "message": message}]})
+    def _fail(self, status, message, code=1):
+        return status, json.dumps({"success": False, "errors": [{"code": code, "message": message}]})
 
 
 class Route53Api:

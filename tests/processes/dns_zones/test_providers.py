@@ -7,7 +7,7 @@ import pytest
 
 from cloudless.adapters.dns_providers.cloudflare import Cloudflare
 from cloudless.adapters.dns_providers.process import update_zone
-from cloudless.adapters.dns_providers.provider import Login
+from cloudless.adapters.dns_providers.provider import Login, ZoneFullError
 from cloudless.adapters.dns_providers.rfc2136 import Rfc2136
 from cloudless.adapters.dns_providers.route53 import Route53
 from cloudless.core.network.zones.record_sets import Owner, ZoneContents
@@ -70,6 +70,17 @@ def test_two_writers_cannot_each_delete_the_address_that_the_other_keeps(connect
     with pytest.raises(Exception, match=r"NXRRSET|does not exist|InvalidChangeBatch"):
         late.write(contents.plan_step(HOST, {"192.0.2.2"}, 60))
     assert read(first).list_values(HOST) == {"192.0.2.1"}
+
+
+def test_a_full_cloudflare_zone_is_recognized_and_accepts_a_swap():
+    with serve(CloudflareApi(quota=3)) as port:
+        connect = partial(Cloudflare, Login(ZONE, "", "", SECRET), secure=False, host="127.0.0.1", port=port)
+        connect().write(read(connect()).plan_step(HOST, {"192.0.2.1"}, 60))
+        contents, wanted = read(connect()), {"2001:db8::1", "203.0.113.1"}
+        with pytest.raises(ZoneFullError):
+            connect().write(contents.plan_step(HOST, wanted, 60))
+        connect().write(contents.plan_swap(HOST, wanted, 60))
+        assert read(connect()).list_values(HOST) == {"203.0.113.1"}
 
 
 def test_wrong_credentials_are_an_error_instead_of_an_empty_zone(connect):

@@ -7,6 +7,8 @@ from collections.abc import Iterable, Iterator, Set
 from typing import NamedTuple
 
 CHALLENGE_PREFIX = "_acme-challenge."
+ZONE_FULL = "zone-full"
+"""The error code of a transaction that would exceed the provider's record quota."""
 _OWNER_PREFIX, _WILDCARD_OWNER_PREFIX = "_cloudless.", "_cloudless-wildcard."
 _OWNER = re.compile(r"cluster=(\S+) since=([0-9]{1,20})")
 _VALUE_PREFIX = "value="
@@ -101,8 +103,21 @@ class ZoneContents:
         """
         existing = self.list_values(name)
         owned = existing if adopts else self.list_owned_values(name)
-        foreign = existing - owned
-        owned = (owned | wanted if wanted - existing else set(wanted)) - foreign
+        following = owned | wanted if wanted - existing else wanted
+        return self._plan_values(name, following, ttl_s, adopts=adopts)
+
+    def plan_swap(self, name: str, wanted: Set[str], ttl_s: int) -> list[Replacement]:
+        """Return a transaction that adds no more values than it deletes. IPv4 addresses take precedence."""
+        owned = self.list_owned_values(name)
+        if not owned:
+            return []
+        missing = sorted(wanted - self.list_values(name), key=lambda value: (_get_type(name, value), value))
+        postponed = missing[len(owned - wanted) :]
+        return self._plan_values(name, wanted - set(postponed), ttl_s, adopts=False)
+
+    def _plan_values(self, name: str, wanted: Set[str], ttl_s: int, *, adopts: bool) -> list[Replacement]:
+        foreign = set() if adopts else self.list_values(name) - self.list_owned_values(name)
+        owned = wanted - foreign
         steps = [self._replace(name, "CNAME", (), 0)] if adopts and self.get(name, "CNAME").values else []
         for kind in _list_types(name):
             old = self.get(name, kind)

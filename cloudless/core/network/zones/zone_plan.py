@@ -10,13 +10,17 @@ from cloudless.core.model.network.dns_zone import FAILING, FOREIGN, MANAGED, PEN
 from cloudless.core.model.node import PUBLIC_ADDRESS_LABEL
 from cloudless.core.network.certificates.certificate_catalog import list_issued
 from cloudless.core.network.certificates.tls_hosts import map_routed
-from cloudless.core.network.zones.record_sets import Replacement, ZoneContents, is_challenge
+from cloudless.core.network.zones.record_sets import ZONE_FULL, Replacement, ZoneContents, is_challenge
 from cloudless.core.network.zones.zone_catalog import build_challenge, find_zone
 from cloudless.core.state.cluster_view import View
 
 _NO_ADDRESS = (
     f"no proxy node has a public address; run `cloudless node label NODE {PUBLIC_ADDRESS_LABEL}=ADDRESS` for each "
     "node, or add the zone with --private"
+)
+_ZONE_FULL_MESSAGE = (
+    "the zone is full, so the provider accepts no more records; delete unused records or previews, or raise the "
+    "zone's record quota"
 )
 
 
@@ -57,6 +61,16 @@ def plan_transactions(goal: ZoneGoal, contents: ZoneContents) -> dict[str, list[
     return {name: steps for name, steps in transactions.items() if steps}
 
 
+def plan_swaps(goal: ZoneGoal, contents: ZoneContents, errors: Mapping[str, str]) -> dict[str, list[Replacement]]:
+    """Return a transaction that needs no free space for each name whose update did not fit into the zone."""
+    transactions = {}
+    for name in plan_transactions(goal, contents):
+        if errors.get(name) == ZONE_FULL:
+            wanted = _select_values(goal, contents, name)
+            transactions[name] = contents.plan_swap(name, wanted, goal.zone.settings.ttl_s)
+    return {name: steps for name, steps in transactions.items() if steps}
+
+
 def _adopts(goal: ZoneGoal, name: str) -> bool:
     return name in goal.zone.adopting and name in goal.hosts
 
@@ -75,7 +89,9 @@ def describe_names(goal: ZoneGoal, contents: ZoneContents, errors: Mapping[str, 
         yield DnsName(name=name, state=UNUSED, message="its records are no longer updated; you can delete them")
     for name in sorted(active):
         values, state, message = contents.list_owned_values(name), MANAGED, ""
-        if name in errors:
+        if errors.get(name) == ZONE_FULL:
+            state, message = FAILING, _ZONE_FULL_MESSAGE
+        elif name in errors:
             state, message = FAILING, errors[name]
         elif name in goal.unused:
             state, message = UNUSED, "no route has this name, so its records will be deleted"

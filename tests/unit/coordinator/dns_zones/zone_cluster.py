@@ -1,6 +1,7 @@
 """A cluster with three proxies and one DNS zone, and a provider that keeps the zone in memory."""
 
 import asyncio
+import math
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 from unittest.mock import patch
@@ -10,7 +11,7 @@ from cloudless.coordinator.controllers.dns_zones import DnsZoneController
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, DnsZone, NodeSpec
 from cloudless.core.model.node import PUBLIC_ADDRESS_LABEL
-from cloudless.core.network.zones.record_sets import RecordSet
+from cloudless.core.network.zones.record_sets import ZONE_FULL, RecordSet
 from cloudless.core.state.cluster_view import find_record
 from cloudless.errors import Unavailable
 from cloudless.rpc.v1 import network_pb2 as pb
@@ -27,6 +28,11 @@ class MemoryProvider:
         self.sets = {record[:2]: record for record in records}
         self.history, self.error, self.ignores_writes = [], "", False
         self.get_delay_s = lambda: 0
+        self.quota = math.inf
+
+    def count_records(self, steps=()):
+        sets = self.sets | {new[:2]: new for _, new in steps}
+        return sum(len(record.values) for record in sets.values())
 
     def values(self, name=HOST, kind="A"):
         return self.sets.get((name, kind), RecordSet(name, kind)).values
@@ -42,6 +48,8 @@ class MemoryProvider:
         for name, steps in transactions.items():
             if any(self.values(*old[:2]) != old.values for old, _ in steps):
                 errors[name] = "conflict"
+            elif self.count_records(steps) > self.quota:
+                errors[name] = ZONE_FULL
             elif not self.ignores_writes:
                 self.sets |= {new[:2]: new for _, new in steps}
                 self.history.append(self.values())
