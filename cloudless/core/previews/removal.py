@@ -7,9 +7,8 @@ from dataclasses import replace
 from itertools import islice
 
 from cloudless.core import keys
-from cloudless.core.model import IssuedCertificate, PreviewRecord, VolumeRecord
+from cloudless.core.model import PreviewRecord, VolumeRecord
 from cloudless.core.model.node_condition import DISK_PRESSURE, INODE_PRESSURE, POOL_FULL
-from cloudless.core.network.certificates.tls_hosts import map_routed
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.standbys.standby_choice import is_disk_gone
 from cloudless.core.state.cluster_view import Node, View, record_unchanged, workload_unchanged
@@ -88,9 +87,7 @@ def _delete_contents(view: View, preview: PreviewRecord) -> Change | None:
     """An agent that was offline deletes a directory as soon as its tasks have stopped."""
     if any(view.nodes[node_id].reachable for node_id in _list_task_nodes(view, preview)):
         return None
-    issued, routed = view.entries_of(IssuedCertificate), map_routed(view)
-    certificates = (issued[(host,)] for (host,) in sorted(issued) if preview.owns_host(host) and host not in routed)
-    entries = list(islice((*list_contents(view, preview.namespace), *certificates), BATCH_SIZE))
+    entries = list(islice(list_contents(view, preview.namespace), BATCH_SIZE))
     reported = list_directories(view, preview.namespace)
     directories = {id: node_id for id, node_id in reported if id not in view.nodes[node_id].spec.deleted_volumes}
     for volume in (entry.record for entry in entries if isinstance(entry.record, VolumeRecord)):

@@ -43,7 +43,7 @@ def list_accessible(view: View, bound_to: Collection[str]) -> list[PreviewRecord
 
 
 def is_former_preview_host(view: View, host: str) -> bool:
-    """Return whether an unrouted host name needs no retention period for its certificate and DNS records."""
+    """Return whether an unrouted host name needs no retention period for its DNS records and failed orders."""
     owners = [preview for preview in list_records(view, PreviewRecord) if preview.owns_host(host)]
     is_preview_host = bool(owners or find_domain_owner(view, host))
     return is_preview_host and all(owner.deleting for owner in owners) and not view.quarantined

@@ -13,7 +13,7 @@ from tests.waiting import wait_until
 _NAME = "pr-1"
 _CERTIFICATE_S = 240
 """The test CA cannot see the managed zone, so the first challenge fails."""
-_LISTS = ("volume", "ingress", "dns", "certificate", "secret", "config", "workload", "preview")
+_LISTS = ("volume", "ingress", "dns", "secret", "config", "workload", "preview")
 
 
 class DestructivePreview:

@@ -19,7 +19,7 @@ from cloudless.core.network.certificates.status import find_order_blocker
 from cloudless.core.network.certificates.tls_hosts import TlsHost
 from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import View, record_unchanged
-from cloudless.core.state.preview_catalog import is_former_preview_host
+from cloudless.core.state.preview_catalog import find_domain_owner, is_former_preview_host
 
 ACME_RETENTION_MS = 30 * DAY_MS
 """Retention period of an unused ACME certificate.
@@ -75,10 +75,18 @@ def _plan_cleanup(view: View, record: IssuedCertificate, issuer: str, now_ms: in
         updated = replace(updated, waiting_since_ms=0)
     if updated.order is not None and updated.order.directory != issuer:
         updated = replace(updated, order=replace(updated.order, token="", answer=""))
-    retention_ms = (
-        DEFAULT_RETENTION_MS if record.issuer in ("", INTERNAL) and not record.duplicates_ms else ACME_RETENTION_MS
-    )
-    if not issuer and (now_ms - updated.unused_since_ms >= retention_ms or is_former_preview_host(view, record.host)):
+    if not issuer and not _is_retained(view, updated, now_ms):
         key, reason = key_of(record), f"delete the certificate for host {record.host} because it is no longer in use"
         return Change(deletes=(key,), preconditions=(record_unchanged(view, key),), reason=reason)
     return plan_put(view, updated, f"clean up the certificate record of {record.host}") if updated != record else None
+
+
+def _is_retained(view: View, unused: IssuedCertificate, now_ms: int) -> bool:
+    """Previews are often created again under the same name, and each order counts toward the CA's rate limits."""
+    if unused.chain is not None and find_domain_owner(view, unused.host):
+        return now_ms < unused.chain.not_after_ms
+    if unused.chain is None and is_former_preview_host(view, unused.host):
+        return False
+    is_rate_limited = unused.issuer not in ("", INTERNAL) or unused.duplicates_ms
+    retention_ms = ACME_RETENTION_MS if is_rate_limited else DEFAULT_RETENTION_MS
+    return now_ms - unused.unused_since_ms < retention_ms

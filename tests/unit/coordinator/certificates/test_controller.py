@@ -10,7 +10,7 @@ from cloudless.coordinator.identity.secret_encryption import plan_secret_reencry
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core import keys
 from cloudless.core.identity.key_rotation import keys_in_use
-from cloudless.core.model import RouteTls
+from cloudless.core.model import PreviewSettings, RouteTls
 from cloudless.core.network.certificates.certificate_catalog import find_issued
 from cloudless.core.network.certificates.issuance import DAY_MS, HOUR_MS, MINUTE_MS
 from cloudless.core.network.certificates.tls_hosts import LETS_ENCRYPT_STAGING
@@ -219,3 +219,23 @@ async def test_a_certificate_outlives_its_route_for_a_month(tmp_path):
         assert [one.state for one in (await rig.call("ListCertificates")).certificates] == ["UNUSED"]
         await later(rig, 2 * DAY_MS)
         assert find_issued(rig.view, "app.test") is None
+
+
+@virtually
+async def test_the_certificate_of_a_preview_is_reused_until_it_expires(tmp_path):
+    host = "pr-1.previews.test"
+    async with rigged(tmp_path) as rig, rig.leading(authority := Authority(rig)):
+        settings = PreviewSettings(project="default", domain="previews.test", enabled=True)
+        await rig.put(keys.preview_settings("default"), settings)
+        for unused_days in (40, 0):
+            await rig.route(host)
+            await later(rig)
+            assert list(await rig.served()) == [host]
+            await rig.route()
+            await later(rig)
+            await later(rig, unused_days * DAY_MS)
+        chain = find_issued(rig.view, host).chain
+        await later(rig, chain.not_after_ms - rig.clock.wall_ms() - DAY_MS)
+        assert (authority.validations, find_issued(rig.view, host).chain) == (1, chain)
+        await later(rig, DAY_MS)
+        assert find_issued(rig.view, host) is None

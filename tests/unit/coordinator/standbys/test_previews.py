@@ -214,7 +214,7 @@ async def test_a_preview_credential_is_limited_to_its_number_of_previews_of_one_
 
 @virtually
 @pytest.mark.parametrize("cause", ["down", "expiry", "disable", "full pool"])
-async def test_nothing_is_left_although_the_leader_keeps_changing(cause):
+async def test_only_certificates_are_left_although_the_leader_keeps_changing(cause):
     async with enabled() as api:
         await api.configure(ttl_s=30 if cause == "expiry" else 0)
         async with api.lead():
@@ -230,8 +230,8 @@ async def test_nothing_is_left_although_the_leader_keeps_changing(cause):
         for term_s in (0.05, 0.05, 2) * 20:
             async with api.lead():
                 await CLOCK.sleep(term_s)
-        assert (api.list_leftovers(), api.cluster.volume, await api.delete()) == ([], source, False)
-        assert list(api.view.entries_of(IssuedCertificate)) == [("shop.example.com",)]
+        assert api.list_leftovers() == [keys.issued_certificate(host) for host in (HOST, f"api--{HOST}")]
+        assert (api.cluster.volume, await api.delete()) == (source, False)
         assert is_former_preview_host(api.view, HOST) == (cause != "disable")
         with pytest.raises(Conflict, match="reserved for a preview"):  # This is a deployment that was still building.
             await api.apply()
