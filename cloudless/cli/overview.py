@@ -8,7 +8,7 @@ _INTRODUCTION = """
 Run Docker Compose projects on your own servers. To get started:
   cloudless cluster create root@HOST…
   cloudless up          (in the directory of a Compose file)
-  cloudless protect --backup-to s3://BUCKET/PATH --notify ntfy://TOPIC
+  cloudless protect --backup-to s3://BUCKET/PATH --notify ntfys://HOST/TOPIC
 """
 SECTIONS = {
     "Deploy": {

@@ -27,7 +27,7 @@ def describe_next_steps(deployment: Deployment, addresses: Sequence[str]) -> Ite
     yield f"To follow its logs, run `{program} logs -p {name} -f`."
     if _lacks_backups(deployment):
         yield "The project's volumes have no backup yet."
-        yield f"Next: {program} protect {name} --backup-to s3://BUCKET/{name} --notify ntfy://TOPIC"
+        yield f"Next: {program} protect {name} --backup-to s3://BUCKET/{name} --notify ntfys://HOST/TOPIC"
     else:
         yield f"Next: run `{program} protect {name} --check` to see which failures the project survives."
 
