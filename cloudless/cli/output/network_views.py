@@ -8,6 +8,7 @@ import click
 
 from cloudless.cli.output.formats import Column, Listing
 from cloudless.cli.output.serialization import to_plain
+from cloudless.core.external_access.firewall_report import list_cluster_commands
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.rpc.v1.network_pb2 import Exposure, IngressRoute, RouteCheck
 from cloudless.rpc.v1.objects_pb2 import NodeNetwork
@@ -63,6 +64,6 @@ def describe_network(network: NodeNetwork) -> list[tuple[str, str]]:
         ("no service addresses" if network.plain else "network fault", network.kernel_fault),
         ("no names", network.names_fault),
         *((f"cannot publish {port}", reason) for port, reason in sorted(network.port_faults.items())),
-        *(("firewall needs", fix) for fix in network.firewall_cures),
+        *(("firewall needs", fix) for fix in list_cluster_commands(network)),
     ]
     return [(name, escape_controls(text)) for name, text in fields if text]

@@ -22,6 +22,7 @@ from cloudless.coordinator.problems.messages import to_messages
 from cloudless.coordinator.problems.monitor import ProblemMonitor
 from cloudless.core import feature_gates, keys
 from cloudless.core.cluster_problem import ClusterProblem
+from cloudless.core.external_access.firewall_report import list_cluster_commands
 from cloudless.core.external_access.node_network_status import redact_faults
 from cloudless.core.manifest.names import LABEL_DESCRIPTION, LABEL_LENGTH_MAX, is_label_name
 from cloudless.core.model import NodeInfo, NodeSpec, TaskDesired
@@ -158,7 +159,7 @@ class NodeHandlers:
         return pb.Node(
             id=node_id,
             spec=codec.to_message(node.spec, objects_pb2.NodeSpec),
-            info=codec.to_message(_hide_other_namespaces(node.info), objects_pb2.NodeInfo) if node.info else None,
+            info=codec.to_message(_select_visible_info(node.info), objects_pb2.NodeInfo) if node.info else None,
             status=codec.to_message(node.status, objects_pb2.NodeStatus) if node.status else None,
             phase=summary.phase.value,
             tasks_live=summary.live_tasks,
@@ -179,6 +180,14 @@ class NodeHandlers:
         if "phase" in selector:
             attributes["phase"] = summarize_node(view, node_id).phase.value
         return all(attributes.get(key) == value for key, value in selector.items())
+
+
+def _select_visible_info(info: NodeInfo) -> NodeInfo:
+    """Clients show `firewall_cures` without a warning, so the commands that would expose a service are omitted."""
+    if info.network is not None and info.network.firewall_cures:
+        network = replace(info.network, firewall_cures=list_cluster_commands(info.network))
+        info = replace(info, network=network)
+    return _hide_other_namespaces(info)
 
 
 def _hide_other_namespaces(info: NodeInfo) -> NodeInfo:

@@ -62,6 +62,7 @@ _FINDING_BY_KIND = {
     "proxy-down": "proxy-fails",
     "port-unpublished": "port-unpublished",
     "firewall-blocks": "firewall-blocks",
+    "service-port-closed": "firewall-blocks",
     "controller-failing": "set-aside",
     "coordinator-clock-skew": "clock-skew",
     "node-clock-skew": "clock-skew",

@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from cloudless.core import feature_gates
-from cloudless.core.external_access.node_network_status import NetworkNode, summarize_faults
+from cloudless.core.external_access.closed_ports import list_closed_published_ports
+from cloudless.core.external_access.node_network_status import NetworkNode, list_firewall_hints, summarize_faults
 from cloudless.core.external_access.route_checks import Verdict, check_agent_versions, check_firewalls, check_proxies
 from cloudless.core.external_access.workload_addresses import list_published, number_of
 from cloudless.core.model import ExecutorKind, RouteTls, ServiceSpec, WorkloadRecord, WorkloadSpec
 from cloudless.core.network.certificates.status import CertificateState, CertificateStatus
-from cloudless.core.network.kernel.firewall import find_public_port
 from cloudless.core.tasks.discovered_ports import discovers_ports
 from cloudless.core.versions import has_reached
 
@@ -27,6 +27,7 @@ def list_faults(
     """
     spec = record.spec
     problems = [*_list_dns_problems(spec, nodes), *_list_unnumbered_ports(spec), *_list_publish_problems(spec, nodes)]
+    problems += (f"{port.describe()}. {port.describe_fix()}" for port in list_closed_published_ports(record, nodes))
     if spec.service.routes:
         problems += [
             *_list_proxy_problems(nodes),
@@ -77,15 +78,7 @@ def _list_publish_problems(spec: WorkloadSpec, nodes: Sequence[NetworkNode]) -> 
         yield from _list_kernel_problems("no port is published", nodes)
         faults = ((node, node.network.port_faults.get(key, "")) for node in nodes)
         yield from summarize_faults(f"{key} is not published", faults)
-        for summary, public_port in (
-            (f"ufw blocks the published port {key}; to open it to everyone, run this command as root", key),
-            ("a firewall blocks ports that cloudless needs; to open the ports, run these commands", ""),
-        ):
-            yield from summarize_faults(summary, ((node, _join_firewall_commands(node, public_port)) for node in nodes))
-
-
-def _join_firewall_commands(node: NetworkNode, public_port: str) -> str:
-    return "; ".join(command for command in node.network.firewall_cures if find_public_port(command) == public_port)
+        yield from list_firewall_hints(nodes)
 
 
 def _list_kernel_problems(without_rules: str, nodes: Sequence[NetworkNode]) -> Iterator[str]:

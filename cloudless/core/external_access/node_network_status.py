@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from cloudless.core import feature_gates
+from cloudless.core.external_access.firewall_report import (
+    describe_cluster_access,
+    list_cluster_commands,
+    map_service_commands,
+)
 from cloudless.core.model import NodeNetwork
 from cloudless.core.network.settings import is_proxy_node, network_of
 from cloudless.core.network.zones.node_addresses import list_public_addresses
@@ -27,7 +32,7 @@ class NetworkNode:
 
     `proxy` is true if the node is selected to run a proxy. `supports_load_balancers` is false if the agent is older
     than `LOAD_BALANCERS`. `has_load_balancers` is true if the cluster has trusted proxies or uses the PROXY
-    protocol.
+    protocol. `closed_ports` is the result of `map_service_commands`.
     """
 
     id: str
@@ -39,6 +44,7 @@ class NetworkNode:
     has_load_balancers: bool = False
     supports_private_routes: bool = True
     public_addresses: Sequence[str] = ()
+    closed_ports: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def addresses(self) -> list[str]:
@@ -96,6 +102,7 @@ def list_nodes(view: View, *, restricted: bool) -> list[NetworkNode]:
                     supports_private_routes=field_feature_of(feature_gates.PRIVATE_ROUTES) in info.capabilities,
                     public_addresses=tuple(list_public_addresses(node)),
                     has_load_balancers=bool(settings.trusted_proxies or settings.proxy_protocol_from),
+                    closed_ports=map_service_commands(network),
                 )
             )
     return nodes
@@ -116,11 +123,16 @@ def summarize_faults(summary: str, faults: Iterable[tuple[NetworkNode, str]]) ->
 
 
 def list_firewall_hints(nodes: Iterable[NetworkNode]) -> Iterator[str]:
-    """Yield hints with the firewall commands that open the blocked ports on each node."""
-    commands = ((node, "; ".join(node.network.firewall_cures)) for node in nodes)
+    """Yield hints with the firewall commands that open the cluster's own ports on each node."""
+    commands = ((node, _describe_cluster_commands(node.network)) for node in nodes)
     return summarize_faults(
         "a firewall blocks ports that cloudless needs; to open the ports, run these commands", commands
     )
+
+
+def _describe_cluster_commands(network: NodeNetwork) -> str:
+    commands = list_cluster_commands(network)
+    return f"`{' && '.join(commands)}` ({describe_cluster_access(network)})" if commands else ""
 
 
 def format_name_list(names: Sequence[str]) -> str:

@@ -50,6 +50,8 @@ def list_entries(record: WorkloadRecord, nodes: Sequence[NetworkNode], domain: s
         more = f" and {len(serving) - LISTED_NAMES_MAX} more nodes" if len(serving) > LISTED_NAMES_MAX else ""
         for position, node in enumerate(serving[:LISTED_NAMES_MAX], 1):
             note = f"on {node.id}{more if position == LISTED_NAMES_MAX else ''}"
+            if key in node.closed_ports:
+                note += "; closed by the firewall"
             yield Entry("published", _format_address(node.host, number, port), port.name, note)
     for host_path in routes_of(record):
         note = f"redirects to {host_path.route.redirect}" if host_path.route.redirect else ""

@@ -83,6 +83,8 @@ _NODES = (
     ProblemKind("reboot-unfinished", WARNING,
         "A node is cordoned for `node reboot`. The command silences this problem for 15 minutes."),
     ProblemKind("firewall-blocks", WARNING, "The host's firewall blocks ports that cloudless needs."),
+    ProblemKind("service-port-closed", WARNING,
+        "A host's firewall blocks a service's host port, or a published port that no route serves."),
 )
 _CONDITIONS = (
     ProblemKind(node_condition.RUNTIME_DOWN, ERROR, "Docker is not running."),

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from cloudless.core.cluster_problem import ERROR, WARNING, ClusterProblem
+from cloudless.core.external_access.firewall_report import describe_cluster_access, list_cluster_commands
 from cloudless.core.external_access.node_network_status import redact_faults
 from cloudless.core.model import NodeCondition, NodeInfo, NodeNetwork
 from cloudless.core.model.node_condition import (
@@ -151,11 +152,11 @@ def _find_network_faults(info: NodeInfo, network: NodeNetwork) -> Iterator[Clust
             severity = WARNING if network.plain and kind == "port-unpublished" else ERROR
             fix = _READ_AGENT_LOG.format(node=info.id)
             yield build_problem(kind, info.id, message, fix, severity=severity, nodes=[info.id])
-    if network.firewall_cures:
+    if commands := list_cluster_commands(network):
         yield build_problem(
             "firewall-blocks",
             info.id,
             f"the firewall of node {info.id} blocks ports that cloudless needs",
-            f"Run these commands as root on that host: `{' && '.join(network.firewall_cures)}`",
+            f"Run `{' && '.join(commands)}` as root on that host; {describe_cluster_access(network)}.",
             nodes=[info.id],
         )

@@ -14,6 +14,7 @@ from cloudless.core.orchestration.workload_planner import WorkloadPlan, count_pl
 from cloudless.core.problems.artifact_problems import find_artifact_problems
 from cloudless.core.problems.backup_problems import find_backup_problems
 from cloudless.core.problems.catalog import build_problem
+from cloudless.core.problems.closed_port_problems import find_closed_port_problems
 from cloudless.core.problems.console_problems import find_console_problems
 from cloudless.core.problems.coordinator_problems import (
     Observations,
@@ -155,6 +156,7 @@ def list_problems(
         *(problem for problem in nodes if problem.id not in host_ids),
         *guard.run(list_self_reported, observed, [*nodes, *coordinators], restricted=restricted),
         *guard.run(find_tunnel_problems, view),
+        *guard.run(find_closed_port_problems, view, may_see),
         *guard.run(find_authority_problems, view, now_ms),
         *guard.run(find_stuck_drains, view, now_ms, may_see),
         *guard.run(find_unfinished_reboots, view),

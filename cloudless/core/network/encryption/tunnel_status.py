@@ -15,7 +15,8 @@ if TYPE_CHECKING:
 NO_KEY, BLOCKED, TOO_LARGE, FILTERED = "no-key", "blocked", "too-large", "filtered"
 _CAUSES = {
     NO_KEY: "a node has no usable WireGuard key or address; update it with `cloudless node add`",
-    BLOCKED: f"no WireGuard packets arrive; allow UDP port {TUNNEL_PORT} between the nodes in all firewalls",
+    BLOCKED: f"no WireGuard packets arrive; allow UDP port {TUNNEL_PORT} between the nodes in all firewalls, and also "
+    f"UDP port {PROBE_PORT} in the hosts' own firewalls",
     TOO_LARGE: "small packets arrive, but full-size packets do not; lower the MTU of a node's network interface",
     FILTERED: f"WireGuard is connected, but its traffic is dropped; allow UDP port {PROBE_PORT} and the task ports "
     "between the nodes on all interfaces",

@@ -8,10 +8,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Network, collapse_addresses
 
+from cloudless.core.model.network.encryption import OFF, PROBING
+from cloudless.core.network.encryption.tunnel_plan import plan_tunnel
 from cloudless.core.network.kernel.firewall import UFW, Opening
 from cloudless.core.network.kernel.forwarding_rules import is_used_by_program, list_published, list_published_here
 from cloudless.core.network.kernel.host_network import LOCALHOST, Host, find_ipv4, find_overlaps, list_trusted
 from cloudless.core.network.kernel.local_task_ports import TaskPort
+from cloudless.core.network.port_ranges import PROBE_PORT, TUNNEL_PORT
 from cloudless.core.network.service_map import ServiceMap
 
 _LISTED_NODES_MAX = 5
@@ -83,3 +86,12 @@ def list_openings(services: ServiceMap, host: Host, own: Sequence[TaskPort], cho
     sources = ranges + sorted({network for network in others if not any(map(network.subnet_of, ranges))})
     for protocol in sorted({task_port.port.protocol for task_port in processes if not task_port.fixed}):
         yield from (Opening(protocol, chosen[0], chosen[-1], source) for source in sources)
+    yield from _list_tunnel_openings(services, host)
+
+
+def _list_tunnel_openings(services: ServiceMap, host: Host) -> Iterator[Opening]:
+    own = next((node for node in services.nodes if node.id == host.node_id), None)
+    if own is None or services.encryption is None or services.encryption.state == OFF:
+        return
+    for peer in plan_tunnel(services, own, PROBING).peers:
+        yield Opening("udp", TUNNEL_PORT, PROBE_PORT, IPv4Network(peer.address))

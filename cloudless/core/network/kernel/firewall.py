@@ -13,6 +13,8 @@ UFW = "ufw"
 FIREWALLD = "firewalld"
 ANYWHERE = IPv4Network("0.0.0.0/0")
 _ALL_PORTS = range(65536)
+FIREWALLD_RELOAD = "firewall-cmd --reload"
+_PUBLIC_RULE = re.compile(r"(?:allow |--add-port=)(?P<port>(?P<number>\d+)/(?P<protocol>\w+))")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,13 +68,19 @@ def list_fix_commands(firewall: Firewall | None, needed: Iterable[Opening]) -> t
         replace(opening, source=source) for opening in blocked for source in opening.advised or (opening.source,)
     )
     commands = tuple(dict.fromkeys(format_command(firewall, opening) for opening in openings))
-    return (*commands, "firewall-cmd --reload") if commands and firewall.name == FIREWALLD else commands
+    return (*commands, FIREWALLD_RELOAD) if commands and firewall.name == FIREWALLD else commands
 
 
 def find_public_port(command: str) -> str:
-    """Return the port, such as "8080/tcp", that a ufw command of `list_fix_commands` opens to everyone, or ""."""
-    match = re.search(r"ufw allow (\d+/\w+)$", command)
-    return match[1] if match else ""
+    """Return the port, such as "8080/tcp", that a command of `list_fix_commands` opens to everyone, or ""."""
+    match = _PUBLIC_RULE.search(command)
+    return match["port"] if match else ""
+
+
+def restrict_command(command: str, source: str) -> str:
+    """Rewrite a command that opens a port to everyone, so that it admits only `source`."""
+    format_rule = _format_ufw_source_rule if command.startswith(UFW) else _format_rich_rule
+    return _PUBLIC_RULE.sub(lambda match: format_rule(source, match["number"], match["protocol"]), command)
 
 
 def _is_open(firewall: Firewall, opening: Opening) -> bool:
@@ -102,7 +110,7 @@ def _format_ufw_command(firewall: Firewall, opening: Opening) -> str:
     ports = _format_ports(opening, ":")
     rule = f"allow {ports}/{opening.protocol}"
     if opening.source is not None:
-        rule = f"allow proto {opening.protocol} from {str(opening.source).removesuffix('/32')} to any port {ports}"
+        rule = _format_ufw_source_rule(str(opening.source), ports, opening.protocol)
     # `prepend` overrides a broader deny rule. The second command replaces a rule that differs only in its action.
     is_denied = any(not matched.allows for matched in _list_matching_rules(firewall, opening) if matched)
     return f"ufw prepend {rule} && ufw {rule}" if is_denied else f"ufw {rule}"
@@ -112,8 +120,15 @@ def _format_firewalld_command(firewall: Firewall, opening: Opening) -> str:
     command, ports = f"firewall-cmd --permanent --zone={firewall.zone}", _format_ports(opening, "-")
     if opening.source is None:
         return f"{command} --add-port={ports}/{opening.protocol}"
-    rule = f"rule family=ipv4 source address={opening.source} port port={ports} protocol={opening.protocol} accept"
-    return f"{command} --add-rich-rule='{rule}'"
+    return f"{command} {_format_rich_rule(str(opening.source), ports, opening.protocol)}"
+
+
+def _format_ufw_source_rule(source: str, ports: str, protocol: str) -> str:
+    return f"allow proto {protocol} from {source.removesuffix('/32')} to any port {ports}"
+
+
+def _format_rich_rule(source: str, ports: str, protocol: str) -> str:
+    return f"--add-rich-rule='rule family=ipv4 source address={source} port port={ports} protocol={protocol} accept'"
 
 
 def _format_ports(opening: Opening, separator: str) -> str:

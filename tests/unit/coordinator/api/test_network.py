@@ -4,6 +4,7 @@ import pytest
 
 from cloudless.coordinator.api.network.ingress import IngressHandlers
 from cloudless.coordinator.api.network.settings import NetworkSettingsHandlers
+from cloudless.coordinator.api.nodes import NodeHandlers
 from cloudless.core import keys
 from cloudless.core.external_access.node_network_status import NetworkNode
 from cloudless.core.external_access.route_checks import PortTrial, Verdict, check_certificate, check_firewalls
@@ -12,6 +13,7 @@ from cloudless.core.network.certificates.status import CertificateState, Certifi
 from cloudless.core.network.certificates.tls_hosts import CertificateSource
 from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1 import network_pb2 as pb
+from cloudless.rpc.v1 import node_pb2
 from cloudless.rpc.v1.workload_pb2 import ExplainWorkloadRequest, PlanWorkloadRequest
 from tests.harness.builders import build_node
 from tests.harness.virtual_time import virtually
@@ -111,8 +113,10 @@ async def test_apply_names_the_rule_for_its_own_blocked_port():
         for number in (1, 2):
             await add_node(made, number, NodeNetwork(firewall_cures=("ufw allow 5432/tcp", "ufw allow 8000/tcp")))
         assert (await apply(made.workloads, write("web", port={"publish": 8000}))).exposure.faults == [
-            "ufw blocks the published port 8000/tcp; to open it to everyone, run this command as root on n1, n2: "
-            "ufw allow 8000/tcp"
+            "the firewall of n1, n2 blocks port 8000/tcp of service default/web. If no external client needs port "
+            "8000/tcp, stop publishing it. To admit one client, run `ufw allow proto tcp from CLIENT_ADDRESS to any "
+            "port 8000` as root on n1, n2. `ufw allow 8000/tcp` would open default/web to everyone, including the "
+            "internet."
         ]
 
 
@@ -223,7 +227,7 @@ async def test_ready_tasks_are_probed_and_the_firewalls_of_their_nodes_are_repor
         await setter(made)(options={"request_id": "no-proxies"}, proxy_labels={"edge": "true"})
         await apply(made.workloads, write("web", ingress=[{"host": "app.test", "paths": ["/a", "/b"], "tls": "none"}]))
         for number in (1, 2, 3):
-            await add_node(made, number, NodeNetwork(firewall_cures=(f"ufw allow {number}",)))
+            await add_node(made, number, NodeNetwork(firewall_cures=(f"ufw allow from 10.0.0.{number}",)))
         for number in (1, 2):
             await add_ready_task(made, f"t{number}", f"n{number}")
         calls = IngressHandlers(build_access(made.cluster), try_port)
@@ -233,15 +237,16 @@ async def test_ready_tasks_are_probed_and_the_firewalls_of_their_nodes_are_repor
     assert tasks[0].hint == "listen"
     assert [one.text for one in checks if one.subject == "firewall"] == [
         f"a firewall blocks ports that cloudless needs; to open the ports, "
-        f"run these commands on n{number}: ufw allow {number}"
+        f"run these commands on n{number}: `ufw allow from 10.0.0.{number}` (only the listed addresses gain access)"
         for number in (1, 2)
     ]
 
 
 def test_the_firewall_of_a_proxy_node_is_reported_though_it_has_no_task():
-    node = NetworkNode("n1", "10.0.0.1", True, True, NodeNetwork(firewall_cures=("ufw allow 80/tcp",)))
+    node = NetworkNode("n1", "10.0.0.1", True, True, NodeNetwork(http_port=80, firewall_cures=("ufw allow 80/tcp",)))
     (check,) = check_firewalls([node], frozenset())
-    assert (check.verdict, check.text.endswith("run these commands on n1: ufw allow 80/tcp")) == (Verdict.WARNING, True)
+    assert check.verdict is Verdict.WARNING
+    assert check.text.endswith("on n1: `ufw allow 80/tcp` (everyone can then reach the proxy on 80/tcp)")
 
 
 def test_a_failing_certificate_is_reported_with_the_error_message_of_the_ca():
@@ -255,3 +260,12 @@ def test_a_failing_certificate_is_reported_with_the_error_message_of_the_ca():
     )
     check = check_certificate(status, 0)
     assert (check.verdict, check.text) == (Verdict.PROBLEM, "FAILING (ACME), next attempt in 1m00s: CAA forbids it")
+
+
+@virtually
+async def test_the_node_api_omits_the_commands_that_would_expose_a_service():
+    async with serving("0.3") as made:
+        await add_node(made, 1, NodeNetwork(http_port=80, firewall_cures=("ufw allow 80/tcp", "ufw allow 5432/tcp")))
+        handlers = NodeHandlers(build_access(made.cluster), lambda _: None)
+        (node,) = (await handlers.ListNodes(node_pb2.ListNodesRequest(), CONTEXT)).nodes
+        assert node.info.network.firewall_cures == ["ufw allow 80/tcp"]

@@ -87,7 +87,7 @@ def test_an_authority_is_reported_a_month_before_it_expires(phase, days, count):
         NodeNetwork(names_fault="port 53 is in use"),
         NodeNetwork(proxy_fault="port 443 is in use"),
         NodeNetwork(port_faults={"5432/tcp": "in use"}),
-        NodeNetwork(firewall_cures=("ufw allow 443/tcp",)),
+        NodeNetwork(https_port=443, firewall_cures=("ufw allow 443/tcp",)),
     ],
 )
 def test_a_network_fault_is_notified_within_two_minutes(shop, network):
