@@ -363,6 +363,8 @@ class StartRequest:
     - `binding_address` is the host address for the container's ports. If it is empty, the engine's default is used.
     - `inherits_from` lists task IDs in order of preference. The first of these tasks that has a container is selected.
       The new container starts with the files that this task's last container wrote outside of its volumes.
+    - `reuses_container` allows the task's previous container to be started again if its settings are unchanged.
+    - `hostname` is the host name that the replica keeps. It takes precedence over the host name in `spec`.
     - `owner` is the task ID and attempt number of the container whose namespaces a sidecar joins.
     - `overlapped_task_id` is a task that may keep using this task's exclusive volumes.
     """
@@ -384,6 +386,8 @@ class StartRequest:
     address: str = ""
     binding_address: str = ""
     inherits_from: tuple[str, ...] = ()
+    reuses_container: bool = False
+    hostname: str = ""
     owner: tuple[str, int] | None = None
     overlapped_task_id: str = ""
 

@@ -325,6 +325,7 @@ class Components:
         self.logs.set_feature_level(level)
         self.pool.set_feature_level(level)
         self.network.set_feature_level(level)
+        self.runner.set_feature_level(level)
         self.usage.feature_level = level
         self.service_faults.feature_level = level
 

@@ -71,7 +71,8 @@ def _plan_group(view: View, order: CloneOrder, volumes: Sequence[VolumeRecord]) 
         node = choose_destination(view, order.namespace, sources, order.free_bytes)
         _require_space(view, order, sources, node.id)
         return plan_restore(view, order.namespace, sources, order.id, order.now_ms, node)
-    sources = {order.names[standby.name]: _to_source(standby) for standby in standbys}
+    pairs = zip(volumes, standbys, strict=True)
+    sources = {order.names[volume.name]: _to_source(volume, standby) for volume, standby in pairs}
     change = plan_restore(view, order.namespace, sources, order.id, order.now_ms, view.nodes[standbys[0].node_id].info)
     # The leader deletes a snapshot only after it has recorded a newer one, and then sees this request.
     guards = tuple(record_unchanged(view, keys.volume_standby(s.namespace, s.name)) for s in standbys)
@@ -100,7 +101,7 @@ def _check_standbys(view: View, order: CloneOrder, standbys: Sequence[VolumeStan
     return ""
 
 
-def _to_source(standby: VolumeStandby) -> RestoreSource:
+def _to_source(volume: VolumeRecord, standby: VolumeStandby) -> RestoreSource:
     return RestoreSource(
         repository_id="",
         snapshot_id=standby.snapshot_id,
@@ -108,12 +109,13 @@ def _to_source(standby: VolumeStandby) -> RestoreSource:
         captured_at_ms=standby.captured_at_ms,
         namespace=standby.namespace,
         standby_of=standby.source_id,
+        hostnames=volume.hostnames,
     )
 
 
 def _select_backup(view: View, volume: VolumeRecord, obstacle: str) -> RestoreSource:
     try:
-        return replace(select_backup(view, volume).source, namespace=volume.namespace)
+        source = select_backup(view, volume).source
     except Conflict as error:
         name = qualified(volume.namespace, volume.name)
         raise Conflict(
@@ -121,3 +123,4 @@ def _select_backup(view: View, volume: VolumeRecord, obstacle: str) -> RestoreSo
             hint=f"run `cloudless protect {volume.namespace}`, "
             f"or `cloudless backup run {name} --wait` if backups are enabled",
         ) from error
+    return replace(source, namespace=volume.namespace, hostnames=source.hostnames or volume.hostnames)

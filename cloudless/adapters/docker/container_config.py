@@ -91,6 +91,8 @@ def build_container_config(request: StartRequest, agent_id: str) -> dict[str, An
         document["Cmd"] = [fill_directories(fill_ports(argument, variables), request.env) for argument in spec.args]
     if request.networks:
         network, aliases = next(iter(request.networks.items()))
+        if spec.container.hostname and request.hostname not in ("", spec.container.hostname):
+            aliases = (*aliases, spec.container.hostname)  # The program expects this name to be its own address.
         fixed = {"IPAMConfig": {"IPv4Address": request.address}} if request.address else {}
         document["NetworkingConfig"] = {"EndpointsConfig": {network: {"Aliases": list(aliases), **fixed}}}
     if _skips_image_healthcheck(spec):
@@ -99,7 +101,7 @@ def build_container_config(request: StartRequest, agent_id: str) -> dict[str, An
         "User": format_user(spec.security_context),
         "WorkingDir": spec.working_dir,
         "StopSignal": spec.stop_signal,
-        "Hostname": spec.container.hostname,
+        "Hostname": request.hostname or spec.container.hostname,
         "Domainname": spec.container.domainname,
         "Tty": spec.container.tty,
         "OpenStdin": spec.container.stdin,

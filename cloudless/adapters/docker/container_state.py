@@ -75,6 +75,7 @@ def read_container(document: Mapping[str, Any], now_ms: int) -> Container | None
         started_at_ms=started_ms,
         ran_s=max(0, until_ms - started_ms) / 1000 if started_ms else 0.0,
         ports=_read_ports(labels.get(LABEL_PORTS, "")),
+        hostname=config.get("Hostname") or "",
         **end,
     )
     return Container(

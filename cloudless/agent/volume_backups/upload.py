@@ -88,6 +88,7 @@ class VolumeUploader:
                     method=IN_PLACE_METHOD,
                     captured_at_ms=capture.captured_at_ms,
                     disk_bytes=volume.disk_bytes,
+                    hostnames=dict(source.hostnames),
                 )
                 report = partial(progress.update, "uploading", total_bytes=volume.size_bytes)
                 can_delete = not source.repository.relay_address
@@ -115,6 +116,7 @@ class VolumeUploader:
                 method=request.method if request.method in PRESETS else DUMP_METHOD,
                 captured_at_ms=time.time_ns() // 1_000_000,
                 disk_bytes=await measure(volume),
+                hostnames=dict(source.hostnames),
                 streamed=True,
             )
             repository, dump = Repository(access, work_dir=work_dir), partial(_dump, request, target, tags, progress)
@@ -150,6 +152,7 @@ class VolumeUploader:
             file_count=volume.file_count,
             size_bytes=volume.size_bytes,
             disk_bytes=volume.disk_bytes or await measure(volume.path),
+            hostnames=dict(source.hostnames),
             streamed=capture.method == LIVE_METHOD,
         )
         async with self._connect(codec.from_message(source.repository, RepositoryAccess)) as access:

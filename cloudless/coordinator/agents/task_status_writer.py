@@ -25,6 +25,7 @@ from cloudless.core.model import TaskObserved
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import Task
 from cloudless.core.state.cluster_view import feature_level_of
+from cloudless.core.tasks.hostnames import is_hostname
 from cloudless.core.versions import has_reached
 from cloudless.errors import CloudlessError, Stale
 from cloudless.observability import tracing
@@ -182,6 +183,10 @@ class ReportWriter:
             report = replace(report, readiness_failure="", prefetch=prefetch, crash_history=None, down_since_ms=0)
         if (report.reason_code or report.folder_warning) and not has_reached(level, feature_gates.REASON_CODES):
             report = replace(report, reason_code="", folder_warning="")
+        if report.hostname and not (
+            has_reached(level, feature_gates.STABLE_HOST_NAMES) and is_hostname(report.hostname)
+        ):
+            report = replace(report, hostname="")
         return Change(
             puts=(PutRecord(key, report),),
             preconditions=(

@@ -52,8 +52,18 @@ async def _upload(context: JobContext, attachment: pb.OperationAttachment | None
         for record in job.repositories:
             grant = dependencies.repositories.grant(record, job.node_id, writable=True, session_id=context.attempt.id)
             access = await stack.enter_async_context(grant)
-            request.volumes.add(volume_id=record.volume_id, volume_name=record.volume, repository=access)
+            request.volumes.add(
+                volume_id=record.volume_id,
+                volume_name=record.volume,
+                repository=access,
+                hostnames=_get_hostnames(context.view, record),
+            )
         return await dependencies.agents.back_up(job.node_id, request, context.on_progress)
+
+
+def _get_hostnames(view: View, record: BackupRepository) -> dict[str, str]:
+    volume = catalog.find_source_volume(view, record)
+    return dict(volume.hostnames) if volume is not None else {}
 
 
 async def _save_state(context: JobContext) -> None:
@@ -131,6 +141,7 @@ async def _record_snapshots(context: JobContext, result: pb.BackUpVolumesRespons
             size_bytes=saved.size_bytes,
             added_bytes=saved.added_bytes,
             freeze_s=result.freeze_s,
+            hostnames=_get_hostnames(context.view, record),
         )
         policy = catalog.resolve_policy(context.view, record.namespace, record.volume)
         await context.update(record, transitions.add_snapshot, snapshot, policy, now_ms)

@@ -148,9 +148,10 @@ class TaskDesired(Record):
     - `prefetch` is the image that the node must fetch before this task is stopped for an update.
     - `protected_volume_ids` lists the directories that belong in the node's Btrfs pool.
     - `fence` is set if the task mounts a volume with automatic failover.
+    - `hostname` is the host name that the replica keeps (`core.tasks.hostnames`), or "" for the default.
 
-    `keeps_image_volumes` (`core.volumes.image_volumes`) and `resumes` (`core.tasks.writable_layer_reuse`) are set only
-    in the assignment that an agent receives.
+    `keeps_image_volumes` (`core.volumes.image_volumes`), `resumes` and `reuses_container`
+    (`core.tasks.writable_layer_reuse`) are set only in the assignment that an agent receives.
     """
 
     id: str
@@ -182,6 +183,8 @@ class TaskDesired(Record):
     run: int = 0
     protected_volume_ids: tuple[str, ...] = ()
     fence: VolumeFence | None = None
+    hostname: str = ""
+    reuses_container: bool = False
 
     def give_up(self, reason: str, now_ms: int) -> TaskDesired:
         """Stop the task without waiting for its node. This replaces the reason of an earlier stop."""
@@ -231,6 +234,7 @@ class TaskObserved(Record):
     `reason_code` identifies `message` (see `core.reason_codes`). `folder_warning` repeats the part of `message` that
     lists the files that a pushed folder did not replace.
     `down_since_ms` is when the task stopped being ready in any attempt, or 0 if it is ready or has never been ready.
+    `hostname` is the host name of the replica's latest container.
     """
 
     task_id: str
@@ -261,6 +265,7 @@ class TaskObserved(Record):
     folder_warning: str = ""
     crash_history: CrashHistory | None = None
     down_since_ms: int = 0
+    hostname: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -284,4 +289,5 @@ class Instance:
     message: str = ""
     reason_code: str = ""
     interrupted: bool = False
+    hostname: str = ""
     ports: Mapping[str, int] = field(default_factory=dict)

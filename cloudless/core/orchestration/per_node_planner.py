@@ -32,6 +32,7 @@ from cloudless.core.orchestration.slot_selection import choose_slots, task_rank
 from cloudless.core.orchestration.task_inventory import Occupant, Slot, TaskInventory
 from cloudless.core.orchestration.task_start_requests import OutgoingTask, StartRequest, request_for_vacant_slot
 from cloudless.core.orchestration.task_transactions import create_task, stop_task
+from cloudless.core.orchestration.volumes.replica_hostnames import assign_hostname
 from cloudless.core.scheduling import (
     NON_EVICTING_CODES,
     Placed,
@@ -258,8 +259,7 @@ class PerNodeReconciler(SlotReconciler):
         outcome = place_on(request, node_id, self.capacity)
         if isinstance(outcome, Placed):
             template, task_id = self._template(start_request.slot.target), outcome.request.seed
-            self.changes.append(
-                create_task(self.workload, template, task_id, number, node_id, self.stamp, start_request.reason)
-            )
+            start = create_task(self.workload, template, task_id, number, node_id, self.stamp, start_request.reason)
+            self.changes.append(assign_hostname(self.view, self.workload.record, start))
         else:
             self.unplaced.append((number, outcome.diagnosis))

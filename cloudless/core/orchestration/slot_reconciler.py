@@ -104,6 +104,7 @@ from cloudless.core.orchestration.volumes.image_volumes import (
 )
 from cloudless.core.orchestration.volumes.move_restarts import may_restart_in_place
 from cloudless.core.orchestration.volumes.replacement_blockers import find_volume_blocker
+from cloudless.core.orchestration.volumes.replica_hostnames import assign_hostname
 from cloudless.core.orchestration.volumes.rollout_overlap import are_overlaps_guarded, must_release_database
 from cloudless.core.scheduling import (
     Diagnosis,
@@ -492,7 +493,8 @@ class SlotReconciler(StopPlanner):
                 times_ms = find_folder_times(
                     self.view, self.workload.record, template.generation, template.spec.volumes
                 )
-                self.changes.append(bind(self.view, start, self._binding(start_request.slot), times_ms))
+                start = bind(self.view, start, self._binding(start_request.slot), times_ms)
+                self.changes.append(assign_hostname(self.view, self.workload.record, start))
             else:
                 self.unplaced.append((number, outcome.diagnosis))
                 self._report_unavailable_volume(start_request.slot, outcome.request.volume_location)

@@ -42,6 +42,7 @@ from cloudless.core.orchestration.task_inventory import Slot, TaskInventory, bui
 from cloudless.core.orchestration.task_transactions import DecisionStamp, delete_task, delete_workload, stop_task
 from cloudless.core.orchestration.unhealthy_reasons import REASONS_MAX, describe_blockers
 from cloudless.core.orchestration.volumes.image_volumes import plan_image_volume_records
+from cloudless.core.orchestration.volumes.replica_hostnames import plan_hostname_records
 from cloudless.core.plan import Change, Plan
 from cloudless.core.scheduling import Diagnosis, FreeCapacity
 from cloudless.core.scheduling.pending_failovers import has_failed_over
@@ -189,7 +190,8 @@ def plan_workload(
         )
     if changes := plan_image_volume_records(view, workload.record, now_ms):
         return WorkloadPlan(namespace, name, changes)
-    return _plan_active_workload(view, workload, stamp, unreachable_s, capacity)
+    plan = _plan_active_workload(view, workload, stamp, unreachable_s, capacity)
+    return plan if plan.changes else replace(plan, changes=plan_hostname_records(view, workload.record))
 
 
 def _plan_active_workload(

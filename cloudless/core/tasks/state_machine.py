@@ -29,6 +29,7 @@ from cloudless.core.model import Desired, Instance, RestartCondition, TaskDesire
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.tasks.crash_history import FailureReason, classify_exit, record_crash
 from cloudless.core.tasks.discovered_ports import keep_declared
+from cloudless.core.tasks.hostnames import keeps_hostname
 from cloudless.core.tasks.state_machine_types import (
     Action,
     Adopted,
@@ -106,6 +107,7 @@ def step(task: LocalTask, event: Event, now: Moment) -> Outcome:
     Outdated events have no effect. Raises InvariantBroken for a transition that `core.tasks.state_transitions` forbids,
     which indicates a bug in this module.
     """
+    task = _record_hostname(task, event)
     handler = _TABLE.get((task.state, type(event)))
     after, actions = handler(task, event, now) if handler else _record_only(task, event, now)
     if after.state is not task.state and not can_transition(task.state, after.state):
@@ -123,6 +125,16 @@ def step(task: LocalTask, event: Event, now: Moment) -> Outcome:
     if any(isinstance(action, Report) for action in actions):
         after = replace(after, sequence=after.sequence + 1)
     return after, actions
+
+
+def _record_hostname(task: LocalTask, event: Event) -> LocalTask:
+    """Remember the host name of the task's latest container, which an earlier release may have started."""
+    instance = event.instance if isinstance(event, Started | Exited | Adopted) else None
+    if instance is None or not instance.hostname or not keeps_hostname(task.desired):
+        return task
+    if task.hostname and instance.attempt < task.attempt:
+        return task
+    return replace(task, hostname=instance.hostname)
 
 
 def _is_serving(task: LocalTask) -> bool:
@@ -166,6 +178,7 @@ def observe(task: LocalTask, *, node_id: str, host: str) -> TaskObserved:
         readiness_failure=task.readiness_failure,
         crash_history=task.crash_history,
         down_since_ms=task.down_since_ms,
+        hostname=task.hostname,
     )
 
 

@@ -35,7 +35,7 @@ class LocalTask:
     - `attempt_started_s`: the start time of the attempt, in monotonic seconds.
     - `unhealthy`: the reason why this node is stopping the current attempt, or "" if it is not.
     - `unready`: the reason why the current attempt is not ready, if known.
-    - `reason_code`, `readiness_failure`, `crash_history`, `down_since_ms`: see `TaskObserved`.
+    - `reason_code`, `readiness_failure`, `crash_history`, `down_since_ms`, `hostname`: see `TaskObserved`.
     - `note`: the executor's status message for the current attempt.
     - `held_up`: whether an agent problem blocked the last attempt, or the attempt was interrupted. The next attempt
       then does not count as a restart.
@@ -71,6 +71,7 @@ class LocalTask:
     held_up: bool = False
     repeated: int = 0
     fence_expired: bool = False
+    hostname: str = ""
 
     @property
     def id(self) -> str:

@@ -65,4 +65,5 @@ def _adopt(snapshot: Snapshot, now_ms: int) -> VolumeSnapshot | None:
         size_bytes=snapshot.size_bytes,
         added_bytes=snapshot.added_bytes,
         adopted=True,
+        hostnames=tags.hostnames,
     )

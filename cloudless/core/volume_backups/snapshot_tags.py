@@ -9,8 +9,11 @@ The size of a streamed dump or a live copy is unknown when its tags are written.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 
+from cloudless.core.tasks.hostnames import VOLUME_HOSTNAMES_MAX, is_hostname
 from cloudless.errors import BackupVerificationFailed
 
 DUMP_METHOD = "dump"
@@ -19,6 +22,7 @@ IN_PLACE_METHOD = "in-place"
 UNSTAGED_METHODS = (LIVE_METHOD, IN_PLACE_METHOD)
 DUMP_FILE = "dump"
 _STREAMED = "streamed"
+_HOSTNAME_TAG = re.compile(r"hostname:([a-z0-9.-]{1,63}/[0-9]{1,6})=(.+)")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -50,6 +54,8 @@ class SnapshotTags:
     """The counts come from restic instead of the tags. A streamed dump is stored as `/dump` instead of `/volume/dump`,
     because restic 0.18.0 cannot store a stream in a directory.
     """
+    hostnames: Mapping[str, str] = field(default_factory=dict)
+    """The host names of the replicas that wrote the data, as in `VolumeRecord`."""
 
 
 def format_tags(tags: SnapshotTags) -> tuple[str, ...]:
@@ -60,6 +66,7 @@ def format_tags(tags: SnapshotTags) -> tuple[str, ...]:
         f"captured={tags.captured_at_ms}",
         *((_STREAMED,) if tags.streamed else (f"files={tags.file_count}", f"bytes={tags.size_bytes}")),
         f"disk={tags.disk_bytes}",
+        *(f"hostname:{replica}={name}" for replica, name in sorted(tags.hostnames.items())),
     )
 
 
@@ -78,9 +85,16 @@ def parse_tags(snapshot: Snapshot) -> SnapshotTags | None:
             size_bytes=int(values["bytes"]),
             disk_bytes=int(values.get("disk", values["bytes"])),
             streamed=streamed,
+            hostnames=_parse_hostnames(snapshot),
         )
     except (KeyError, ValueError):
         return None
+
+
+def _parse_hostnames(snapshot: Snapshot) -> dict[str, str]:
+    matches = filter(None, map(_HOSTNAME_TAG.fullmatch, snapshot.tags))
+    valid = [(match[1], match[2]) for match in matches if is_hostname(match[2])]
+    return dict(valid[:VOLUME_HOSTNAMES_MAX])
 
 
 def is_complete(snapshot: Snapshot) -> bool:

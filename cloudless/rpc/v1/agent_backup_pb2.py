@@ -27,13 +27,15 @@ from cloudless.rpc.v1 import objects_pb2 as cloudless_dot_rpc_dot_v1_dot_objects
 from cloudless.rpc.v1 import volume_restore_pb2 as cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n#cloudless/rpc/v1/agent_backup.proto\x12\x10\x63loudless.rpc.v1\x1a\x1c\x63loudless/rpc/v1/agent.proto\x1a\x1e\x63loudless/rpc/v1/objects.proto\x1a%cloudless/rpc/v1/volume_restore.proto\"\xb8\x02\n\x10RepositoryAccess\x12\x10\n\x08location\x18\x01 \x01(\t\x12\x10\n\x08password\x18\x02 \x01(\t\x12\x13\n\x0bmarker_path\x18\x03 \x01(\t\x12\x18\n\x10s3_access_key_id\x18\x04 \x01(\t\x12\x1c\n\x14s3_secret_access_key\x18\x05 \x01(\t\x12\x18\n\x10s3_session_token\x18\x06 \x01(\t\x12\x11\n\ts3_region\x18\x07 \x01(\t\x12\x17\n\x0fssh_private_key\x18\x08 \x01(\t\x12\x17\n\x0fssh_known_hosts\x18\t \x01(\t\x12\x15\n\rrest_username\x18\n \x01(\t\x12\x15\n\rrest_password\x18\x0b \x01(\t\x12\x0e\n\x06\x63\x61_pem\x18\x0c \x01(\t\x12\x16\n\rrelay_address\x18\xce\x04 \x01(\t\"C\n\x13OperationAttachment\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04term\x18\x02 \x01(\x03\x12\x12\n\nmust_exist\x18\x03 \x01(\x08\"$\n\x16\x43\x61ncelOperationRequest\x12\n\n\x02id\x18\x01 \x01(\t\"\x19\n\x17\x43\x61ncelOperationResponse\"M\n\x13\x41gentBackupProgress\x12\r\n\x05phase\x18\x01 \x01(\t\x12\x12\n\ndone_bytes\x18\x02 \x01(\x03\x12\x13\n\x0btotal_bytes\x18\x03 \x01(\x03\"\x92\x03\n\x14\x42\x61\x63kUpVolumesRequest\x12>\n\x07volumes\x18\x01 \x03(\x0b\x32-.cloudless.rpc.v1.BackUpVolumesRequest.Source\x12\x0e\n\x06run_id\x18\x02 \x01(\t\x12\x18\n\x10\x66reeze_timeout_s\x18\x03 \x01(\x01\x12\x14\n\x0c\x64ump_command\x18\x04 \x03(\t\x12\x16\n\x0e\x64ump_timeout_s\x18\x05 \x01(\x01\x12\x15\n\rdump_workload\x18\x06 \x01(\t\x12:\n\nattachment\x18\x9a\x08 \x01(\x0b\x32%.cloudless.rpc.v1.OperationAttachment\x12\x0f\n\x06method\x18\xc2\x08 \x01(\t\x12\x14\n\x0bstream_dump\x18\xfc\x07 \x01(\x08\x1ah\n\x06Source\x12\x11\n\tvolume_id\x18\x01 \x01(\t\x12\x13\n\x0bvolume_name\x18\x02 \x01(\t\x12\x36\n\nrepository\x18\x03 \x01(\x0b\x32\".cloudless.rpc.v1.RepositoryAccess\"\xb6\x03\n\x15\x42\x61\x63kUpVolumesResponse\x12\x39\n\x08progress\x18\x01 \x01(\x0b\x32%.cloudless.rpc.v1.AgentBackupProgressH\x00\x12@\n\x06result\x18\x02 \x01(\x0b\x32..cloudless.rpc.v1.BackUpVolumesResponse.ResultH\x00\x1al\n\x05Saved\x12\x11\n\tvolume_id\x18\x01 \x01(\t\x12\x13\n\x0bsnapshot_id\x18\x02 \x01(\t\x12\x12\n\nfile_count\x18\x03 \x01(\x03\x12\x12\n\nsize_bytes\x18\x04 \x01(\x03\x12\x13\n\x0b\x61\x64\x64\x65\x64_bytes\x18\x05 \x01(\x03\x1a\xa9\x01\n\x06Result\x12@\n\tsnapshots\x18\x01 \x03(\x0b\x32-.cloudless.rpc.v1.BackUpVolumesResponse.Saved\x12\x0e\n\x06method\x18\x02 \x01(\t\x12\x16\n\x0e\x63\x61ptured_at_ms\x18\x03 \x01(\x03\x12\x10\n\x08\x66reeze_s\x18\x04 \x01(\x01\x12\x11\n\tstaging_s\x18\x05 \x01(\x01\x12\x10\n\x08upload_s\x18\x06 \x01(\x01\x42\x06\n\x04\x62ody\"\x9f\x02\n\x0eSnapshotSource\x12\x36\n\nrepository\x18\x01 \x01(\x0b\x32\".cloudless.rpc.v1.RepositoryAccess\x12\x13\n\x0bsnapshot_id\x18\x02 \x01(\t\x12\x17\n\x0frestore_command\x18\x03 \x03(\t\x12\x11\n\tnamespace\x18\x04 \x01(\t\x12\x13\n\x0bvolume_name\x18\x05 \x01(\t\x12(\n\x04spec\x18\x06 \x01(\x0b\x32\x1a.cloudless.rpc.v1.TaskSpec\x12:\n\x05login\x18\x07 \x01(\x0b\x32+.cloudless.rpc.v1.RegistryCredentials.Login\x12\x19\n\x11\x63ommand_timeout_s\x18\x08 \x01(\x01\":\n\x10RestoredSnapshot\x12\x12\n\nfile_count\x18\x01 \x01(\x03\x12\x12\n\nsize_bytes\x18\x02 \x01(\x03\"\xb0\x01\n\x15VerifySnapshotRequest\x12\x30\n\x06source\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.SnapshotSource\x12\x15\n\rcheck_command\x18\x02 \x03(\t\x12:\n\nattachment\x18\x9a\x08 \x01(\x0b\x32%.cloudless.rpc.v1.OperationAttachment\x12\x12\n\tread_only\x18\xfc\x07 \x01(\x08\"\x91\x01\n\x16VerifySnapshotResponse\x12\x39\n\x08progress\x18\x01 \x01(\x0b\x32%.cloudless.rpc.v1.AgentBackupProgressH\x00\x12\x34\n\x06result\x18\x02 \x01(\x0b\x32\".cloudless.rpc.v1.RestoredSnapshotH\x00\x42\x06\n\x04\x62ody\"\x91\x01\n\x16RestoreSnapshotRequest\x12\x30\n\x06source\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.SnapshotSource\x12,\n\x06volume\x18\x02 \x01(\x0b\x32\x1c.cloudless.rpc.v1.HeldVolume\x12\x17\n\x0f\x61llow_dump_file\x18\x03 \x01(\x08\"\x92\x01\n\x17RestoreSnapshotResponse\x12\x39\n\x08progress\x18\x01 \x01(\x0b\x32%.cloudless.rpc.v1.AgentBackupProgressH\x00\x12\x34\n\x06result\x18\x02 \x01(\x0b\x32\".cloudless.rpc.v1.RestoredSnapshotH\x00\x42\x06\n\x04\x62ody\"X\n\x14\x41rchiveVolumeRequest\x12\x11\n\tvolume_id\x18\x01 \x01(\t\x12\x13\n\x0bvolume_name\x18\x02 \x01(\t\x12\x18\n\x10\x66reeze_timeout_s\x18\x03 \x01(\x01\x32\x94\x04\n\x12\x41gentBackupService\x12\x62\n\rBackUpVolumes\x12&.cloudless.rpc.v1.BackUpVolumesRequest\x1a\'.cloudless.rpc.v1.BackUpVolumesResponse0\x01\x12\x65\n\x0eVerifySnapshot\x12\'.cloudless.rpc.v1.VerifySnapshotRequest\x1a(.cloudless.rpc.v1.VerifySnapshotResponse0\x01\x12h\n\x0fRestoreSnapshot\x12(.cloudless.rpc.v1.RestoreSnapshotRequest\x1a).cloudless.rpc.v1.RestoreSnapshotResponse0\x01\x12\x66\n\x0f\x43\x61ncelOperation\x12(.cloudless.rpc.v1.CancelOperationRequest\x1a).cloudless.rpc.v1.CancelOperationResponse\x12\x61\n\rArchiveVolume\x12&.cloudless.rpc.v1.ArchiveVolumeRequest\x1a&.cloudless.rpc.v1.ExportVolumeResponse0\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n#cloudless/rpc/v1/agent_backup.proto\x12\x10\x63loudless.rpc.v1\x1a\x1c\x63loudless/rpc/v1/agent.proto\x1a\x1e\x63loudless/rpc/v1/objects.proto\x1a%cloudless/rpc/v1/volume_restore.proto\"\xb8\x02\n\x10RepositoryAccess\x12\x10\n\x08location\x18\x01 \x01(\t\x12\x10\n\x08password\x18\x02 \x01(\t\x12\x13\n\x0bmarker_path\x18\x03 \x01(\t\x12\x18\n\x10s3_access_key_id\x18\x04 \x01(\t\x12\x1c\n\x14s3_secret_access_key\x18\x05 \x01(\t\x12\x18\n\x10s3_session_token\x18\x06 \x01(\t\x12\x11\n\ts3_region\x18\x07 \x01(\t\x12\x17\n\x0fssh_private_key\x18\x08 \x01(\t\x12\x17\n\x0fssh_known_hosts\x18\t \x01(\t\x12\x15\n\rrest_username\x18\n \x01(\t\x12\x15\n\rrest_password\x18\x0b \x01(\t\x12\x0e\n\x06\x63\x61_pem\x18\x0c \x01(\t\x12\x16\n\rrelay_address\x18\xce\x04 \x01(\t\"C\n\x13OperationAttachment\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04term\x18\x02 \x01(\x03\x12\x12\n\nmust_exist\x18\x03 \x01(\x08\"$\n\x16\x43\x61ncelOperationRequest\x12\n\n\x02id\x18\x01 \x01(\t\"\x19\n\x17\x43\x61ncelOperationResponse\"M\n\x13\x41gentBackupProgress\x12\r\n\x05phase\x18\x01 \x01(\t\x12\x12\n\ndone_bytes\x18\x02 \x01(\x03\x12\x13\n\x0btotal_bytes\x18\x03 \x01(\x03\"\x96\x04\n\x14\x42\x61\x63kUpVolumesRequest\x12>\n\x07volumes\x18\x01 \x03(\x0b\x32-.cloudless.rpc.v1.BackUpVolumesRequest.Source\x12\x0e\n\x06run_id\x18\x02 \x01(\t\x12\x18\n\x10\x66reeze_timeout_s\x18\x03 \x01(\x01\x12\x14\n\x0c\x64ump_command\x18\x04 \x03(\t\x12\x16\n\x0e\x64ump_timeout_s\x18\x05 \x01(\x01\x12\x15\n\rdump_workload\x18\x06 \x01(\t\x12:\n\nattachment\x18\x9a\x08 \x01(\x0b\x32%.cloudless.rpc.v1.OperationAttachment\x12\x0f\n\x06method\x18\xc2\x08 \x01(\t\x12\x14\n\x0bstream_dump\x18\xfc\x07 \x01(\x08\x1a\xeb\x01\n\x06Source\x12\x11\n\tvolume_id\x18\x01 \x01(\t\x12\x13\n\x0bvolume_name\x18\x02 \x01(\t\x12\x36\n\nrepository\x18\x03 \x01(\x0b\x32\".cloudless.rpc.v1.RepositoryAccess\x12O\n\thostnames\x18\x04 \x03(\x0b\x32<.cloudless.rpc.v1.BackUpVolumesRequest.Source.HostnamesEntry\x1a\x30\n\x0eHostnamesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xb6\x03\n\x15\x42\x61\x63kUpVolumesResponse\x12\x39\n\x08progress\x18\x01 \x01(\x0b\x32%.cloudless.rpc.v1.AgentBackupProgressH\x00\x12@\n\x06result\x18\x02 \x01(\x0b\x32..cloudless.rpc.v1.BackUpVolumesResponse.ResultH\x00\x1al\n\x05Saved\x12\x11\n\tvolume_id\x18\x01 \x01(\t\x12\x13\n\x0bsnapshot_id\x18\x02 \x01(\t\x12\x12\n\nfile_count\x18\x03 \x01(\x03\x12\x12\n\nsize_bytes\x18\x04 \x01(\x03\x12\x13\n\x0b\x61\x64\x64\x65\x64_bytes\x18\x05 \x01(\x03\x1a\xa9\x01\n\x06Result\x12@\n\tsnapshots\x18\x01 \x03(\x0b\x32-.cloudless.rpc.v1.BackUpVolumesResponse.Saved\x12\x0e\n\x06method\x18\x02 \x01(\t\x12\x16\n\x0e\x63\x61ptured_at_ms\x18\x03 \x01(\x03\x12\x10\n\x08\x66reeze_s\x18\x04 \x01(\x01\x12\x11\n\tstaging_s\x18\x05 \x01(\x01\x12\x10\n\x08upload_s\x18\x06 \x01(\x01\x42\x06\n\x04\x62ody\"\x9f\x02\n\x0eSnapshotSource\x12\x36\n\nrepository\x18\x01 \x01(\x0b\x32\".cloudless.rpc.v1.RepositoryAccess\x12\x13\n\x0bsnapshot_id\x18\x02 \x01(\t\x12\x17\n\x0frestore_command\x18\x03 \x03(\t\x12\x11\n\tnamespace\x18\x04 \x01(\t\x12\x13\n\x0bvolume_name\x18\x05 \x01(\t\x12(\n\x04spec\x18\x06 \x01(\x0b\x32\x1a.cloudless.rpc.v1.TaskSpec\x12:\n\x05login\x18\x07 \x01(\x0b\x32+.cloudless.rpc.v1.RegistryCredentials.Login\x12\x19\n\x11\x63ommand_timeout_s\x18\x08 \x01(\x01\":\n\x10RestoredSnapshot\x12\x12\n\nfile_count\x18\x01 \x01(\x03\x12\x12\n\nsize_bytes\x18\x02 \x01(\x03\"\xb0\x01\n\x15VerifySnapshotRequest\x12\x30\n\x06source\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.SnapshotSource\x12\x15\n\rcheck_command\x18\x02 \x03(\t\x12:\n\nattachment\x18\x9a\x08 \x01(\x0b\x32%.cloudless.rpc.v1.OperationAttachment\x12\x12\n\tread_only\x18\xfc\x07 \x01(\x08\"\x91\x01\n\x16VerifySnapshotResponse\x12\x39\n\x08progress\x18\x01 \x01(\x0b\x32%.cloudless.rpc.v1.AgentBackupProgressH\x00\x12\x34\n\x06result\x18\x02 \x01(\x0b\x32\".cloudless.rpc.v1.RestoredSnapshotH\x00\x42\x06\n\x04\x62ody\"\x91\x01\n\x16RestoreSnapshotRequest\x12\x30\n\x06source\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.SnapshotSource\x12,\n\x06volume\x18\x02 \x01(\x0b\x32\x1c.cloudless.rpc.v1.HeldVolume\x12\x17\n\x0f\x61llow_dump_file\x18\x03 \x01(\x08\"\x92\x01\n\x17RestoreSnapshotResponse\x12\x39\n\x08progress\x18\x01 \x01(\x0b\x32%.cloudless.rpc.v1.AgentBackupProgressH\x00\x12\x34\n\x06result\x18\x02 \x01(\x0b\x32\".cloudless.rpc.v1.RestoredSnapshotH\x00\x42\x06\n\x04\x62ody\"X\n\x14\x41rchiveVolumeRequest\x12\x11\n\tvolume_id\x18\x01 \x01(\t\x12\x13\n\x0bvolume_name\x18\x02 \x01(\t\x12\x18\n\x10\x66reeze_timeout_s\x18\x03 \x01(\x01\x32\x94\x04\n\x12\x41gentBackupService\x12\x62\n\rBackUpVolumes\x12&.cloudless.rpc.v1.BackUpVolumesRequest\x1a\'.cloudless.rpc.v1.BackUpVolumesResponse0\x01\x12\x65\n\x0eVerifySnapshot\x12\'.cloudless.rpc.v1.VerifySnapshotRequest\x1a(.cloudless.rpc.v1.VerifySnapshotResponse0\x01\x12h\n\x0fRestoreSnapshot\x12(.cloudless.rpc.v1.RestoreSnapshotRequest\x1a).cloudless.rpc.v1.RestoreSnapshotResponse0\x01\x12\x66\n\x0f\x43\x61ncelOperation\x12(.cloudless.rpc.v1.CancelOperationRequest\x1a).cloudless.rpc.v1.CancelOperationResponse\x12\x61\n\rArchiveVolume\x12&.cloudless.rpc.v1.ArchiveVolumeRequest\x1a&.cloudless.rpc.v1.ExportVolumeResponse0\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.rpc.v1.agent_backup_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
+  _globals['_BACKUPVOLUMESREQUEST_SOURCE_HOSTNAMESENTRY']._loaded_options = None
+  _globals['_BACKUPVOLUMESREQUEST_SOURCE_HOSTNAMESENTRY']._serialized_options = b'8\001'
   _globals['_REPOSITORYACCESS']._serialized_start=159
   _globals['_REPOSITORYACCESS']._serialized_end=471
   _globals['_OPERATIONATTACHMENT']._serialized_start=473
@@ -45,29 +47,31 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_AGENTBACKUPPROGRESS']._serialized_start=607
   _globals['_AGENTBACKUPPROGRESS']._serialized_end=684
   _globals['_BACKUPVOLUMESREQUEST']._serialized_start=687
-  _globals['_BACKUPVOLUMESREQUEST']._serialized_end=1089
-  _globals['_BACKUPVOLUMESREQUEST_SOURCE']._serialized_start=985
-  _globals['_BACKUPVOLUMESREQUEST_SOURCE']._serialized_end=1089
-  _globals['_BACKUPVOLUMESRESPONSE']._serialized_start=1092
-  _globals['_BACKUPVOLUMESRESPONSE']._serialized_end=1530
-  _globals['_BACKUPVOLUMESRESPONSE_SAVED']._serialized_start=1242
-  _globals['_BACKUPVOLUMESRESPONSE_SAVED']._serialized_end=1350
-  _globals['_BACKUPVOLUMESRESPONSE_RESULT']._serialized_start=1353
-  _globals['_BACKUPVOLUMESRESPONSE_RESULT']._serialized_end=1522
-  _globals['_SNAPSHOTSOURCE']._serialized_start=1533
-  _globals['_SNAPSHOTSOURCE']._serialized_end=1820
-  _globals['_RESTOREDSNAPSHOT']._serialized_start=1822
-  _globals['_RESTOREDSNAPSHOT']._serialized_end=1880
-  _globals['_VERIFYSNAPSHOTREQUEST']._serialized_start=1883
-  _globals['_VERIFYSNAPSHOTREQUEST']._serialized_end=2059
-  _globals['_VERIFYSNAPSHOTRESPONSE']._serialized_start=2062
-  _globals['_VERIFYSNAPSHOTRESPONSE']._serialized_end=2207
-  _globals['_RESTORESNAPSHOTREQUEST']._serialized_start=2210
-  _globals['_RESTORESNAPSHOTREQUEST']._serialized_end=2355
-  _globals['_RESTORESNAPSHOTRESPONSE']._serialized_start=2358
-  _globals['_RESTORESNAPSHOTRESPONSE']._serialized_end=2504
-  _globals['_ARCHIVEVOLUMEREQUEST']._serialized_start=2506
-  _globals['_ARCHIVEVOLUMEREQUEST']._serialized_end=2594
-  _globals['_AGENTBACKUPSERVICE']._serialized_start=2597
-  _globals['_AGENTBACKUPSERVICE']._serialized_end=3129
+  _globals['_BACKUPVOLUMESREQUEST']._serialized_end=1221
+  _globals['_BACKUPVOLUMESREQUEST_SOURCE']._serialized_start=986
+  _globals['_BACKUPVOLUMESREQUEST_SOURCE']._serialized_end=1221
+  _globals['_BACKUPVOLUMESREQUEST_SOURCE_HOSTNAMESENTRY']._serialized_start=1173
+  _globals['_BACKUPVOLUMESREQUEST_SOURCE_HOSTNAMESENTRY']._serialized_end=1221
+  _globals['_BACKUPVOLUMESRESPONSE']._serialized_start=1224
+  _globals['_BACKUPVOLUMESRESPONSE']._serialized_end=1662
+  _globals['_BACKUPVOLUMESRESPONSE_SAVED']._serialized_start=1374
+  _globals['_BACKUPVOLUMESRESPONSE_SAVED']._serialized_end=1482
+  _globals['_BACKUPVOLUMESRESPONSE_RESULT']._serialized_start=1485
+  _globals['_BACKUPVOLUMESRESPONSE_RESULT']._serialized_end=1654
+  _globals['_SNAPSHOTSOURCE']._serialized_start=1665
+  _globals['_SNAPSHOTSOURCE']._serialized_end=1952
+  _globals['_RESTOREDSNAPSHOT']._serialized_start=1954
+  _globals['_RESTOREDSNAPSHOT']._serialized_end=2012
+  _globals['_VERIFYSNAPSHOTREQUEST']._serialized_start=2015
+  _globals['_VERIFYSNAPSHOTREQUEST']._serialized_end=2191
+  _globals['_VERIFYSNAPSHOTRESPONSE']._serialized_start=2194
+  _globals['_VERIFYSNAPSHOTRESPONSE']._serialized_end=2339
+  _globals['_RESTORESNAPSHOTREQUEST']._serialized_start=2342
+  _globals['_RESTORESNAPSHOTREQUEST']._serialized_end=2487
+  _globals['_RESTORESNAPSHOTRESPONSE']._serialized_start=2490
+  _globals['_RESTORESNAPSHOTRESPONSE']._serialized_end=2636
+  _globals['_ARCHIVEVOLUMEREQUEST']._serialized_start=2638
+  _globals['_ARCHIVEVOLUMEREQUEST']._serialized_end=2726
+  _globals['_AGENTBACKUPSERVICE']._serialized_start=2729
+  _globals['_AGENTBACKUPSERVICE']._serialized_end=3261
 # @@protoc_insertion_point(module_scope)

@@ -177,9 +177,30 @@ class BackUpVolumesRequest(_message.Message):
     class Source(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
+        @_typing.final
+        class HostnamesEntry(_message.Message):
+            DESCRIPTOR: _descriptor.Descriptor
+
+            KEY_FIELD_NUMBER: _builtins.int
+            VALUE_FIELD_NUMBER: _builtins.int
+            key: _builtins.str
+            value: _builtins.str
+            def __init__(
+                self,
+                *,
+                key: _builtins.str = ...,
+                value: _builtins.str = ...,
+            ) -> None: ...
+            _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+            def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+            def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+            def WhichOneof(self, oneof_group: _Never) -> None: ...
+
         VOLUME_ID_FIELD_NUMBER: _builtins.int
         VOLUME_NAME_FIELD_NUMBER: _builtins.int
         REPOSITORY_FIELD_NUMBER: _builtins.int
+        HOSTNAMES_FIELD_NUMBER: _builtins.int
         volume_id: _builtins.str
         """The ID of the volume's directory on this node."""
         volume_name: _builtins.str
@@ -187,16 +208,21 @@ class BackUpVolumesRequest(_message.Message):
         def repository(self) -> Global___RepositoryAccess:
             """The repository must exist."""
 
+        @_builtins.property
+        def hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+            """The volume's `hostnames`, which are stored as tags. Since 0.13."""
+
         def __init__(
             self,
             *,
             volume_id: _builtins.str = ...,
             volume_name: _builtins.str = ...,
             repository: Global___RepositoryAccess | None = ...,
+            hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["repository", b"repository"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["repository", b"repository", "volume_id", b"volume_id", "volume_name", b"volume_name"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["hostnames", b"hostnames", "repository", b"repository", "volume_id", b"volume_id", "volume_name", b"volume_name"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1909,6 +1909,26 @@ class VolumeRecord(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class HostnamesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     NAMESPACE_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     ID_FIELD_NUMBER: _builtins.int
@@ -1926,6 +1946,7 @@ class VolumeRecord(_message.Message):
     UNDO_SNAPSHOTS_FIELD_NUMBER: _builtins.int
     ADMITTED_RELEASES_FIELD_NUMBER: _builtins.int
     SNAPSHOT_ERROR_FIELD_NUMBER: _builtins.int
+    HOSTNAMES_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     """WORKLOAD.VOLUME.SLOT, or WORKLOAD.VOLUME if all tasks share it."""
@@ -1966,6 +1987,10 @@ class VolumeRecord(_message.Message):
     def admitted_releases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The pending releases that no longer wait for a snapshot of this volume."""
 
+    @_builtins.property
+    def hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The host names of the replicas that write to the volume, keyed by `WORKLOAD/SLOT`. Since 0.13."""
+
     def __init__(
         self,
         *,
@@ -1986,10 +2011,11 @@ class VolumeRecord(_message.Message):
         undo_snapshots: _abc.Iterable[Global___UndoSnapshot] | None = ...,
         admitted_releases: _abc.Iterable[_builtins.str] | None = ...,
         snapshot_error: _builtins.str = ...,
+        hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["move", b"move", "protection", b"protection", "restore", b"restore", "switch", b"switch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["admitted_releases", b"admitted_releases", "agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "database", b"database", "failovers", b"failovers", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "protection", b"protection", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id", "restore", b"restore", "snapshot_error", b"snapshot_error", "switch", b"switch", "undo_snapshots", b"undo_snapshots"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["admitted_releases", b"admitted_releases", "agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "database", b"database", "failovers", b"failovers", "hostnames", b"hostnames", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "protection", b"protection", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id", "restore", b"restore", "snapshot_error", b"snapshot_error", "switch", b"switch", "undo_snapshots", b"undo_snapshots"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2527,6 +2553,26 @@ Global___VolumeProfile: _TypeAlias = VolumeProfile  # noqa: Y015
 class VolumeSnapshot(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class HostnamesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     CAPTURED_AT_MS_FIELD_NUMBER: _builtins.int
     RUN_ID_FIELD_NUMBER: _builtins.int
@@ -2542,6 +2588,7 @@ class VolumeSnapshot(_message.Message):
     DELETING_FIELD_NUMBER: _builtins.int
     ADOPTED_FIELD_NUMBER: _builtins.int
     VERIFIED_BY_READING_FIELD_NUMBER: _builtins.int
+    HOSTNAMES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     captured_at_ms: _builtins.int
     run_id: _builtins.str
@@ -2558,6 +2605,10 @@ class VolumeSnapshot(_message.Message):
     adopted: _builtins.bool
     verified_by_reading: _builtins.bool
     """Set if no node had room for a restore, so the verification read all data but ran no command. Since 0.12."""
+    @_builtins.property
+    def hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The volume's `hostnames` at the time of the backup. Since 0.13."""
+
     def __init__(
         self,
         *,
@@ -2576,10 +2627,11 @@ class VolumeSnapshot(_message.Message):
         deleting: _builtins.bool = ...,
         adopted: _builtins.bool = ...,
         verified_by_reading: _builtins.bool = ...,
+        hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "adopted", b"adopted", "captured_at_ms", b"captured_at_ms", "check_failed", b"check_failed", "damage", b"damage", "deleting", b"deleting", "file_count", b"file_count", "freeze_s", b"freeze_s", "id", b"id", "method", b"method", "run_id", b"run_id", "size_bytes", b"size_bytes", "verified_at_ms", b"verified_at_ms", "verified_by_reading", b"verified_by_reading", "verified_on", b"verified_on"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "adopted", b"adopted", "captured_at_ms", b"captured_at_ms", "check_failed", b"check_failed", "damage", b"damage", "deleting", b"deleting", "file_count", b"file_count", "freeze_s", b"freeze_s", "hostnames", b"hostnames", "id", b"id", "method", b"method", "run_id", b"run_id", "size_bytes", b"size_bytes", "verified_at_ms", b"verified_at_ms", "verified_by_reading", b"verified_by_reading", "verified_on", b"verified_on"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2806,6 +2858,26 @@ class RestoreSource(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class HostnamesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     REPOSITORY_ID_FIELD_NUMBER: _builtins.int
     SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
@@ -2813,6 +2885,7 @@ class RestoreSource(_message.Message):
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     NAMESPACE_FIELD_NUMBER: _builtins.int
     STANDBY_OF_FIELD_NUMBER: _builtins.int
+    HOSTNAMES_FIELD_NUMBER: _builtins.int
     repository_id: _builtins.str
     snapshot_id: _builtins.str
     volume: _builtins.str
@@ -2823,6 +2896,10 @@ class RestoreSource(_message.Message):
     """The namespace of `volume`. It is set only for a clone. Since 0.12."""
     standby_of: _builtins.str
     """For a clone of a standby, the ID of the replicated directory. There is no repository in that case. Since 0.12."""
+    @_builtins.property
+    def hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The `hostnames` that belong to the data. Since 0.13."""
+
     def __init__(
         self,
         *,
@@ -2833,10 +2910,11 @@ class RestoreSource(_message.Message):
         size_bytes: _builtins.int = ...,
         namespace: _builtins.str = ...,
         standby_of: _builtins.str = ...,
+        hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["captured_at_ms", b"captured_at_ms", "namespace", b"namespace", "repository_id", b"repository_id", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "standby_of", b"standby_of", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["captured_at_ms", b"captured_at_ms", "hostnames", b"hostnames", "namespace", b"namespace", "repository_id", b"repository_id", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "standby_of", b"standby_of", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2848,6 +2926,26 @@ class VolumeRestore(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class DisplacedHostnamesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ORDER_FIELD_NUMBER: _builtins.int
     ID_FIELD_NUMBER: _builtins.int
     SOURCE_FIELD_NUMBER: _builtins.int
@@ -2858,6 +2956,7 @@ class VolumeRestore(_message.Message):
     ORDERED_AT_MS_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     DISPLACED_ID_FIELD_NUMBER: _builtins.int
+    DISPLACED_HOSTNAMES_FIELD_NUMBER: _builtins.int
     order: _builtins.str
     """Identifies the request. Volumes with the same value switch to their restored data together."""
     id: _builtins.str
@@ -2874,6 +2973,10 @@ class VolumeRestore(_message.Message):
     """The ID of the directory that the volume used before the restore completed. It is kept as a copy."""
     @_builtins.property
     def source(self) -> Global___RestoreSource: ...
+    @_builtins.property
+    def displaced_hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The `hostnames` that belong to `displaced_id`. Since 0.13."""
+
     def __init__(
         self,
         *,
@@ -2887,10 +2990,11 @@ class VolumeRestore(_message.Message):
         ordered_at_ms: _builtins.int = ...,
         message: _builtins.str = ...,
         displaced_id: _builtins.str = ...,
+        displaced_hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["source", b"source"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "displaced_id", b"displaced_id", "id", b"id", "message", b"message", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "phase", b"phase", "restored_bytes", b"restored_bytes", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "displaced_hostnames", b"displaced_hostnames", "displaced_id", b"displaced_id", "id", b"id", "message", b"message", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "phase", b"phase", "restored_bytes", b"restored_bytes", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5038,6 +5142,8 @@ class TaskDesired(_message.Message):
     PROTECTED_VOLUME_IDS_FIELD_NUMBER: _builtins.int
     FENCE_FIELD_NUMBER: _builtins.int
     REASON_CODE_FIELD_NUMBER: _builtins.int
+    HOSTNAME_FIELD_NUMBER: _builtins.int
+    REUSES_CONTAINER_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     namespace: _builtins.str
     workload: _builtins.str
@@ -5074,6 +5180,10 @@ class TaskDesired(_message.Message):
     """The number of the run that the task executes, or 0 if the task is a replica. Since 0.9."""
     reason_code: _builtins.str
     """Identifies `reason` for programs, as `CODE` or `CODE/SUBJECT`. Empty for most messages. Since 0.12."""
+    hostname: _builtins.str
+    """The host name that the replica had before, or its first name. Empty selects the default. Since 0.13."""
+    reuses_container: _builtins.bool
+    """A restart may start the task's previous container again. Set only in assignments. Since 0.13."""
     @_builtins.property
     def spec(self) -> Global___TaskSpec: ...
     @_builtins.property
@@ -5130,10 +5240,12 @@ class TaskDesired(_message.Message):
         protected_volume_ids: _abc.Iterable[_builtins.str] | None = ...,
         fence: Global___VolumeFence | None = ...,
         reason_code: _builtins.str = ...,
+        hostname: _builtins.str = ...,
+        reuses_container: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fence", b"fence", "prefetch", b"prefetch", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "desired", b"desired", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "namespace", b"namespace", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "desired", b"desired", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "hostname", b"hostname", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "namespace", b"namespace", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "reuses_container", b"reuses_container", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5264,6 +5376,7 @@ class TaskObserved(_message.Message):
     FOLDER_WARNING_FIELD_NUMBER: _builtins.int
     CRASH_HISTORY_FIELD_NUMBER: _builtins.int
     DOWN_SINCE_MS_FIELD_NUMBER: _builtins.int
+    HOSTNAME_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     sequence: _builtins.int
@@ -5293,6 +5406,8 @@ class TaskObserved(_message.Message):
     """The part of `message` that lists the files that a pushed folder did not replace. Since 0.12."""
     down_since_ms: _builtins.int
     """When the task stopped being ready, in any attempt. 0 if it is ready or has never been ready. Since 0.12."""
+    hostname: _builtins.str
+    """The host name of the replica's container. Since 0.13."""
     @_builtins.property
     def ports(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]: ...
     @_builtins.property
@@ -5350,10 +5465,11 @@ class TaskObserved(_message.Message):
         folder_warning: _builtins.str = ...,
         crash_history: Global___CrashHistory | None = ...,
         down_since_ms: _builtins.int = ...,
+        hostname: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "crash_history", b"crash_history", "fence", b"fence", "prefetch", b"prefetch", "ready", b"ready", "retries", b"retries"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "attempt", b"attempt", "crash_history", b"crash_history", "declared_paths", b"declared_paths", "down_since_ms", b"down_since_ms", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "fence", b"fence", "finished_at_ms", b"finished_at_ms", "folder_warning", b"folder_warning", "gpus", b"gpus", "host", b"host", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "prefetch", b"prefetch", "probe_failures", b"probe_failures", "readiness_failure", b"readiness_failure", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "reason_code", b"reason_code", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "attempt", b"attempt", "crash_history", b"crash_history", "declared_paths", b"declared_paths", "down_since_ms", b"down_since_ms", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "fence", b"fence", "finished_at_ms", b"finished_at_ms", "folder_warning", b"folder_warning", "gpus", b"gpus", "host", b"host", "hostname", b"hostname", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "prefetch", b"prefetch", "probe_failures", b"probe_failures", "readiness_failure", b"readiness_failure", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "reason_code", b"reason_code", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ready: _TypeAlias = _typing.Literal["ready"]  # noqa: Y015
     _WhichOneofArgType__ready: _TypeAlias = _typing.Literal["_ready", b"_ready"]  # noqa: Y015

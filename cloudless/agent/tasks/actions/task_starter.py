@@ -34,6 +34,7 @@ from cloudless.agent.tasks.telemetry import record_outcome, start_span
 from cloudless.agent.tasks.volumes.locks import WAITING_FOR_COPY, VolumeLocks, describe_wait
 from cloudless.core.model import Port, TaskState
 from cloudless.core.reason_codes import Reason
+from cloudless.core.tasks.hostnames import choose_container_hostname
 from cloudless.core.tasks.state_machine_types import LocalTask, Started, StartFailed, StartFault
 from cloudless.core.tasks.writable_layer_reuse import list_predecessors
 from cloudless.errors import ExecutorError, ExecutorUnavailable, PermanentError, PortTaken, TemporaryError
@@ -144,7 +145,12 @@ class Starter:
                 await self._gpus.allocate(task.desired)
                 ports = self._ports[task.id] = self._resolve_ports(task)
                 request = self._build_request(task, attempt, ports)
-                request = replace(request, inherits_from=list_predecessors(task.desired, self._tasks))
+                request = replace(
+                    request,
+                    inherits_from=list_predecessors(task.desired, self._tasks),
+                    hostname=choose_container_hostname(task, self._tasks.values()),
+                    reuses_container=task.desired.reuses_container,
+                )
                 if not task.desired.spec.container.sidecar_of.shares_network:
                     with tracing.child("network"):
                         request = await self._hook.before_start(task.desired, request)

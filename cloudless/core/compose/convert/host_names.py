@@ -53,6 +53,7 @@ def _set_self_hostname(draft: ManifestDraft, drafts: Mapping[str, ManifestDraft]
         (name for name in names if is_single and references_host(draft, name)), ""
     ):
         draft.put("hostname", hostname)
+        draft.inferred_hostname = hostname if is_single else ""
 
 
 def _list_short_names(draft: ManifestDraft, drafts: Mapping[str, ManifestDraft]) -> Iterator[str]:

@@ -18,7 +18,7 @@ class ManifestDraft:
     `service` is the service's entry in the Compose project, and `name` is the name of its workload. `node_mounts`
     lists the source setting and the description of each absolute path and Docker volume that exists on only one node.
     `bound_paths` lists the local paths that are mounted directly. `replaced` holds the generated values of the fields
-    that `x-cloudless` has replaced.
+    that `x-cloudless` has replaced. `inferred_hostname` is the host name of a single replica that refers to itself.
     """
 
     def __init__(self, service: ComposeSetting) -> None:
@@ -27,6 +27,7 @@ class ManifestDraft:
         self.spec: dict[str, Any] = {}
         self.node_mounts: list[tuple[ComposeSetting, str]] = []
         self.bound_paths: list[str] = []
+        self.inferred_hostname = ""
         self.replaced: dict[str, object] = {}
 
     def __getitem__(self, key: str) -> ComposeSetting:

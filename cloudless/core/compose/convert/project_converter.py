@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.bind_mounts import BIND_MOUNTS_ANNOTATION, encode_annotation
 from cloudless.core.compose.convert.colocation.groups import assign_groups, find_groups
 from cloudless.core.compose.convert.colocation.pins import pin_to_gateways, pin_to_mounts
@@ -52,6 +53,7 @@ from cloudless.core.compose.names import to_object_name
 from cloudless.core.compose.project import Project
 from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.manifest.document import parse_manifest
+from cloudless.core.tasks.hostnames import INFERRED_HOSTNAME_ANNOTATION
 from cloudless.errors import InvalidSpec
 
 _TRAEFIK_REPLACED = (
@@ -164,6 +166,8 @@ def _build_manifest(
         draft.put("rollout.rollbackRelease", True)
     if draft.bound_paths and facts.bind_mounts is not None:
         annotations[BIND_MOUNTS_ANNOTATION] = encode_annotation(facts.bind_mounts.location)
+    if draft.inferred_hostname and facts.supports(feature_gates.STABLE_HOST_NAMES):
+        annotations[INFERRED_HOSTNAME_ANNOTATION] = draft.inferred_hostname
     report_minor_differences(draft)
     draft.overlay(draft["x-cloudless"])
     declare_routed_ports(draft)

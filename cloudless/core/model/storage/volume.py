@@ -126,6 +126,7 @@ class RestoreSource(Evolving):
     size_bytes: int = 0
     namespace: str = ""
     standby_of: str = ""
+    hostnames: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -147,6 +148,7 @@ class VolumeRestore(Evolving):
     ordered_at_ms: int = 0
     message: str = ""
     displaced_id: str = ""
+    displaced_hostnames: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -167,6 +169,7 @@ class VolumeRecord(Record):
     `failovers` lists the failovers that no user has acknowledged. `undo_snapshots` is sorted from oldest to newest.
     `admitted_releases` lists the pending releases that no longer wait for a snapshot. `snapshot_error` is set while a
     workload cannot start because the snapshot that it requires has failed.
+    `hostnames` has the host names of the replicas that write to the volume, keyed by `WORKLOAD/SLOT`.
 
     Two fields apply only to image volumes (`core.volumes.image_volumes`). `database` is the kind of database that the
     volume contains. `replaced_id` is the directory that was left on another node when this volume was created empty.
@@ -189,6 +192,7 @@ class VolumeRecord(Record):
     undo_snapshots: tuple[UndoSnapshot, ...] = ()
     admitted_releases: tuple[str, ...] = ()
     snapshot_error: str = ""
+    hostnames: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from cloudless.core.model.secret import SecretVersion
@@ -114,6 +115,7 @@ class VolumeSnapshot(Evolving):
     deleting: bool = False
     adopted: bool = False
     verified_by_reading: bool = False
+    hostnames: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

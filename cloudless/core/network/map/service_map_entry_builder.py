@@ -23,11 +23,13 @@ from cloudless.core.model import (
     ServicePort,
     TaskDesired,
     TaskState,
+    VolumeRecord,
     WorkloadRecord,
     WorkloadSpec,
 )
 from cloudless.core.model.network.encryption import OFF
 from cloudless.core.model.node_condition import find_shutdown
+from cloudless.core.model.service import NetworkNames
 from cloudless.core.network.encryption.tunnel_plan import to_mapped
 from cloudless.core.network.encryption.tunnel_status import get_tunnel
 from cloudless.core.network.map.compose_defaults import find_project_name, resolve_names, resolve_traffic_before_ready
@@ -80,6 +82,8 @@ def list_affected_keys(view: View, stored_key: str) -> tuple[str, ...]:
     if stored_key == keys.NETWORK:
         return (SETTINGS, *(NODES + node_id for node_id in view.nodes))
     parsed = keys.parse(stored_key)
+    if parsed is not None and parsed.kind is Kind.VOLUME:  # A volume records the host names of its replicas.
+        return tuple(service_key(*ref) for ref in view.workloads if ref[0] == parsed.parts[0])
     if parsed is None or parsed.kind not in _PREFIX_OF_KIND:
         return ()
     prefix, name = _PREFIX_OF_KIND[parsed.kind], "/".join(parsed.parts)
@@ -233,7 +237,7 @@ def derive_service(view: View, namespace: str, name: str) -> MapEntry:
             shared_networks=record.spec.service.shared_networks,
             static_addresses=record.spec.service.static_addresses,
             drain_timeout_s=record.spec.service.drain_timeout_s,
-            names=resolve_names(record),
+            names=_add_hostnames(view, record, resolve_names(record)),
             compose_project=find_project_name(record),
             traffic_before_ready=resolve_traffic_before_ready(record),
         ),
@@ -244,6 +248,19 @@ def derive_service(view: View, namespace: str, name: str) -> MapEntry:
         prefers_old_tasks=record.spec.rollout.prefer_start_first,
         earlier_route_ports=tuple(list_earlier_route_ports(view, record)),
     )
+
+
+def _add_hostnames(view: View, record: WorkloadRecord, names: NetworkNames) -> NetworkNames:
+    """Make the recorded host names resolve on all nodes, because a program may advertise its name to clients."""
+    hostnames = {
+        hostname.lower()
+        for (namespace, _), volume in view.entries_of(VolumeRecord).items()
+        if namespace == record.namespace
+        for replica, hostname in volume.record.hostnames.items()
+        if replica.startswith(f"{record.name}/")
+    }
+    added = sorted(hostnames - {record.name, *names.containers})
+    return replace(names, containers=(*names.containers, *added))
 
 
 def _find_unpromoted_rollout(view: View, record: WorkloadRecord) -> RolloutRecord | None:

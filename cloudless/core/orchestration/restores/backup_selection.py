@@ -43,6 +43,7 @@ class Backup(NamedTuple):
             volume=self.repository.volume,
             captured_at_ms=self.snapshot.captured_at_ms,
             size_bytes=self.snapshot.size_bytes,
+            hostnames=self.snapshot.hostnames,
         )
 
     @property

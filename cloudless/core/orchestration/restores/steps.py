@@ -164,6 +164,7 @@ def _use_directory(
     view: View, volume: StoredVolume, restore: VolumeRestore, directory_id: str, node_id: str, agent_id: str
 ) -> StoredVolume:
     record = volume.record
+    hostnames = restore.displaced_hostnames if restore.phase is RestorePhase.UNDONE else restore.source.hostnames
     switched = replace(
         record,
         id=directory_id,
@@ -174,7 +175,8 @@ def _use_directory(
         move=None,
         switch=None,
         replaced_id="",
-        restore=restore,
+        restore=replace(restore, displaced_hostnames=record.hostnames),
+        hostnames={**record.hostnames, **hostnames},
     )
     return replace(volume, record=switched)
 
