@@ -100,6 +100,7 @@ class NodeInfo(Record):
     - `conditions` lists the faults that the agent currently detects on the node. It is stored from feature level 0.5.
     - `memory_reserve_mb` is the memory that the node reserves for the system. It is not included in `capacity`, and is
       stored from feature level 0.5.
+    - `memory_used_percent` is the host's measured memory use, or 0 if unknown. It is stored from feature level 0.13.
     """
 
     id: str
@@ -127,6 +128,7 @@ class NodeInfo(Record):
     network: NodeNetwork | None = None
     conditions: tuple[NodeCondition, ...] = ()
     memory_reserve_mb: int = 0
+    memory_used_percent: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1408,6 +1408,7 @@ class NodeInfo(_message.Message):
     NETWORK_FIELD_NUMBER: _builtins.int
     CONDITIONS_FIELD_NUMBER: _builtins.int
     MEMORY_RESERVE_MB_FIELD_NUMBER: _builtins.int
+    MEMORY_USED_PERCENT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     type: _builtins.str
@@ -1428,6 +1429,8 @@ class NodeInfo(_message.Message):
     """Whether this information comes from a restored backup and the agent has not connected since the restore."""
     memory_reserve_mb: _builtins.int
     """The memory that the node reserves for the system. It is not included in `capacity`. Since 0.5."""
+    memory_used_percent: _builtins.int
+    """The share of the host's memory that is in use, in steps of 5. 0 means unknown. Since 0.13."""
     @_builtins.property
     def capacity(self) -> Global___Resources: ...
     @_builtins.property
@@ -1492,10 +1495,11 @@ class NodeInfo(_message.Message):
         network: Global___NodeNetwork | None = ...,
         conditions: _abc.Iterable[Global___NodeCondition] | None = ...,
         memory_reserve_mb: _builtins.int = ...,
+        memory_used_percent: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["capacity", b"capacity", "network", b"network"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "agent_id", b"agent_id", "boot_id", b"boot_id", "capabilities", b"capabilities", "capacity", b"capacity", "conditions", b"conditions", "devices", b"devices", "enrolled_at_ms", b"enrolled_at_ms", "executors", b"executors", "id", b"id", "incarnation", b"incarnation", "labels", b"labels", "memory_reserve_mb", b"memory_reserve_mb", "metrics_address", b"metrics_address", "name", b"name", "network", b"network", "region", b"region", "restarting", b"restarting", "stale", b"stale", "trash", b"trash", "type", b"type", "unable", b"unable", "version", b"version", "volumes", b"volumes", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "agent_id", b"agent_id", "boot_id", b"boot_id", "capabilities", b"capabilities", "capacity", b"capacity", "conditions", b"conditions", "devices", b"devices", "enrolled_at_ms", b"enrolled_at_ms", "executors", b"executors", "id", b"id", "incarnation", b"incarnation", "labels", b"labels", "memory_reserve_mb", b"memory_reserve_mb", "memory_used_percent", b"memory_used_percent", "metrics_address", b"metrics_address", "name", b"name", "network", b"network", "region", b"region", "restarting", b"restarting", "stale", b"stale", "trash", b"trash", "type", b"type", "unable", b"unable", "version", b"version", "volumes", b"volumes", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
