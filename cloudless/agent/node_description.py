@@ -22,6 +22,7 @@ from cloudless.agent.tasks.docker_monitor import NAME as DOCKER
 from cloudless.agent.tasks.docker_monitor import DockerMonitor
 from cloudless.core import feature_gates
 from cloudless.core.model import NodeCondition, NodeInfo, NodeNetwork
+from cloudless.core.network.kernel.host_network import is_loopback
 from cloudless.core.tasks.gpus import GpuVendor
 from cloudless.core.tasks.network_drives import DRIVER
 from cloudless.core.tasks.node_features import (
@@ -68,6 +69,7 @@ class NodeDescription:
     shutdown: NodeCondition | None = None
     describe_network: Callable[[], NodeNetwork | None] = lambda: None
     describe_pool: Callable[[], dict[str, str]] = dict
+    get_memory_used_percent: Callable[[], int] = int
     condition_sources: list[Callable[[], Iterable[NodeCondition]]] = field(default_factory=list)
 
     def __post_init__(self) -> None:
@@ -96,6 +98,8 @@ class NodeDescription:
             restarting=self.restarting,
             network=self.describe_network(),
             conditions=tuple(condition for source in self.condition_sources for condition in source()),
+            # Nodes on a loopback address share one host, so its memory use does not distinguish them.
+            memory_used_percent=0 if is_loopback(self.start.address) else self.get_memory_used_percent(),
             volumes=self.volumes.volumes,
             trash=self.trash.describe(),
             devices=self.devices.paths if containers else (),

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from loguru import logger
 
 from cloudless.adapters.host.memory_stats import HostMemory, measure_memory
+from cloudless.agent.state.memory_usage import MemoryUsage
 from cloudless.core.model.node_condition import MEMORY_PRESSURE, NodeCondition
 from cloudless.core.text.quantities import format_mb
 from cloudless.ports import Clock
@@ -38,11 +39,12 @@ _FIX = (
 
 
 class MemoryMonitor:
-    """Monitors the host's available memory. `on_change` is called when the condition starts or clears."""
+    """Monitors the host's available memory. `on_change` is called when the condition or `usage` changes."""
 
     def __init__(
         self, clock: Clock, on_change: Callable[[], None], measure: Callable[[], HostMemory | None] = measure_memory
     ) -> None:
+        self.usage = MemoryUsage()
         self._clock = clock
         self._on_change = on_change
         self._measure = measure
@@ -59,6 +61,8 @@ class MemoryMonitor:
         while True:
             await self._clock.sleep(POLL_PERIOD_S)
             self.check()
+            if self._previous is not None and self.usage.update(self._previous, self._clock.monotonic_s()):
+                self._on_change()
 
     def check(self) -> None:
         """Measure the memory and update the condition.

@@ -225,6 +225,7 @@ class AgentAdmission:
             if has_reached(level, feature_gates.NODE_CONDITIONS)
             else (),
             memory_reserve_mb=info.memory_reserve_mb if has_reached(level, feature_gates.NODE_CONDITIONS) else 0,
+            memory_used_percent=info.memory_used_percent if has_reached(level, feature_gates.PROJECT_SPREADING) else 0,
         )
 
     def _reject_duplicate_agent(self, stored: NodeInfo | None, info: NodeInfo, moved: bool) -> None:
@@ -269,4 +270,5 @@ def _has_withheld_fields(reported: NodeInfo, storable: NodeInfo) -> bool:
         reported.devices != storable.devices
         or bool(reported.conditions) != bool(storable.conditions)
         or reported.memory_reserve_mb != storable.memory_reserve_mb
+        or reported.memory_used_percent != storable.memory_used_percent
     )

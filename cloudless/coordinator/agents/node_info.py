@@ -37,6 +37,8 @@ def validate_node_info(info: NodeInfo) -> None:
     amounts = info.capacity
     if min(amounts.cpu_millicores, amounts.memory_mb, amounts.storage_mb, amounts.bandwidth_mbps, amounts.gpus) < 0:
         problems.append(Problem("info.capacity", "must not be negative"))
+    if not 0 <= info.memory_used_percent <= 100:
+        problems.append(Problem("info.memory_used_percent", "must be from 0 to 100"))
     if len(info.labels) > LABELS_MAX:
         problems.append(Problem("info.labels", f"must have at most {LABELS_MAX} labels, but has {len(info.labels)}"))
     elif any(max(len(name), len(value)) > LABEL_LENGTH_MAX for name, value in info.labels.items()):

@@ -13,12 +13,12 @@ block rebalancing forever.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from loguru import logger
 
 from cloudless.core.keys import Kind
-from cloudless.core.model import NodeStatus
+from cloudless.core.model import NodeInfo, NodeStatus
 from cloudless.core.orchestration.rebalance import plan_move
 from cloudless.core.orchestration.task_transactions import DecisionStamp
 from cloudless.core.plan import Change
@@ -76,7 +76,7 @@ class Rebalancer:
         """
         if transition.kind in _NODE_RECORDS:
             self._changed = True
-            if not _is_same_reachability(transition):
+            if not _is_same_reachability(transition) and not _is_memory_report(transition):
                 self._stable_since_s = now_s
         elif transition.kind in _TASK_RECORDS:
             self._changed = True
@@ -129,6 +129,13 @@ class Rebalancer:
             ref = self._pending.pop()
             tasks += len(view.tasks_of(*ref))
             yield ref
+
+
+def _is_memory_report(transition: Transition) -> bool:
+    before, after = transition.before, transition.after
+    if not isinstance(before, NodeInfo) or not isinstance(after, NodeInfo) or before == after:
+        return False
+    return replace(before, memory_used_percent=after.memory_used_percent) == after
 
 
 def _is_same_reachability(transition: Transition) -> bool:
