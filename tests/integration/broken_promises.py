@@ -19,8 +19,8 @@ PASSING = re.compile(
     r"version|.*Version|featureLevel|capabilities|entries|cloudless\.io/arch"
 )
 """Fields that differ between clusters, machines, tasks and moments, and words for people: only their type must stay."""
-NEW_DEFAULTS = {"spreadTopology": ("NONE", "NODE")}
-"""What new workloads have instead of the first; those that are stored keep it (`core.manifest.defaults`)."""
+NEW_DEFAULTS = {"spreadTopology": ("NONE", "NODE"), "pack": (50, 0), "balance": (0, 50)}
+"""The old and the new default. Existing workloads (`core.manifest.defaults`) and clusters keep the old one."""
 REWORDED = {
     "1 task has no node": "1 task cannot be placed",
     "compact the history (ordered)": "compact the history (requested manually)",

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from cloudless.cli.doctor.balance_facts import gather_balance
 from cloudless.cli.doctor.coordinator_facts import QUERY_TIMEOUT_S, gather_cluster
 from cloudless.cli.doctor.firewall import find_coordinator_firewall_commands
 from cloudless.cli.doctor.host_facts import find_addresses_to_join, gather_datadir, gather_host
@@ -51,7 +52,7 @@ def collect_facts(
     if not (data_dir or preflight) or named:
         cluster = gather_cluster(coordinators, timeout_s, credentials, named=named)
     if cluster and not preflight:
-        cluster = _add_loss_reports(cluster, min(QUERY_TIMEOUT_S, timeout_s), credentials)
+        cluster = _add_predictions(cluster, min(QUERY_TIMEOUT_S, timeout_s), credentials)
     datadir = gather_datadir(data_dir, environ) if data_dir else None
     host = gather_host(preflight, environ) if preflight or not data_dir else None
     if host and coordinator_settings and not preflight:
@@ -66,13 +67,14 @@ def collect_facts(
     return CollectedFacts(Facts(cluster=cluster, host=host, datadir=datadir), tuple(sources))
 
 
-def _add_loss_reports(cluster: ClusterFacts, timeout_s: float, credentials: Credentials | None) -> ClusterFacts:
-    """Add the what-if analysis of each node. Its result is obvious for a single node or without a quorum."""
+def _add_predictions(cluster: ClusterFacts, timeout_s: float, credentials: Credentials | None) -> ClusterFacts:
+    """Add the what-if analysis of each node and of the balance. It is skipped for a single node or without a quorum."""
     serving = [c.address for c in cluster.coordinators if c.health and c.health != "unavailable"]
     if not serving or len(cluster.agents) < 2:
         return cluster
     try:
         with Client(serving, timeout_s, credentials) as client:
+            cluster = replace(cluster, balance=gather_balance(client))
             return replace(cluster, losses=predict_losses(client, read=ReadOptions(consistency=CONSISTENCY_STALE)))
     except (MethodNotAllowed, Denied):
         return cluster

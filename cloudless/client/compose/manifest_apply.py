@@ -77,12 +77,15 @@ def apply_project(
         return client.call(APPLY_WORKLOAD, request)
 
 
-def plan_manifests(client: Client, conversion: Conversion, manifests: Manifests) -> Sequence[PlannedWorkload]:
+def plan_manifests(
+    client: Client, conversion: Conversion, manifests: Manifests, *, skip_waits: bool = False
+) -> Sequence[PlannedWorkload]:
     """Return the changes that applying the manifests would make. Raises the same errors as `apply_manifests`."""
     if not manifests:
         return ()
+    request = PlanWorkloadRequest(manifest=dump_manifests(manifests.values()), skip_waits=skip_waits)
     with _map_errors_to_lines(client, conversion, manifests):
-        return client.call(PLAN_WORKLOAD, PlanWorkloadRequest(manifest=dump_manifests(manifests.values()))).workloads
+        return client.call(PLAN_WORKLOAD, request).workloads
 
 
 @contextmanager

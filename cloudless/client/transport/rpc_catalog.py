@@ -211,6 +211,7 @@ LIST_UNDO_SNAPSHOTS: Method[volume_undo_pb2.ListUndoSnapshotsRequest, volume_und
 REVERT_VOLUME: Method[volume_undo_pb2.RevertVolumeRequest, volume_undo_pb2.RevertVolumeResponse] = Method("VolumeUndoService/RevertVolume", "volume_undo", attempt_s=25.0)
 PREDICT_LOSS: Method[what_if_pb2.PredictLossRequest, what_if_pb2.PredictLossResponse] = Method("WhatIfService/PredictLoss", "what_if", attempt_s=20.0)
 PREDICT_DRAIN: Method[what_if_pb2.PredictDrainRequest, what_if_pb2.PredictDrainResponse] = Method("WhatIfService/PredictDrain", "what_if", attempt_s=20.0)
+PLAN_BALANCE: Method[what_if_pb2.PlanBalanceRequest, what_if_pb2.PlanBalanceResponse] = Method("WhatIfService/PlanBalance", "what_if", attempt_s=20.0)
 APPLY_WORKLOAD: Method[workload_pb2.ApplyWorkloadRequest, workload_pb2.ApplyWorkloadResponse] = Method("WorkloadService/ApplyWorkload", "workload")
 RESOLVE_IMAGES: Method[workload_pb2.ResolveImagesRequest, workload_pb2.ResolveImagesResponse] = Method("WorkloadService/ResolveImages", "workload", attempt_s=60.0)
 LIST_WORKLOADS: Method[workload_pb2.ListWorkloadsRequest, workload_pb2.ListWorkloadsResponse] = Method("WorkloadService/ListWorkloads", "workload")

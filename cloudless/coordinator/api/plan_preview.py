@@ -46,9 +46,11 @@ class ManifestChange:
     has_hidden_values: bool = False
 
 
-def plan_manifests(view: View, changes: Sequence[ManifestChange], now_ms: int) -> list[pb.PlannedWorkload]:
+def plan_manifests(
+    view: View, changes: Sequence[ManifestChange], now_ms: int, *, skip_waits: bool = False
+) -> list[pb.PlannedWorkload]:
     """Preview what the scheduler would do immediately after the manifests are applied, based on `view`."""
-    previews = preview_workloads(view, [item.change for item in changes], now_ms)
+    previews = preview_workloads(view, [item.change for item in changes], now_ms, skip_waits=skip_waits)
     writers = find_writer_warnings(
         view, [(item.existing.record if item.existing else None, item.change.record) for item in changes]
     )

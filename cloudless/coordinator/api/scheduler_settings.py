@@ -5,11 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 from cloudless.coordinator.api.state_access import ClusterSetting, StateAccess
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.model import SchedulerRecord
 from cloudless.core.scheduling import get_scheduler_settings, validate_scheduler_settings
-from cloudless.core.scheduling.settings import WEIGHTS
-from cloudless.core.state.cluster_view import revision_of
+from cloudless.core.scheduling.settings import DEFAULT_BALANCE, WEIGHTS
+from cloudless.core.state.cluster_view import feature_level_of, revision_of
+from cloudless.core.versions import has_reached
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
@@ -39,6 +40,8 @@ class SchedulerHandlers:
         )
 
     async def SetScheduler(self, request: pb.SetSchedulerRequest, context: Any) -> pb.SetSchedulerResponse:
+        if has_reached(feature_level_of(self._access.view), feature_gates.PROJECT_SPREADING):
+            request = _complete_weights(request)
         written = await self._access.change_setting(SCHEDULER, request, context)
         view = self._access.view
         return pb.SetSchedulerResponse(
@@ -46,6 +49,18 @@ class SchedulerHandlers:
             settings=_to_message(get_scheduler_settings(view)),
             revision=revision_of(view, keys.SCHEDULER),
         )
+
+
+def _complete_weights(request: pb.SetSchedulerRequest) -> pb.SetSchedulerRequest:
+    """Let `pack` and `balance` replace each other, and let a reset select the weights of a new cluster."""
+    completed = pb.SetSchedulerRequest()
+    if request.pack:
+        completed.balance = 0
+    elif request.balance or request.defaults:
+        completed.pack = 0
+        completed.balance = DEFAULT_BALANCE
+    completed.MergeFrom(request)
+    return completed
 
 
 def _to_message(record: SchedulerRecord) -> objects_pb2.SchedulerRecord:

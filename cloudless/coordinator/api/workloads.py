@@ -178,7 +178,9 @@ class WorkloadHandlers:
         header = self._access.header()
 
         def plan(view: View) -> pb.PlanWorkloadResponse:
-            planned = self.preview(view, manifests, request.new_defaults, _get_origin(request))
+            planned = self.preview(
+                view, manifests, request.new_defaults, _get_origin(request), skip_waits=request.skip_waits
+            )
             return pb.PlanWorkloadResponse(header=header, workloads=planned)
 
         tasks = sum(count_planned(view, manifest.namespace, manifest.name, manifest.spec) for manifest in manifests)
@@ -186,14 +188,20 @@ class WorkloadHandlers:
         return await self._make_plan(view, tasks, current_actor(), plan)
 
     def preview(
-        self, view: View, manifests: Manifests, new_defaults: bool = False, origin: ApplyOrigin = ApplyOrigin.OTHER
+        self,
+        view: View,
+        manifests: Manifests,
+        new_defaults: bool = False,
+        origin: ApplyOrigin = ApplyOrigin.OTHER,
+        *,
+        skip_waits: bool = False,
     ) -> list[pb.PlannedWorkload]:
         validated, _ = self._validate(view, manifests, new_defaults, redacts=is_viewer(), origin=origin)
         items = [
             _to_manifest_change(view, submitted, item, origin)
             for submitted, item in zip(manifests, validated, strict=True)
         ]
-        return plan_manifests(view, items, self._access.clock.wall_ms())
+        return plan_manifests(view, items, self._access.clock.wall_ms(), skip_waits=skip_waits)
 
     async def _parse_manifests(self, request: pb.PlanWorkloadRequest | pb.ApplyWorkloadRequest) -> Manifests:
         return await read_once(self._read_manifests, request.manifest, current_actor())

@@ -1,4 +1,7 @@
-"""Create the cluster record, which contains the cluster ID and the initial feature level."""
+"""Create the cluster record, which contains the cluster ID and the initial feature level.
+
+The scheduler settings of a new cluster are stored with it, so an upgrade or a restore never changes them.
+"""
 
 from __future__ import annotations
 
@@ -7,9 +10,11 @@ from collections.abc import Callable
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
-from cloudless.core import keys
-from cloudless.core.model import ClusterRecord
+from cloudless.core import feature_gates, keys
+from cloudless.core.model import ClusterRecord, SchedulerRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.scheduling.settings import DEFAULT_BALANCE
+from cloudless.core.versions import has_reached
 from cloudless.ports import Clock, IdGenerator
 
 
@@ -51,10 +56,17 @@ class ClusterRecordController:
                 feature_level=self._level,
                 common_ports_freed=self._common_ports_freed,
             )
+            puts = (PutRecord(keys.CLUSTER, record), *self._plan_scheduler_settings())
             change = Change(
-                puts=(PutRecord(keys.CLUSTER, record),),
-                preconditions=(Precondition(keys.CLUSTER, 0),),
+                puts=puts,
+                preconditions=tuple(Precondition(put.key, 0) for put in puts),
                 reason=f"create the cluster record for the new cluster with ID {record.id}",
             )
             if await commit_changes(committer, self._replica, (change,)):
                 await self._clock.sleep(self.RETRY_DELAY_S)
+
+    def _plan_scheduler_settings(self) -> list[PutRecord]:
+        is_stored = self._replica.machine.mod_revision(keys.SCHEDULER) > 0
+        if is_stored or not has_reached(self._level, feature_gates.PROJECT_SPREADING):
+            return []
+        return [PutRecord(keys.SCHEDULER, SchedulerRecord(pack=0, balance=DEFAULT_BALANCE))]

@@ -198,6 +198,23 @@ class VolumeFacts:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class NodeLoadFacts:
+    node_id: str
+    tasks: int
+    tasks_after: int
+    memory_used_percent: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BalanceFacts:
+    """The commands that would relieve the overloaded nodes, and their predicted effect."""
+
+    overloaded_node_ids: tuple[str, ...] = ()
+    nodes: tuple[NodeLoadFacts, ...] = ()
+    commands: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterFacts:
     """The facts collected from all queried coordinators.
 
@@ -230,6 +247,7 @@ class ClusterFacts:
     volumes: tuple[VolumeFacts, ...] = ()
     losses: tuple[LossReport, ...] = ()
     losses_error: str = ""
+    balance: BalanceFacts | None = None
 
     @property
     def answering(self) -> tuple[CoordinatorFacts, ...]:

@@ -186,6 +186,10 @@ _STATE = (
         "A standby does not protect against deletions or mistakes. "
         "A directory that a move or a restore left behind is outdated, and "
         "does not count as a copy."),
+    FindingTemplate("nodes-unbalanced", _N, "these nodes do much more of the work than others: {names}",
+        "run `{command}`; this restarts the named services, and stops a service while its volume is copied",
+        "The doctor compares the nodes' tasks, reservations and memory use, and reports only an imbalance that moves "
+        "can correct. Nothing moves until you run the commands."),
     FindingTemplate("single-point-of-failure", _N, "nodes that are a single point of failure: {count} of {total}",
         "run `cloudless cluster what-if --lose NODE` to see the causes",
         "Without such a node, the quorum is lost, a workload has no task left, a volume has no copy left, or DNS "

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from cloudless.core.diagnosis.agent_rules import check_agent_versions, check_docker
+from cloudless.core.diagnosis.balance_rules import check_balance
 from cloudless.core.diagnosis.certificate_rules import check_certificates
 from cloudless.core.diagnosis.cluster_rules import (
     check_clocks,
@@ -61,6 +62,7 @@ _CLUSTER_RULES: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     check_duplicate_nodes,
     check_clocks,
     check_volume_copies,
+    check_balance,
     check_single_points_of_failure,
 )
 

@@ -226,6 +226,7 @@ RPC_RULES: dict[str, Rule] = {
     "cloudless.rpc.v1.VolumeUndoService/RevertVolume": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.WhatIfService/PredictLoss": Rule(people=Role.VIEWER, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.WhatIfService/PredictDrain": Rule(people=Role.VIEWER, reach=CallScope.CLUSTER),
+    "cloudless.rpc.v1.WhatIfService/PlanBalance": Rule(people=Role.VIEWER, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.WorkloadService/ApplyWorkload": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.WorkloadService/ResolveImages": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.WorkloadService/ListWorkloads": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),

@@ -21,12 +21,14 @@ class SchedulerRecord(Record):
     suitable nodes, but never on ineligible nodes.
 
     pack         prefers the node that is fullest after placement, which keeps large blocks of capacity free
-    balance      prefers the node that is emptiest after placement; pack and balance cannot both be above 0
+    balance      prefers the node that is least loaded after placement; pack and balance cannot both be above 0
     affinity     applies the preferred affinity and anti-affinity terms, each with its own weight
     locality     prefers a zone, or otherwise a region, in which the workload already has tasks
     reliability  prefers nodes that have been continuously reachable
     cost         prefers nodes whose `cloudless.io/cost` label is low relative to the highest cost in the cluster
     network      prefers nodes whose `cloudless.io/network-penalty` label is low
+
+    A new cluster stores a record with `balance` instead of `pack`.
 
     `preemption` allows evicting lower-priority tasks for a task that does not fit on any node.
 

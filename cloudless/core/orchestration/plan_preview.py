@@ -8,7 +8,7 @@ acts on it in the next round. The preview applies these writes to the overlay as
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, cast
 
 from cloudless.core import keys
@@ -36,29 +36,51 @@ class Preview:
     plan: WorkloadPlan
 
 
-def preview_workloads(view: View, changes: Iterable[SpecChange], now_ms: int) -> tuple[Preview, ...]:
+def preview_workloads(
+    view: View, changes: Iterable[SpecChange], now_ms: int, *, skip_waits: bool = False
+) -> tuple[Preview, ...]:
     """Return the actions that the leader would take for each proposed workload change. The previews are in the same
     order as the changes.
 
     As on the leader, workloads with a higher priority are planned first, and all workloads share the free capacity.
+    With `skip_waits`, a workload is planned after its dependencies instead of waiting for them.
     """
-    overlay = _OverlayView(view, changes)
+    changes = tuple(changes)
+    overlay = declared = _OverlayView(view, changes)
     refs = [(record.namespace, record.name) for record in overlay.changed_records]
     unreachable_s = stored_downtimes(view, now_ms)
-    plan = _plan(overlay, refs, now_ms, unreachable_s)
+    order = refs
+    if skip_waits:
+        overlay = _OverlayView(view, map(_remove_dependencies, changes))
+        order = _sort_by_start_order(declared.changed_records)
+
+    def plan_round() -> OrchestrationPlan:
+        capacity = FreeCapacity(cast("View", declared), unreachable_s, explains=True)  # Dependencies affect placement.
+        return plan_workloads(cast("View", overlay), order, now_ms, 0, unreachable_s, capacity)
+
+    plan = plan_round()
     for _ in range(ROLLOUT_ROUNDS_MAX):
         if not overlay.apply_rollout_writes(plan):
             break
-        plan = _plan(overlay, refs, now_ms, unreachable_s)
+        plan = plan_round()
     plans = {(planned.namespace, planned.name): planned for planned in plan.workloads}
     return tuple(_build_preview(plans.get(ref) or WorkloadPlan(*ref)) for ref in refs)
 
 
-def _plan(
-    overlay: _OverlayView, refs: Iterable[Ref], now_ms: int, unreachable_s: Mapping[str, float]
-) -> OrchestrationPlan:
-    view = cast("View", overlay)
-    return plan_workloads(view, refs, now_ms, 0, unreachable_s, FreeCapacity(view, unreachable_s, explains=True))
+def _remove_dependencies(change: SpecChange) -> SpecChange:
+    spec = replace(change.record.spec, after=())
+    return replace(change, record=replace(change.record, spec=spec))
+
+
+def _sort_by_start_order(records: Iterable[WorkloadRecord]) -> list[Ref]:
+    waiting = {(record.namespace, record.name): record.spec.after for record in records}
+    order: list[Ref] = []
+    while waiting:
+        ready = [ref for ref, after in waiting.items() if all((ref[0], item.workload) not in waiting for item in after)]
+        for ref in ready or list(waiting):
+            order.append(ref)
+            del waiting[ref]
+    return order
 
 
 class _OverlayView:

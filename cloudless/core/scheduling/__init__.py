@@ -9,6 +9,7 @@ Terms, in the order in which they appear in the code::
     PlacementRequest   a task's requirements: resources, ports, features and the workload's `placement`
     FreeCapacity       the planner's in-memory account of free resources, which every placement reduces
     NodeCapacity       the free resources of one node
+    headroom           the free share of a node, reduced by its `NodeLoad` if the scheduler balances the load
     NodeClass          the node attributes that placements do not change; filters run once for each class
     NodeGroup          the nodes of one class and size, fullest first
     filter             returns the obstacle that prevents a placement on a node, if there is one

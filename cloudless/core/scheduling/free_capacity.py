@@ -16,14 +16,16 @@ the account instead of rebuilding it. A refresh examines only the changed nodes 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from functools import cached_property
+from functools import cached_property, partial
 
 from cloudless.core.model import PortProtocol, Resources, SchedulerRecord
 from cloudless.core.scheduling.node_equivalence import NodeClass, referenced_label_keys
 from cloudless.core.scheduling.node_groups import NodeCapacity, NodeGroup, NodeGroups
+from cloudless.core.scheduling.node_load import NodeLoad
 from cloudless.core.scheduling.pending_failovers import map_pending_failovers
 from cloudless.core.scheduling.placement_request import HostPort, PlacementRequest
-from cloudless.core.scheduling.settings import get_scheduler_settings
+from cloudless.core.scheduling.project_services import NodePreference, ProjectServices, is_project_service
+from cloudless.core.scheduling.settings import get_scheduler_settings, spreads_projects
 from cloudless.core.scheduling.workload_affinity import AffinityRules, TaskCounts
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.tasks.discovered_ports import list_discovered
@@ -51,6 +53,8 @@ class FreeCapacity:
         self._nodes: dict[str, NodeCapacity] | None = None
         self._groups = NodeGroups()
         self._reserved: set[str] = set()
+        self._projects: dict[str, ProjectServices] = {}
+        self._spreads_projects = spreads_projects(view)
 
     @cached_property
     def settings(self) -> SchedulerRecord:
@@ -95,12 +99,16 @@ class FreeCapacity:
         `changed` lists the nodes whose records or tasks have changed since the last plan.
         """
         self._unreachable_s = unreachable_s
+        if self._spreads_projects != spreads_projects(self._view):
+            self._spreads_projects = not self._spreads_projects
+            self._nodes = None
         previous_failovers = self.__dict__.pop("_pending_failovers", {})
         if self._nodes is not None:
             for node_id in sorted(self._reserved.union(changed, previous_failovers, self._pending_failovers)):
                 self._refresh_node(self._nodes, node_id)
         self._reserved.clear()
         self._counts.clear()
+        self._projects.clear()
         self.stopping.clear()
         for cached_name in ("settings", "max_cost", "task_counts"):
             self.__dict__.pop(cached_name, None)
@@ -119,6 +127,16 @@ class FreeCapacity:
     def affinity_rules_for(self, request: PlacementRequest) -> AffinityRules:
         """Return the workload affinity rules that apply to a placement request."""
         return self.task_counts.affinity_rules_for(request)
+
+    def find_project_preference(self, request: PlacementRequest) -> NodePreference | None:
+        """Return the nodes that a Compose service prefers, or None for other workloads and without `balance`."""
+        namespace = request.namespace
+        workload = self._view.workloads.get((namespace, request.workload))
+        if not self._spreads_projects or workload is None or not is_project_service(workload.record):
+            return None
+        if namespace not in self._projects:
+            self._projects[namespace] = ProjectServices(self._view, namespace)
+        return self._projects[namespace].choose_nodes(request.workload, partial(self._list_task_nodes, namespace))
 
     def counts(self, key: SpreadKey) -> dict[str, int]:
         """Return the number of a workload's tasks on each node. These counts are used to spread tasks evenly."""
@@ -171,6 +189,11 @@ class FreeCapacity:
         lost_after_s = workload.record.spec.lost_after_s if workload else 0.0
         return not task.wanted or self._unreachable_s.get(node.id, 0.0) >= lost_after_s
 
+    def _list_task_nodes(self, namespace: str, workload: str) -> list[str]:
+        tasks = (self._view.tasks[task_id] for task_id in self._view.tasks_of(namespace, workload))
+        staying = [task.desired.node_id for task in tasks if task.active and task.id not in self.stopping]
+        return staying + self.task_counts.list_placed_nodes(namespace, workload)
+
     def _compute_node_capacity(self, node_id: str) -> NodeCapacity | None:
         """Compute the free capacity of a node. Return None if the node has not reported its node info."""
         node = self._view.nodes.get(node_id)
@@ -180,7 +203,10 @@ class FreeCapacity:
         for _, task in sorted(self._pending_failovers.get(node_id, {}).items()):
             if task.desired.spec.requests.fits_in(free):
                 free -= task.desired.spec.requests
-        return NodeCapacity(node, node.info, free, ports)
+        if not self._spreads_projects:
+            return NodeCapacity(node, node.info, free, ports)
+        tasks = sum(not self._view.tasks[task_id].ended for task_id in self._view.tasks_on(node_id))
+        return NodeCapacity(node, node.info, free, ports, NodeLoad(tasks, node.info.memory_used_percent))
 
     def _refresh_node(self, nodes: dict[str, NodeCapacity], node_id: str) -> None:
         existing, updated = nodes.get(node_id), self._compute_node_capacity(node_id)

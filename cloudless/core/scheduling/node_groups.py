@@ -19,6 +19,7 @@ from zlib import crc32
 
 from cloudless.core.model import NodeInfo, Resources
 from cloudless.core.scheduling.node_equivalence import NodeClass, Places, node_class_of, places_of
+from cloudless.core.scheduling.node_load import NodeLoad
 from cloudless.core.scheduling.placement_request import HostPort
 from cloudless.core.state.cluster_view import Node
 
@@ -69,15 +70,31 @@ def _rounded(amount: int) -> int:
 class NodeCapacity:
     """A node and its currently free resources.
 
-    `free_share` is derived from `free` and determines the node's position in its group.
+    `free_share` is derived from `free`. `headroom` also reflects `load`, if there is one, and determines the node's
+    position in its group.
     """
 
-    __slots__ = ("free", "free_share", "group", "id", "info", "labels", "places", "point", "ports", "records")
+    __slots__ = (
+        "free",
+        "free_share",
+        "group",
+        "headroom",
+        "id",
+        "info",
+        "labels",
+        "load",
+        "places",
+        "point",
+        "ports",
+        "records",
+    )
 
     group: NodeGroup
     places: Places
 
-    def __init__(self, node: Node, info: NodeInfo, free: Resources, ports: set[HostPort]) -> None:
+    def __init__(
+        self, node: Node, info: NodeInfo, free: Resources, ports: set[HostPort], load: NodeLoad | None = None
+    ) -> None:
         self.id = node.id
         self.records = node
         self.info = info
@@ -85,17 +102,27 @@ class NodeCapacity:
         self.point = ring_point(node.id)
         self.free = free
         self.free_share = 0
+        self.headroom = 0
+        self.load = load
         self.ports = ports
 
     def reserve(self, requests: Resources, ports: Iterable[HostPort]) -> None:
         """Reserve resources and host ports on this node."""
         self.free = self.free - requests
         self.ports.update(ports)
-        self.group.move(self, share(self.free, self.group.size))
+        if self.load is not None:
+            self.load = self.load._replace(tasks=self.load.tasks + 1)
+        self.group.remove(self)
+        self.update_shares()
+        self.group.add(self)
+
+    def update_shares(self) -> None:
+        self.free_share = share(self.free, self.group.size)
+        self.headroom = self.free_share if self.load is None else self.load.compute_headroom(self.free_share)
 
 
 class NodeGroup:
-    """Nodes of one class and size, ordered by free share, ring point and id."""
+    """Nodes of one class and size, ordered by headroom, ring point and id."""
 
     __slots__ = ("_nodes", "node_class", "size")
 
@@ -106,24 +133,17 @@ class NodeGroup:
 
     def fill(self, nodes: Iterable[NodeCapacity]) -> None:
         """Replace all nodes in the group, and sort the new nodes by free capacity."""
-        self._nodes = sorted((node.free_share, node.point, node.id, node) for node in nodes)
+        self._nodes = sorted((node.headroom, node.point, node.id, node) for node in nodes)
 
     def __bool__(self) -> bool:
         return bool(self._nodes)
 
     def add(self, node: NodeCapacity) -> None:
         """Insert a node into the group, keeping the group sorted by free capacity."""
-        insort(self._nodes, (node.free_share, node.point, node.id, node))
+        insort(self._nodes, (node.headroom, node.point, node.id, node))
 
     def remove(self, node: NodeCapacity) -> None:
-        del self._nodes[bisect_left(self._nodes, (node.free_share, node.point, node.id))]
-
-    def move(self, node: NodeCapacity, free_share: int) -> None:
-        """Update a node's free capacity and move the node to its new position in the sorted group."""
-        if free_share != node.free_share:
-            self.remove(node)
-            node.free_share = free_share
-            self.add(node)
+        del self._nodes[bisect_left(self._nodes, (node.headroom, node.point, node.id))]
 
     def nodes(self) -> list[NodeCapacity]:
         return [node for _, _, _, node in self._nodes]
@@ -136,8 +156,10 @@ class NodeGroup:
         share are skipped. The iteration uses a snapshot of the order, so a node that is repositioned in the meantime is
         not yielded twice.
         """
-        nodes = self._nodes[bisect_left(self._nodes, (share(requests, self.size),)) :]
-        return _walk_down(nodes, start) if emptiest_first else _walk_up(nodes, start)
+        requested = share(requests, self.size)
+        if emptiest_first:  # A node with little headroom may still fit the request.
+            return (node for node in _walk_down(self._nodes[:], start) if node.free_share >= requested)
+        return _walk_up(self._nodes[bisect_left(self._nodes, (requested,)) :], start)
 
 
 class NodeGroups:
@@ -179,7 +201,7 @@ class NodeGroups:
             self.by_class.setdefault(group.node_class, []).append(group)
         node.group = group
         node.places = places_of(node.id, group.node_class)
-        node.free_share = share(node.free, group.size)
+        node.update_shares()
         return group
 
 

@@ -14,18 +14,25 @@ Nodes are compared by these criteria, in order:
 Each component of the loss is computed for a node class (cost, network, reliability, preferred labels), for a domain
 (locality, preferred affinity within a zone or region), or for a single node (utilization, preferred affinity on the
 node).
+
+With `balance`, utilization is measured by a node's headroom (`node_load`). For a Compose service, the headroom counts
+`NEARBY_FACTOR` times next to its related services, and not at all next to its peers (`project_services`).
 """
 
 from __future__ import annotations
 
+from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.model import SpreadTopology, Topology
 from cloudless.core.scheduling.free_capacity import FreeCapacity
 from cloudless.core.scheduling.node_affinity import matches_term
 from cloudless.core.scheduling.node_equivalence import MILLION, Places
 from cloudless.core.scheduling.node_groups import NodeCapacity, NodeGroup, ring_distance, ring_point, share
 from cloudless.core.scheduling.placement_request import PlacementRequest
+from cloudless.core.scheduling.project_services import NodePreference
 from cloudless.core.scheduling.taints import AVOIDING_EFFECTS, find_untolerated_taint
 from cloudless.core.scheduling.workload_affinity import AffinityRule, AffinityRules
+
+NEARBY_FACTOR = 2
 
 Rank = tuple[int, int, int, int, int]
 """The sort key of a node: avoidance, the workload's task count, loss, free share and ring distance."""
@@ -39,6 +46,11 @@ class Scorer:
         self._weights = capacity.settings
         self._max_cost = capacity.max_cost
         self.start = ring_point(request.seed)
+        project = capacity.find_project_preference(request)
+        self._project = project or NodePreference()
+        if project is not None:
+            self.start = ring_point(f"{request.namespace}/{request.workload}")  # A dry run has other task IDs.
+            affinity = AffinityRules(preferred=tuple(rule for rule in affinity.preferred if not _repels_project(rule)))
         self.emptiest_first = self._weights.balance > 0
         self._counts = capacity.counts(request.spread_key)
         self._spread_nodes = request.placement.spread_topology is not SpreadTopology.NONE
@@ -67,7 +79,7 @@ class Scorer:
         All other nodes are chosen in the order of their group, which `rank` must agree with. A new score that
         distinguishes nodes within a group must add those nodes here.
         """
-        node_ids = set(self._avoid)
+        node_ids = set(self._avoid | self._project.near | self._project.apart)
         if self._spread_nodes:
             node_ids.update(self._counts)
         for rule in self._node_rules:
@@ -78,7 +90,11 @@ class Scorer:
         """Return the sort key that ranks a node within its topology domain (zone or region)."""
         avoided, loss, requested_share = self._group_scores.get(node.group) or self._score_group(node.group)
         node_id = node.id
-        free_after = node.free_share - requested_share
+        free_after = node.headroom - requested_share
+        if node_id in self._project.apart:
+            free_after -= node.headroom
+        elif node_id in self._project.near:
+            free_after += (NEARBY_FACTOR - 1) * node.headroom
         if self.emptiest_first:
             loss += self._weights.balance * (MILLION - free_after // 2)
             free_after = -free_after
@@ -152,3 +168,9 @@ class Scorer:
     def _record_domains(self, node: NodeCapacity | None) -> None:
         if node is not None:
             self._occupied_domains.update(node.places[1:])
+
+
+def _repels_project(rule: AffinityRule) -> bool:
+    """Return whether this is the rule that every Compose service has, so that `pack` does not fill a single node."""
+    is_project = rule.selector.labels == ((PROJECT_LABEL, rule.selector.namespace),)
+    return is_project and rule.anti and rule.topology is Topology.NODE

@@ -25,31 +25,37 @@ _sym_db = _symbol_database.Default()
 from cloudless.rpc.v1 import common_pb2 as cloudless_dot_rpc_dot_v1_dot_common__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/rpc/v1/what_if.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\"i\n\x13PredictDrainRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x14\n\x0chas_deadline\x18\x03 \x01(\x08\"\xfd\x01\n\x14PredictDrainResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12,\n\x05tasks\x18\x02 \x03(\x0b\x32\x1d.cloudless.rpc.v1.TaskOutcome\x12\x30\n\x07volumes\x18\x03 \x03(\x0b\x32\x1f.cloudless.rpc.v1.VolumeOutcome\x12\x1d\n\x15unavailable_workloads\x18\x04 \x03(\t\x12\x1d\n\x15interrupted_workloads\x18\x05 \x03(\t\x12\x15\n\rdata_warnings\x18\x06 \x03(\t\"O\n\x12PredictLossRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x0c\n\x04lose\x18\x02 \x03(\t\"v\n\x13PredictLossResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12-\n\x07reports\x18\x02 \x03(\x0b\x32\x1c.cloudless.rpc.v1.LossReport\"\x95\x02\n\nLossReport\x12\x10\n\x08node_ids\x18\x01 \x03(\t\x12\x17\n\x0f\x63oordinator_ids\x18\x02 \x03(\t\x12/\n\x06quorum\x18\x03 \x01(\x0b\x32\x1f.cloudless.rpc.v1.QuorumOutcome\x12,\n\x05tasks\x18\x04 \x03(\x0b\x32\x1d.cloudless.rpc.v1.TaskOutcome\x12\x30\n\x07volumes\x18\x05 \x03(\x0b\x32\x1f.cloudless.rpc.v1.VolumeOutcome\x12\x1d\n\x15unavailable_workloads\x18\x06 \x03(\t\x12,\n\x05names\x18\x07 \x03(\x0b\x32\x1d.cloudless.rpc.v1.NameOutcome\"O\n\x0bNameOutcome\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04host\x18\x02 \x01(\t\x12\x0f\n\x07outcome\x18\x03 \x01(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\"V\n\rQuorumOutcome\x12\x10\n\x08survives\x18\x01 \x01(\x08\x12\x0e\n\x06voters\x18\x02 \x01(\x05\x12\x11\n\tremaining\x18\x03 \x01(\x05\x12\x10\n\x08required\x18\x04 \x01(\x05\"\x9c\x01\n\x0bTaskOutcome\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workload\x18\x02 \x01(\t\x12\x0c\n\x04slot\x18\x03 \x01(\x05\x12\x0f\n\x07task_id\x18\x04 \x01(\t\x12\x14\n\x0c\x66rom_node_id\x18\x05 \x01(\t\x12\x12\n\nto_node_id\x18\x06 \x01(\t\x12\x0f\n\x07outcome\x18\x07 \x01(\t\x12\x0e\n\x06reason\x18\x08 \x01(\t\"\x96\x01\n\rVolumeOutcome\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07node_id\x18\x03 \x01(\t\x12\x12\n\nto_node_id\x18\x04 \x01(\t\x12\x0f\n\x07outcome\x18\x05 \x01(\t\x12\x13\n\x06loss_s\x18\x06 \x01(\x01H\x00\x88\x01\x01\x12\x0e\n\x06reason\x18\x07 \x01(\tB\t\n\x07_loss_s2\xca\x01\n\rWhatIfService\x12Z\n\x0bPredictLoss\x12$.cloudless.rpc.v1.PredictLossRequest\x1a%.cloudless.rpc.v1.PredictLossResponse\x12]\n\x0cPredictDrain\x12%.cloudless.rpc.v1.PredictDrainRequest\x1a&.cloudless.rpc.v1.PredictDrainResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/rpc/v1/what_if.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\"A\n\x12PlanBalanceRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\"\xa4\x01\n\x13PlanBalanceResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x1b\n\x13overloaded_node_ids\x18\x02 \x03(\t\x12,\n\x05nodes\x18\x03 \x03(\x0b\x32\x1d.cloudless.rpc.v1.NodeBalance\x12\x10\n\x08\x63ommands\x18\x04 \x03(\t\"_\n\x0bNodeBalance\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\r\n\x05tasks\x18\x02 \x01(\x03\x12\x13\n\x0btasks_after\x18\x03 \x01(\x03\x12\x1b\n\x13memory_used_percent\x18\x04 \x01(\x03\"i\n\x13PredictDrainRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x14\n\x0chas_deadline\x18\x03 \x01(\x08\"\xfd\x01\n\x14PredictDrainResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12,\n\x05tasks\x18\x02 \x03(\x0b\x32\x1d.cloudless.rpc.v1.TaskOutcome\x12\x30\n\x07volumes\x18\x03 \x03(\x0b\x32\x1f.cloudless.rpc.v1.VolumeOutcome\x12\x1d\n\x15unavailable_workloads\x18\x04 \x03(\t\x12\x1d\n\x15interrupted_workloads\x18\x05 \x03(\t\x12\x15\n\rdata_warnings\x18\x06 \x03(\t\"O\n\x12PredictLossRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x0c\n\x04lose\x18\x02 \x03(\t\"v\n\x13PredictLossResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12-\n\x07reports\x18\x02 \x03(\x0b\x32\x1c.cloudless.rpc.v1.LossReport\"\x95\x02\n\nLossReport\x12\x10\n\x08node_ids\x18\x01 \x03(\t\x12\x17\n\x0f\x63oordinator_ids\x18\x02 \x03(\t\x12/\n\x06quorum\x18\x03 \x01(\x0b\x32\x1f.cloudless.rpc.v1.QuorumOutcome\x12,\n\x05tasks\x18\x04 \x03(\x0b\x32\x1d.cloudless.rpc.v1.TaskOutcome\x12\x30\n\x07volumes\x18\x05 \x03(\x0b\x32\x1f.cloudless.rpc.v1.VolumeOutcome\x12\x1d\n\x15unavailable_workloads\x18\x06 \x03(\t\x12,\n\x05names\x18\x07 \x03(\x0b\x32\x1d.cloudless.rpc.v1.NameOutcome\"O\n\x0bNameOutcome\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04host\x18\x02 \x01(\t\x12\x0f\n\x07outcome\x18\x03 \x01(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\"V\n\rQuorumOutcome\x12\x10\n\x08survives\x18\x01 \x01(\x08\x12\x0e\n\x06voters\x18\x02 \x01(\x05\x12\x11\n\tremaining\x18\x03 \x01(\x05\x12\x10\n\x08required\x18\x04 \x01(\x05\"\x9c\x01\n\x0bTaskOutcome\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workload\x18\x02 \x01(\t\x12\x0c\n\x04slot\x18\x03 \x01(\x05\x12\x0f\n\x07task_id\x18\x04 \x01(\t\x12\x14\n\x0c\x66rom_node_id\x18\x05 \x01(\t\x12\x12\n\nto_node_id\x18\x06 \x01(\t\x12\x0f\n\x07outcome\x18\x07 \x01(\t\x12\x0e\n\x06reason\x18\x08 \x01(\t\"\x96\x01\n\rVolumeOutcome\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07node_id\x18\x03 \x01(\t\x12\x12\n\nto_node_id\x18\x04 \x01(\t\x12\x0f\n\x07outcome\x18\x05 \x01(\t\x12\x13\n\x06loss_s\x18\x06 \x01(\x01H\x00\x88\x01\x01\x12\x0e\n\x06reason\x18\x07 \x01(\tB\t\n\x07_loss_s2\xa6\x02\n\rWhatIfService\x12Z\n\x0bPredictLoss\x12$.cloudless.rpc.v1.PredictLossRequest\x1a%.cloudless.rpc.v1.PredictLossResponse\x12]\n\x0cPredictDrain\x12%.cloudless.rpc.v1.PredictDrainRequest\x1a&.cloudless.rpc.v1.PredictDrainResponse\x12Z\n\x0bPlanBalance\x12$.cloudless.rpc.v1.PlanBalanceRequest\x1a%.cloudless.rpc.v1.PlanBalanceResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.rpc.v1.what_if_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_PREDICTDRAINREQUEST']._serialized_start=83
-  _globals['_PREDICTDRAINREQUEST']._serialized_end=188
-  _globals['_PREDICTDRAINRESPONSE']._serialized_start=191
-  _globals['_PREDICTDRAINRESPONSE']._serialized_end=444
-  _globals['_PREDICTLOSSREQUEST']._serialized_start=446
-  _globals['_PREDICTLOSSREQUEST']._serialized_end=525
-  _globals['_PREDICTLOSSRESPONSE']._serialized_start=527
-  _globals['_PREDICTLOSSRESPONSE']._serialized_end=645
-  _globals['_LOSSREPORT']._serialized_start=648
-  _globals['_LOSSREPORT']._serialized_end=925
-  _globals['_NAMEOUTCOME']._serialized_start=927
-  _globals['_NAMEOUTCOME']._serialized_end=1006
-  _globals['_QUORUMOUTCOME']._serialized_start=1008
-  _globals['_QUORUMOUTCOME']._serialized_end=1094
-  _globals['_TASKOUTCOME']._serialized_start=1097
-  _globals['_TASKOUTCOME']._serialized_end=1253
-  _globals['_VOLUMEOUTCOME']._serialized_start=1256
-  _globals['_VOLUMEOUTCOME']._serialized_end=1406
-  _globals['_WHATIFSERVICE']._serialized_start=1409
-  _globals['_WHATIFSERVICE']._serialized_end=1611
+  _globals['_PLANBALANCEREQUEST']._serialized_start=83
+  _globals['_PLANBALANCEREQUEST']._serialized_end=148
+  _globals['_PLANBALANCERESPONSE']._serialized_start=151
+  _globals['_PLANBALANCERESPONSE']._serialized_end=315
+  _globals['_NODEBALANCE']._serialized_start=317
+  _globals['_NODEBALANCE']._serialized_end=412
+  _globals['_PREDICTDRAINREQUEST']._serialized_start=414
+  _globals['_PREDICTDRAINREQUEST']._serialized_end=519
+  _globals['_PREDICTDRAINRESPONSE']._serialized_start=522
+  _globals['_PREDICTDRAINRESPONSE']._serialized_end=775
+  _globals['_PREDICTLOSSREQUEST']._serialized_start=777
+  _globals['_PREDICTLOSSREQUEST']._serialized_end=856
+  _globals['_PREDICTLOSSRESPONSE']._serialized_start=858
+  _globals['_PREDICTLOSSRESPONSE']._serialized_end=976
+  _globals['_LOSSREPORT']._serialized_start=979
+  _globals['_LOSSREPORT']._serialized_end=1256
+  _globals['_NAMEOUTCOME']._serialized_start=1258
+  _globals['_NAMEOUTCOME']._serialized_end=1337
+  _globals['_QUORUMOUTCOME']._serialized_start=1339
+  _globals['_QUORUMOUTCOME']._serialized_end=1425
+  _globals['_TASKOUTCOME']._serialized_start=1428
+  _globals['_TASKOUTCOME']._serialized_end=1584
+  _globals['_VOLUMEOUTCOME']._serialized_start=1587
+  _globals['_VOLUMEOUTCOME']._serialized_end=1737
+  _globals['_WHATIFSERVICE']._serialized_start=1740
+  _globals['_WHATIFSERVICE']._serialized_end=2034
 # @@protoc_insertion_point(module_scope)

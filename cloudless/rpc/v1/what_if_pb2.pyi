@@ -20,6 +20,94 @@ else:
 DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
+class PlanBalanceRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    READ_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def read(self) -> _common_pb2.ReadOptions: ...
+    def __init__(
+        self,
+        *,
+        read: _common_pb2.ReadOptions | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["read", b"read"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["read", b"read"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PlanBalanceRequest: _TypeAlias = PlanBalanceRequest  # noqa: Y015
+
+@_typing.final
+class PlanBalanceResponse(_message.Message):
+    """The lists are empty if the nodes are balanced or if nothing can move."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    OVERLOADED_NODE_IDS_FIELD_NUMBER: _builtins.int
+    NODES_FIELD_NUMBER: _builtins.int
+    COMMANDS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    @_builtins.property
+    def overloaded_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeBalance]:
+        """The nodes that accept tasks."""
+
+    @_builtins.property
+    def commands(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The CLI commands to run, in order."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+        overloaded_node_ids: _abc.Iterable[_builtins.str] | None = ...,
+        nodes: _abc.Iterable[Global___NodeBalance] | None = ...,
+        commands: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commands", b"commands", "header", b"header", "nodes", b"nodes", "overloaded_node_ids", b"overloaded_node_ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PlanBalanceResponse: _TypeAlias = PlanBalanceResponse  # noqa: Y015
+
+@_typing.final
+class NodeBalance(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    TASKS_FIELD_NUMBER: _builtins.int
+    TASKS_AFTER_FIELD_NUMBER: _builtins.int
+    MEMORY_USED_PERCENT_FIELD_NUMBER: _builtins.int
+    node_id: _builtins.str
+    tasks: _builtins.int
+    tasks_after: _builtins.int
+    """The predicted number of tasks after the commands."""
+    memory_used_percent: _builtins.int
+    """See NodeInfo.memory_used_percent."""
+    def __init__(
+        self,
+        *,
+        node_id: _builtins.str = ...,
+        tasks: _builtins.int = ...,
+        tasks_after: _builtins.int = ...,
+        memory_used_percent: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["memory_used_percent", b"memory_used_percent", "node_id", b"node_id", "tasks", b"tasks", "tasks_after", b"tasks_after"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NodeBalance: _TypeAlias = NodeBalance  # noqa: Y015
+
+@_typing.final
 class PredictDrainRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -44,6 +44,11 @@ class WhatIfServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PredictDrainRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PredictDrainResponse.FromString,
                 _registered_method=True)
+        self.PlanBalance = channel.unary_unary(
+                '/cloudless.rpc.v1.WhatIfService/PlanBalance',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PlanBalanceRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PlanBalanceResponse.FromString,
+                _registered_method=True)
 
 
 class WhatIfServiceServicer:
@@ -63,6 +68,13 @@ class WhatIfServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def PlanBalance(self, request, context):
+        """Find overloaded nodes and the commands that would relieve them, without changing anything. Since 0.13.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_WhatIfServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -75,6 +87,11 @@ def add_WhatIfServiceServicer_to_server(servicer, server):
                     servicer.PredictDrain,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PredictDrainRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PredictDrainResponse.SerializeToString,
+            ),
+            'PlanBalance': grpc.unary_unary_rpc_method_handler(
+                    servicer.PlanBalance,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PlanBalanceRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PlanBalanceResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -131,6 +148,33 @@ class WhatIfService:
             '/cloudless.rpc.v1.WhatIfService/PredictDrain',
             cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PredictDrainRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PredictDrainResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PlanBalance(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.WhatIfService/PlanBalance',
+            cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PlanBalanceRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PlanBalanceResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -1034,12 +1034,15 @@ class PlanWorkloadRequest(_message.Message):
     MANIFEST_FIELD_NUMBER: _builtins.int
     NEW_DEFAULTS_FIELD_NUMBER: _builtins.int
     RECORD_EDITS_FIELD_NUMBER: _builtins.int
+    SKIP_WAITS_FIELD_NUMBER: _builtins.int
     manifest: _builtins.str
     """See ApplyWorkloadRequest.manifest."""
     new_defaults: _builtins.bool
     """See ApplyWorkloadRequest.new_defaults."""
     record_edits: _builtins.bool
     """Plan an apply with `record_edits`, which does not deploy pulled images. Since 0.12."""
+    skip_waits: _builtins.bool
+    """Also plan the tasks that would wait for `after`, in the order in which they would start. Since 0.13."""
     @_builtins.property
     def read(self) -> _common_pb2.ReadOptions: ...
     def __init__(
@@ -1049,10 +1052,11 @@ class PlanWorkloadRequest(_message.Message):
         manifest: _builtins.str = ...,
         new_defaults: _builtins.bool = ...,
         record_edits: _builtins.bool = ...,
+        skip_waits: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["read", b"read"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["manifest", b"manifest", "new_defaults", b"new_defaults", "read", b"read", "record_edits", b"record_edits"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["manifest", b"manifest", "new_defaults", b"new_defaults", "read", b"read", "record_edits", b"record_edits", "skip_waits", b"skip_waits"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

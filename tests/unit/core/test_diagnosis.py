@@ -27,6 +27,7 @@ from cloudless.core.diagnosis import (
     has_trouble,
 )
 from cloudless.core.diagnosis.facts import (
+    BalanceFacts,
     CertificateFacts,
     NodeNetworkFacts,
     PortConflictFacts,
@@ -210,6 +211,8 @@ PLANTED: dict[str, Callable[[], Facts]] = {
     "set-aside": lambda: cluster(coordinator(3, set_aside=(("workload default/x", "KeyError: 'y'"),))),
     "tasks-unwell": lambda: reported("workload-waiting"),
     "volumes-unprotected": lambda: with_unprotected_volume("0.9"),
+    "nodes-unbalanced": lambda: Facts(cluster=replace(_whole(), balance=BalanceFacts(
+        overloaded_node_ids=("n1",), commands=("cloudless node cordon n1",)))),
     "single-point-of-failure": lambda: Facts(cluster=replace(_whole(), losses=(LossReport(node_ids=("n1",)),))),
     "route-address-not-checked": lambda: Facts(
         cluster=replace(_whole(), losses=(LossReport(node_ids=("n1",), names=(UNCHECKED_NAME,)),))

@@ -35,7 +35,8 @@ ADVICE = {
     "affects only a joining host": "member-unstarted learner-stuck node-taken",
     "concerns versions": """version-skew upgrade-unfinished etcd-refused etcd-degraded etcd-old older-defaults
         defaults-left-out agents-ahead""",
-    "describes the user's configuration": """even-voters volumes-unprotected single-point-of-failure nodes-cordoned
+    "describes the user's configuration": """nodes-unbalanced
+        even-voters volumes-unprotected single-point-of-failure nodes-cordoned
         host-port-conflict plain-mode plain-mode-local task-traffic-unencrypted ports-left-open ports-fixed
         ports-published""",
     "causes workload-unplaced once a workload is affected": "no-ready-node nodes-unlimited no-docker",

@@ -44,12 +44,14 @@ def get() -> None:
 
 
 @scheduler.command("set", cls=Command)
-@click.option("--pack", type=int, metavar="N", help="Weight for bin packing, from 0 to 1000. Default: 50")
+@click.option(
+    "--pack", type=int, metavar="N", help="Weight for bin packing, from 0 to 1000. Replaces --balance. Default: 0"
+)
 @click.option(
     "--balance",
     type=int,
     metavar="N",
-    help="Scoring weight for spreading load evenly across nodes. Requires --pack 0. Default: 0",
+    help="Scoring weight for spreading load evenly across nodes. Replaces --pack. Default: 50",
 )
 @click.option("--affinity", type=int, metavar="N", help="Weight for preferred affinity and anti-affinity. Default: 100")
 @click.option(

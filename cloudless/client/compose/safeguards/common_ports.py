@@ -39,7 +39,7 @@ def check_deployment(
 
 
 def plan_with_free_ports(
-    deployment: Deployment, manifests: Mapping[str, Manifest]
+    deployment: Deployment, manifests: Mapping[str, Manifest], *, skip_waits: bool = False
 ) -> tuple[list[str], Sequence[PlannedWorkload], Conflict | None]:
     """Return the step that frees the common ports, the plans of the workloads, and the error without that step.
 
@@ -47,7 +47,7 @@ def plan_with_free_ports(
     """
     client, conversion = deployment.client, deployment.conversion
     try:
-        return [], plan_manifests(client, conversion, manifests), None
+        return [], plan_manifests(client, conversion, manifests, skip_waits=skip_waits), None
     except Conflict as error:
         ports = _list_blocked_ports(deployment, error)
         if not ports:
@@ -55,7 +55,7 @@ def plan_with_free_ports(
         rejection = _add_free_ports_hint(error, ports)
     stripped = {service: _unpublish(manifest, ports) for service, manifest in manifests.items()}
     services = [service for service, manifest in manifests.items() if stripped[service] != manifest]
-    planned = plan_manifests(client, conversion, stripped)
+    planned = plan_manifests(client, conversion, stripped, skip_waits=skip_waits)
     names = {manifests[service]["metadata"]["name"] for service in services}
     for workload in planned:
         if workload.name in names and workload.action == "unchanged":

@@ -1,4 +1,4 @@
-"""Handle PredictLoss and PredictDrain. Any coordinator can serve them, because they change nothing."""
+"""Handle the RPCs of WhatIfService. Any coordinator can serve them, because they change nothing."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.nodes import find_node
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.core.state import View
+from cloudless.core.what_if.balance import plan_balance
 from cloudless.core.what_if.drain import DrainReport, predict_drain
 from cloudless.core.what_if.loss import resolve_loss
 from cloudless.core.what_if.prediction import predict_loss
@@ -50,6 +51,13 @@ class WhatIfHandler:
                 hint="analyze one node with `--lose NODE`, or try again when the coordinator is less busy",
             ) from error
         return pb.PredictLossResponse(header=self._access.header(), reports=reports)
+
+    async def PlanBalance(self, request: pb.PlanBalanceRequest, context: Any) -> pb.PlanBalanceResponse:
+        view = await self._access.read_view(request.read, context)
+        now_ms = self._access.clock.wall_ms()
+        cost = len(view.workloads) * (len(view.tasks) + len(view.nodes))
+        report = await self._planner.make(view, cost, current_actor(), lambda state: plan_balance(state, now_ms))
+        return pb.PlanBalanceResponse(header=self._access.header(), **asdict(report))
 
     async def PredictDrain(self, request: pb.PredictDrainRequest, context: Any) -> pb.PredictDrainResponse:
         view = await self._access.read_view(request.read, context)

@@ -34,8 +34,8 @@ def convert_placement(draft: ManifestDraft, namespace: str) -> None:
             "replicated-job",
             otherwise="`mode` must be `replicated`, `replicated-job`, `global` or `global-job`",
         )
-        # Spread the project's tasks. By default the scheduler fills one node first, and few Compose services declare
-        # resource requests.
+        # Spread the project's tasks. With `pack`, the scheduler fills one node first, and few Compose services declare
+        # resource requests. With `balance`, it ignores this rule.
         draft.add("placement.antiAffinity.workloads.preferred", {"labels": {PROJECT_LABEL: namespace}, "weight": 100})
     for count in (draft["scale"], deploy["replicas"]):
         draft.copy("replicas", count)

@@ -311,8 +311,7 @@ PLACEMENT = (
         "placement.spreadTopology",
         "placement.spread_topology",
         Choice(SpreadTopology),
-        "Spreads the tasks evenly across nodes, zones or regions. `none` packs the tasks onto as few nodes as "
-        "possible.",
+        "Spreads the tasks evenly across nodes, zones or regions. `none` leaves the choice to the scheduler's weights.",
         newer_default=_choose_default_spread,
         written=always,
     ),

@@ -8,7 +8,8 @@ non-empty set among:
 3. All nodes that fit the current task. The other workloads then report why they cannot run.
 
 Among the candidates, a node that already stores claims of the namespace is preferred, because a workload that is added
-later may mount any two of these claims.
+later may mount any two of these claims. With `balance`, `scheduling.project_services` replaces this preference for
+Compose services.
 """
 
 from __future__ import annotations
@@ -73,9 +74,8 @@ def choose_first_node(
         node_id for node_id in best if node_id == preferred or needed.fits_in(capacity.nodes[node_id].free)
     ]
     best = with_capacity or best
-    best = [node_id for node_id in (preferred, *list_claimed_nodes(view, request.namespace)) if node_id in best][
-        :1
-    ] or best
+    claimed = list_claimed_nodes(view, request.namespace) if capacity.find_project_preference(request) is None else ()
+    best = [node_id for node_id in (preferred, *claimed) if node_id in best][:1] or best
     return NodeChoice(avoid=tuple(sorted(capacity.nodes.keys() - set(best))))
 
 

@@ -160,7 +160,9 @@ class Shop:
 
     def _build_report(self, task):
         spec, now_ms = task.desired.spec, CLOCK.wall_ms()
-        report = TaskObserved(task_id=task.id, node_id="n1", sequence=1, state=TaskState.STARTING, started_at_ms=now_ms)
+        report = TaskObserved(
+            task_id=task.id, node_id=task.desired.node_id, sequence=1, state=TaskState.STARTING, started_at_ms=now_ms
+        )
         if not task.wanted:
             return replace(report, sequence=2, state=TaskState.STOPPED)
         self.started.append(task.desired.workload)
