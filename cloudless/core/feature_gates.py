@@ -120,6 +120,8 @@ WRITER_STOPS = "0.12"
 """The leader records a `WriterStop`, and moves volumes off a node that is shutting down."""
 
 COMPACT_DNS_OWNERS = "0.13"
+CONTAINER_RESTARTS = "0.13"
+"""An older agent would read the wrong attempt from the labels of a container that was started again."""
 PROJECT_SPREADING = "0.13"
 PUBLIC_ADDRESSES = "0.13"
 RETAINED_CERTIFICATES = "0.13"

@@ -24,6 +24,7 @@ CASES = (
     "secrets",
     "volumes/tmpfs",
     "lifecycle/signals",
+    "restarts",
 )
 TIMEOUT_S = 900
 

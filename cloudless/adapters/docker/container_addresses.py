@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from cloudless.adapters.docker.container_config import LABEL_AGENT, LABEL_ATTEMPT, LABEL_TASK
+from cloudless.adapters.docker.container_state import read_attempt
 from cloudless.adapters.docker.engine import Engine
 from cloudless.core.discovery.addresses import is_ip
 from cloudless.core.network.kernel.local_task_ports import attempt_key
@@ -25,7 +26,11 @@ async def find_addresses(engine: Engine, agent_id: str) -> dict[str, tuple[str, 
     """
     labels = [f"{LABEL_AGENT}={agent_id}", LABEL_TASK, LABEL_ATTEMPT]
     rows = await engine.get("/containers/json", params={"filters": {"label": labels}})
-    return {attempt_key(row["Labels"][LABEL_TASK], row["Labels"][LABEL_ATTEMPT]): _read_addresses(row) for row in rows}
+    return {
+        attempt_key(row["Labels"][LABEL_TASK], read_attempt(row)): _read_addresses(row)
+        for row in rows
+        if row["Labels"][LABEL_ATTEMPT].isdecimal()
+    }
 
 
 def _read_addresses(row: Mapping[str, Any]) -> tuple[str, ...]:

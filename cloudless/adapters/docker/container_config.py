@@ -27,6 +27,9 @@ from cloudless.ports import ExecRequest, StartRequest
 
 LABEL_TASK = "cloudless.task"
 LABEL_ATTEMPT = "cloudless.attempt"
+"""The first attempt of a container. `container_state.read_attempt` returns its current attempt."""
+LABEL_SETTINGS = "cloudless.settings"
+"""A digest of the settings of a container that may be started again."""
 LABEL_AGENT = "cloudless.agent_id"
 LABEL_PORTS = "cloudless.ports"
 LABEL_VOLUME = "cloudless.volume."

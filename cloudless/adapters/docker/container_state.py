@@ -35,7 +35,8 @@ _EXIT_CODE_LOST = 255
 class Container:
     """The parsed state of an inspected container.
 
-    `started` is False if the container has never run. `owner` is the ID of the agent that created it.
+    `started` is False if the container has not run its current attempt, and `restarted` is True if it has run an
+    earlier one. `owner` is the ID of the agent that created it.
 
     `suspected_oom` is set if the container was killed and may have run out of memory. It is the message to report until
     the engine confirms the cause. The engine receives OOM events separately from exit events. An OOM event may arrive
@@ -49,6 +50,7 @@ class Container:
     stop_signal: str
     instance: Instance
     paused: bool = False
+    restarted: bool = False
 
 
 def read_container(document: Mapping[str, Any], now_ms: int) -> Container | None:
@@ -59,8 +61,9 @@ def read_container(document: Mapping[str, Any], now_ms: int) -> Container | None
     """
     config, state = document.get("Config") or {}, document.get("State") or {}
     labels = config.get("Labels") or {}
+    row = {"Labels": labels, "Names": [document.get("Name") or ""]}
     try:
-        task_id, attempt = labels[LABEL_TASK], int(labels[LABEL_ATTEMPT])
+        task_id, attempt = labels[LABEL_TASK], read_attempt(row)
     except (KeyError, ValueError):
         return None
     running = bool(state.get("Running"))
@@ -88,6 +91,7 @@ def read_container(document: Mapping[str, Any], now_ms: int) -> Container | None
         stop_signal=config.get("StopSignal") or "SIGTERM",
         instance=instance,
         paused=bool(state.get("Paused")),
+        restarted=is_restarted(row),
     )
 
 
@@ -142,11 +146,23 @@ def _mark_interrupted(instance: Instance, cause: str) -> Instance:
     return replace(instance, exit_code=-1, signal=0, message=f"interrupted by {cause} ({status})")
 
 
+def read_attempt(row: Mapping[str, Any]) -> int:
+    """Return the current attempt of a listed container. A restart changes the container's name, but not its labels."""
+    first = int(row["Labels"][LABEL_ATTEMPT])
+    for name in row_names(row):
+        prefix, _, number = name.rpartition("-")
+        if prefix == f"cloudless-{row['Labels'][LABEL_TASK]}" and number.isdecimal():
+            return int(number)
+    return first
+
+
+def is_restarted(row: Mapping[str, Any]) -> bool:
+    return read_attempt(row) != int(row["Labels"][LABEL_ATTEMPT])
+
+
 def row_name(row: Mapping[str, Any]) -> str:
-    """Return the container name for an entry in Docker's container list. The name is derived from the task and attempt
-    labels, so it is the name with which the container was created.
-    """
-    return container_name(row["Labels"][LABEL_TASK], int(row["Labels"][LABEL_ATTEMPT]))
+    """Return the name that the agent has given to an entry in Docker's container list."""
+    return container_name(row["Labels"][LABEL_TASK], read_attempt(row))
 
 
 def row_names(row: Mapping[str, Any]) -> list[str]:
@@ -160,7 +176,7 @@ def read_row(row: Mapping[str, Any]) -> Instance:
     labels = row["Labels"]
     return Instance(
         task_id=labels[LABEL_TASK],
-        attempt=int(labels[LABEL_ATTEMPT]),
+        attempt=read_attempt(row),
         running=True,
         started_at_ms=int(row.get("Created") or 0) * 1000,
         ports=_read_ports(labels.get(LABEL_PORTS, "")),

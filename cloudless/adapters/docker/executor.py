@@ -1,10 +1,11 @@
-"""The `docker` executor, which runs each task attempt in its own container. Containers are identified by their labels.
+"""The `docker` executor, which runs tasks in containers. Containers are identified by their labels.
 
 A container's name consists of the task ID and the attempt number, so the engine guarantees that repeated requests
 create an attempt only once. If the engine does not respond, the state of an attempt is unknown and is never reported as
 exited. `wait` continues until the engine responds again, and `report_status` reports the problem in the meantime. A
 start request without a response may still take effect. Its container is removed as soon as it appears, unless the same
-attempt is requested again. A later attempt starts only when no earlier attempt is running.
+attempt is requested again. A later attempt starts only when no earlier attempt is running. It gets a new container,
+unless the previous one can be started again (`container_restarts`).
 
 Containers outlive the agent. They also outlive the engine if `live-restore` is enabled. Otherwise they stop with the
 engine, which the executor detects once the engine is back. The executor only modifies objects that carry this agent's
@@ -30,21 +31,24 @@ from cloudless.adapters.docker.change_notifier import ChangeNotifier
 from cloudless.adapters.docker.container_config import (
     LABEL_AGENT,
     LABEL_ATTEMPT,
+    LABEL_SETTINGS,
     LABEL_TASK,
-    LABEL_TTY,
     LABEL_VOLUME,
     build_container_config,
     build_exec,
     container_name,
     exclusive_volumes,
 )
+from cloudless.adapters.docker.container_restarts import ContainerRestarts, hash_settings
 from cloudless.adapters.docker.container_state import (
     Container,
     explain_engine_stop,
     explain_external_stop,
     explain_host_stop,
     explain_suspected_oom,
+    is_restarted,
     is_stop_event,
+    read_attempt,
     read_container,
     read_row,
     row_name,
@@ -72,8 +76,8 @@ from cloudless.adapters.docker.storage.image_volumes import AnonymousVolumes
 from cloudless.adapters.docker.storage.mount_points import create_mount_points
 from cloudless.adapters.docker.storage.mount_targets import resolve_mount_targets
 from cloudless.adapters.docker.storage.volume_initializer import create_volumes
-from cloudless.adapters.docker.storage.writable_layer import inherit_files
-from cloudless.adapters.docker.task_logs import read_batches, request_logs
+from cloudless.adapters.docker.storage.writable_layer import check_space, inherit_files
+from cloudless.adapters.docker.task_logs import LogRange, read_log
 from cloudless.adapters.docker.volume_drivers import check_named_volumes
 from cloudless.core.model import ImagePullPolicy, Instance, Probe, TaskSpec
 from cloudless.core.reason_codes import ReasonCode
@@ -118,7 +122,11 @@ class DockerExecutor:
         pulled_images: PulledImageLedger | None = None,
         add_warning: Callable[[str, str], None] = lambda task_id, text: None,
         id_files: ContainerIdFiles | None = None,
+        restarts: ContainerRestarts | None = None,
+        disk_reserve_bytes: int = 0,
     ) -> None:
+        self._restarts = restarts
+        self._disk_reserve_bytes = disk_reserve_bytes
         self._id_files = id_files
         self._add_warning = add_warning
         self._engine = engine
@@ -283,7 +291,11 @@ class DockerExecutor:
                 instances[name] = explain_suspected_oom(instance, container.suspected_oom)
                 return
             del instances[name]
-            if container is not None and name not in self._starting:
+            if container is None or name in self._starting:
+                return
+            if container.restarted:  # The container has the files of earlier attempts.
+                self._mark_abandoned(name)
+            else:
                 await self._remove(name, row["Id"])
 
     async def remove(self, task_id: str) -> None:
@@ -299,6 +311,8 @@ class DockerExecutor:
                 await self._remove(row_name(row), row["Id"], keep_volumes=row["State"] != "created")
             if self._id_files is not None:
                 await asyncio.to_thread(self._id_files.delete, task_id)
+            if self._restarts is not None:
+                await self._restarts.forget(task_id)
             filters = {"label": [f"{LABEL_AGENT}={self._agent_id}", f"{LABEL_TASK}={task_id}"]}
             volumes = await self._engine.call(lambda client: client.volumes(filters=filters))
             for volume in volumes.get("Volumes") or ():
@@ -321,9 +335,9 @@ class DockerExecutor:
         number = 0
         if query.previous:
             query = replace(query, follow=False)
-        while (row := await self._select_log(task_id, number, query)) is not None:
-            number = int(row["Labels"][LABEL_ATTEMPT])
-            async with aclosing(self._read(row, number, query)) as chunks:
+        while (selected := await self._select_log(task_id, number, query)) is not None:
+            row, number, part = selected
+            async with aclosing(self._read(row, number, part, query)) as chunks:
                 async for chunk in chunks:
                     yield chunk
             query = replace(query, tail_lines=-1)
@@ -421,6 +435,8 @@ class DockerExecutor:
         volumes, sources = [await self._host_paths.find_all(paths) for paths in (request.volumes, request.sources)]
         on_host = replace(request, volumes=volumes, sources=sources)
         document = build_container_config(on_host, self._agent_id)
+        if existing is not None and existing.restarted:
+            existing = None  # `_restart_container` completes or reverts the interrupted restart.
         if existing is None:
             await self._features.check_limits(request.spec.limits)
             await require_healthcheck(self._engine, document["Image"], request.spec)
@@ -433,15 +449,11 @@ class DockerExecutor:
         await create_mount_points(request, document)
         await self._features.adapt_to_host(request, document)
         await check_named_volumes(self._engine, request)
+        if request.reuses_container:
+            document["Labels"][LABEL_SETTINGS] = hash_settings(document, request.networks)
         try:
-            if existing is None:
-                with tracing.child("create container"):
-                    await self._create(name, document)
-            else:
-                await self._record_container_id(request.task_id, existing.id)
-            await self._inherit_files(request, name, document)
-            with tracing.child("start container"):
-                await self._start_container(name, document, request.networks)
+            if existing is not None or not await self._restart_container(request, document):
+                await self._start_new_container(request, name, document, existing)
             started = await self._find_owned(name)
         except EngineUnavailableError:
             self._mark_abandoned(name)
@@ -450,37 +462,63 @@ class DockerExecutor:
             raise TemporaryError(f"the container of task {request.task_id} disappeared right after it was started")
         return await self._resolve_exit_reason(name, started)
 
+    async def _restart_container(self, request: StartRequest, document: dict[str, Any]) -> bool:
+        """Start the task's previous container again, and return whether that was possible."""
+        if self._restarts is None or not request.reuses_container or request.attempt == 1:
+            return False
+        if (previous := _find_last_exited(await self._list(request.task_id))) is None:
+            return False
+        self._external_stops_s.pop(previous["Id"], None)
+        await self._record_container_id(request.task_id, previous["Id"])
+        with tracing.child("start container"):
+            return await self._restarts.restart(request, previous["Id"], document)
+
+    async def _start_new_container(
+        self, request: StartRequest, name: str, document: dict[str, Any], created: Container | None
+    ) -> None:
+        if created is None:
+            with tracing.child("create container"):
+                await self._create(name, document)
+        else:
+            await self._record_container_id(request.task_id, created.id)
+        await self._inherit_files(request, name, document)
+        with tracing.child("start container"):
+            await self._start_container(name, document, request.networks)
+
     async def _record_container_id(self, task_id: str, container_id: str) -> None:
         """Record every container for the watchdog, because a task can get a volume fence while it is running."""
         if self._id_files is not None:
             await asyncio.to_thread(self._id_files.write, task_id, container_id)
 
     async def _inherit_files(self, request: StartRequest, name: str, document: dict[str, Any]) -> None:
-        """Copy the files that a task wrote in its previous container into its new container. If the copy fails, the
-        container starts without the files and a warning is logged. A full disk raises TemporaryError instead.
+        """Copy the files that a task wrote in its previous container into its new container. If the copy does not fit
+        or fails, the container starts without the files, and the task's status has a warning.
         """
         rows = [_find_last_exited(await self._list(task_id)) for task_id in request.inherits_from]
-        source = next(filter(None, rows), None)
-        if source is None or not (error := await inherit_files(self._engine, source["Id"], name)):
+        if (source := next(filter(None, rows), None)) is None:
             return
+        data_dirs = (await self._features.describe()).data_dirs
+        shortage = await check_space(self._engine, source["Id"], data_dirs, self._disk_reserve_bytes)
+        if error := shortage or await self._copy_files(request, source["Id"], name, document):
+            warning = (
+                "cannot copy files from the previous container to the new container (volumes are not affected): "
+                f"{error}"
+            )
+            logger.warning("task {task}: {}", warning, task=request.task_id)
+            self._add_warning(request.task_id, warning)
+
+    async def _copy_files(self, request: StartRequest, source_id: str, name: str, document: dict[str, Any]) -> str:
+        """Return an error message, or "" on success. After an error, the container has only the files of its image."""
+        if not (error := await inherit_files(self._engine, source_id, name)):
+            return ""
         await self._remove(name)
         if resolved := await resolve_mount_targets(self._engine, request, self._agent_id, document):
             await self._create(name, resolved)
-            if not (error := await inherit_files(self._engine, source["Id"], name)):
-                return
+            if not (error := await inherit_files(self._engine, source_id, name)):
+                return ""
             await self._remove(name)
-        if "no space left" in error.lower():  # the predecessor is kept, so a later attempt can still copy the files
-            raise TemporaryError(
-                f"cannot copy the files of the previous container: {error}",
-                hint="free up disk space, or run `cloudless workload restart` to start without the previous "
-                "container's files",
-            )
         await self._create(name, document)
-        warning = (
-            f"cannot copy files from the previous container to the new container (volumes are not affected): {error}"
-        )
-        logger.warning("task {task}: {}", warning, task=request.task_id)
-        self._add_warning(request.task_id, warning)
+        return error
 
     async def _create(self, name: str, document: dict[str, Any]) -> None:
         try:
@@ -520,14 +558,17 @@ class DockerExecutor:
         Raises TemporaryError if a later attempt exists, which means that this attempt was superseded while it waited.
         """
         rows = await self._list(request.task_id)
-        if any(int(row["Labels"][LABEL_ATTEMPT]) > request.attempt for row in rows):
+        if any(read_attempt(row) > request.attempt for row in rows):
             raise TemporaryError(
                 f"attempt {request.attempt} of task {request.task_id} was superseded by a later attempt"
             )
+        if late := [row for row in rows if is_restarted(row) and row["State"] in ACTIVE_STATES]:
+            await asyncio.gather(*map(self._kill, late))
+            rows = await self._list(request.task_id)
         # The last container that ran may be several attempts back, if the attempts since then could not start.
-        inherited = _find_last_exited(rows) if request.inherits_from else None
+        inherited = _find_last_exited(rows) if request.inherits_from or request.reuses_container else None
         for row in (row for row in rows if row is not inherited):
-            attempt = int(row["Labels"][LABEL_ATTEMPT])
+            attempt = read_attempt(row)
             is_active = row["State"] not in ("exited", "dead")
             if attempt < request.attempt and (is_active or attempt <= request.attempt - ATTEMPTS_KEPT):
                 await self._remove(row_name(row), row["Id"], keep_volumes=row["State"] != "created")
@@ -542,7 +583,7 @@ class DockerExecutor:
             for row in await self._list(label=LABEL_VOLUME + volume_id):
                 other = row["Labels"][LABEL_TASK]
                 if other != request.task_id and self._is_abandoned(row):
-                    await self._remove(row_name(row), row["Id"])
+                    await self._remove(row_name(row), row["Id"], keep_volumes=is_restarted(row))
                 elif other not in (request.task_id, request.overlapped_task_id) and row["State"] in ACTIVE_STATES:
                     raise TemporaryError(f"cannot mount the volume because task {other} is still using it")
 
@@ -572,7 +613,9 @@ class DockerExecutor:
         Raises EngineUnavailableError or EngineApiError.
         """
         container = read_container(await self._inspect(name) or {}, time.time_ns() // 1_000_000)
-        return container if container is not None and container.owner == self._agent_id else None
+        if container is None or container.owner != self._agent_id:
+            return None
+        return await self._correct_state(container)
 
     async def _find_owned(self, name: str) -> Container | None:
         """Look up a container by name and check that it belongs to this agent. Return None if the container does not
@@ -589,13 +632,21 @@ class DockerExecutor:
                 f"container {name} exists but does not belong to this agent",
                 hint=f"remove the container with `docker rm -f {name}`",
             )
-        return container
+        return await self._correct_state(container)
+
+    async def _correct_state(self, container: Container) -> Container:
+        return await self._restarts.correct_state(container) if self._restarts is not None else container
 
     async def _list(self, task_id: str = "", label: str = "") -> list[dict[str, Any]]:
         task_labels = [f"{LABEL_TASK}={task_id}"] if task_id else []
         labels = [f"{LABEL_AGENT}={self._agent_id}", *task_labels, *([label] if label else [])]
         rows = await self._engine.get("/containers/json", params={"all": 1, "filters": {"label": labels}})
         return [row for row in rows if LABEL_TASK in row["Labels"] and row["Labels"].get(LABEL_ATTEMPT, "").isdigit()]
+
+    async def _kill(self, row: dict[str, Any]) -> None:
+        """Kill a container and keep its files. Docker responds after the exit. Raises EngineUnavailableError."""
+        with suppress(EngineApiError):  # The container has exited in the meantime.
+            await self._engine.call(lambda client: client.kill(row["Id"]), about=row_name(row))
 
     async def _remove(self, name: str, container_id: str = "", *, keep_volumes: bool = False) -> None:
         """Remove a container, even if it is running. Raises EngineUnavailableError or EngineApiError.
@@ -611,21 +662,25 @@ class DockerExecutor:
             if refused.status not in (404, 409):
                 raise
 
-    async def _select_log(self, task_id: str, after: int, query: LogQuery) -> dict[str, Any] | None:
+    async def _select_log(
+        self, task_id: str, after: int, query: LogQuery
+    ) -> tuple[dict[str, Any], int, LogRange] | None:
+        """Return the container, the number and the log range of the next attempt to read."""
         container_name(task_id, 1)
-        rows = {int(row["Labels"][LABEL_ATTEMPT]): row for row in await self._list(task_id)}
-        return rows.get(query.select_attempt(rows, after) or 0)
+        logs = {}
+        for row in await self._list(task_id):
+            parts = await self._restarts.divide_log(row) if self._restarts else {read_attempt(row): LogRange()}
+            for attempt, part in parts.items():
+                logs[attempt] = (row, attempt, part)
+        return logs.get(query.select_attempt(logs, after) or 0)
 
-    async def _read(self, row: dict[str, Any], attempt: int, query: LogQuery) -> AsyncGenerator[LogChunk, None]:
-        container_id = row["Id"]
+    async def _read(
+        self, row: dict[str, Any], attempt: int, part: LogRange, query: LogQuery
+    ) -> AsyncGenerator[LogChunk, None]:
         try:
-            async with self._engine.stream(
-                lambda client: request_logs(client, container_id, query),
-                functools.partial(read_batches, attempt=attempt, query=query, has_tty=LABEL_TTY in row["Labels"]),
-            ) as batches:
-                async for batch in batches:
-                    for chunk in batch:
-                        yield chunk
+            async with aclosing(read_log(self._engine, row, attempt, part, query)) as chunks:
+                async for chunk in chunks:
+                    yield chunk
         except EngineApiError as refused:
             if refused.status not in (404, 409):  # the container has been removed or is being removed
                 raise
@@ -711,6 +766,11 @@ class DockerExecutor:
         await asyncio.gather(*(self._remove_abandoned(row) for row in abandoned))
 
     async def _remove_abandoned(self, row: dict[str, Any]) -> None:
+        if is_restarted(row):  # The next attempt needs the container.
+            if row["State"] in ACTIVE_STATES:
+                with suppress(TemporaryError):
+                    await self._kill(row)
+            return
         logger.warning(
             "removing container {} because Docker created it after the start request was canceled", row["Id"][:12]
         )
@@ -726,7 +786,7 @@ class DockerExecutor:
 
 def _find_last_exited(rows: list[dict[str, Any]]) -> dict[str, Any] | None:
     exited = (row for row in rows if row["State"] == "exited")
-    return max(exited, key=lambda row: int(row["Labels"][LABEL_ATTEMPT]), default=None)
+    return max(exited, key=read_attempt, default=None)
 
 
 async def _wait_while_progressing(tasks: list[asyncio.Task[None]], idle_timeout_s: float) -> None:

@@ -14,6 +14,7 @@ from contextlib import suppress
 from ipaddress import IPv4Network
 from typing import Any
 
+from cloudless.adapters.docker.container_config import LABEL_SETTINGS
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_errors import EngineApiError
 from cloudless.adapters.host.routing_table import read_routes
@@ -80,8 +81,8 @@ class Networks:
         """
         async with self._lock:
             owned = {row["Id"] for row in await self._list() if (row.get("Labels") or {}).get(LABEL_OWNER) in owners}
-            running = await self._engine.call(lambda client: client.containers()) if owned else ()
-            unused = owned - {network for row in running for network in _networks_of(row)}
+            rows = await self._engine.call(lambda client: client.containers(all=not immediately)) if owned else ()
+            unused = owned - {network for row in filter(_needs_networks, rows) for network in _networks_of(row)}
             for network in sorted(unused if immediately else unused & self._unused):
                 with suppress(EngineApiError):  # the network is in use again, or another agent removed it
                     await self._engine.call(functools.partial(_remove, network))
@@ -134,11 +135,16 @@ def _list_used_subnets(rows: Sequence[Row], bridge: str) -> Iterator[IPv4Network
             yield IPv4Network((network, mask.bit_count()))
 
 
+def _needs_networks(container: Row) -> bool:
+    """A stopped container can be started again only while its networks exist."""
+    return container.get("State") not in ("exited", "dead") or LABEL_SETTINGS in (container.get("Labels") or {})
+
+
 def _networks_of(container: Row) -> list[str]:
-    return [
-        network.get("NetworkID", "")
-        for network in ((container.get("NetworkSettings") or {}).get("Networks") or {}).values()
-    ]
+    """Until a container has started, only its network mode has the ID of its network."""
+    networks = (container.get("NetworkSettings") or {}).get("Networks") or {}
+    mode = (container.get("HostConfig") or {}).get("NetworkMode", "")
+    return [mode, *(network.get("NetworkID", "") for network in networks.values())]
 
 
 def _create(name: str, owner: str, subnet: str, options: Mapping[str, str], client: Any) -> None:

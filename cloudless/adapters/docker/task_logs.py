@@ -1,15 +1,22 @@
-"""Parse Docker's log stream into chunks of bounded size.
+"""Read the output of an attempt from Docker's log stream, in chunks of bounded size.
 
 Each frame belongs to either stdout or stderr. If timestamps are requested, each frame starts with a timestamp.
 """
 
 from __future__ import annotations
 
+import os
 import struct
-from collections.abc import Callable, Iterator
+from collections import deque
+from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
+from dataclasses import replace
 from datetime import datetime
-from typing import Any
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple
 
+from cloudless.adapters.docker.container_config import LABEL_TTY
+from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.response_stream import request_stream
 from cloudless.ports import LogChunk, LogQuery
 
@@ -19,7 +26,47 @@ _HEADER = struct.Struct(">BxxxL")
 _STREAMS = {1: "stdout", 2: "stderr"}
 
 
-def request_logs(client: Any, container_id: str, query: LogQuery) -> Any:
+class LogRange(NamedTuple):
+    """The part of a container's log that belongs to one attempt. 0 means that the range is open at that end."""
+
+    since_ms: int = 0
+    until_ms: int = 0
+
+
+async def read_log(
+    engine: Engine, row: Mapping[str, Any], attempt: int, part: LogRange, query: LogQuery
+) -> AsyncGenerator[LogChunk, None]:
+    """Yield the output of one attempt of a listed container. Raises EngineUnavailableError or EngineApiError."""
+    query = replace(query, since_ms=max(query.since_ms, part.since_ms), follow=query.follow and not part.until_ms)
+    tail: deque[LogChunk] | None = None
+    if part.until_ms and query.tail_lines >= 0:  # Docker would count the lines from the end of the whole log.
+        tail = deque(maxlen=query.tail_lines)
+        query = replace(query, tail_lines=-1, timestamps=True)  # Timestamps divide a terminal's output into lines.
+    async with engine.stream(
+        lambda client: request_logs(client, row["Id"], query, part.until_ms),
+        partial(read_batches, attempt=attempt, query=query, has_tty=LABEL_TTY in row["Labels"]),
+    ) as batches:
+        async for batch in batches:
+            if tail is not None:
+                tail.extend(batch)
+                continue
+            for chunk in batch:
+                yield chunk
+    for chunk in tail or ():
+        yield chunk
+
+
+def has_torn_log(details: Mapping[str, Any]) -> bool:
+    """Return whether a power cut has left a partial entry in a stopped container's log. Docker cannot read past it."""
+    try:
+        with Path(details.get("LogPath") or "").open("rb") as log:
+            log.seek(-1, os.SEEK_END)
+            return log.read() != b"\n"
+    except OSError:  # The log is empty, or only the engine can access it.
+        return False
+
+
+def request_logs(client: Any, container_id: str, query: LogQuery, until_ms: int = 0) -> Any:
     """Request a container's logs from Docker and return the streaming response. In follow mode, the response stays
     open.
     """
@@ -33,6 +80,7 @@ def request_logs(client: Any, container_id: str, query: LogQuery) -> Any:
             "follow": int(query.follow),
             "tail": "all" if query.tail_lines < 0 else str(query.tail_lines),
             "since": f"{query.since_ms / 1000:.3f}" if query.since_ms else "0",
+            "until": f"{until_ms / 1000:.3f}" if until_ms else "0",
             "timestamps": int(query.timestamps),
         },
         # A followed task may print nothing for days, but the engine must send existing logs promptly.

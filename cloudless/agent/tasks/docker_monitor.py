@@ -23,6 +23,7 @@ from contextlib import suppress
 from loguru import logger
 
 from cloudless.adapters.docker import DockerExecutor, Engine
+from cloudless.adapters.docker.container_restarts import ContainerRestarts
 from cloudless.adapters.docker.engine_info import EngineInfo
 from cloudless.adapters.docker.images.pulled_image_ledger import PulledImageLedger
 from cloudless.adapters.docker.running_container.container_id_files import ContainerIdFiles
@@ -68,6 +69,8 @@ class DockerMonitor:
         self._expected = settings.docker == "true"
         self.host = settings.docker_host
         self._id_files = ContainerIdFiles(settings.data_dir)
+        self._restarts_dir = settings.data_dir / "container-restarts"
+        self._disk_reserve_bytes = settings.disk_reserve_mb << 20
         self._exec_tasks_dir = settings.data_dir / "exec-tasks"
         self._agent_id = agent_id
         self._runner = runner
@@ -154,6 +157,8 @@ class DockerMonitor:
             pulled_images=self._pulled_images,
             add_warning=self.add_warning,
             id_files=self._id_files,
+            restarts=ContainerRestarts(engine, self._restarts_dir),
+            disk_reserve_bytes=self._disk_reserve_bytes,
             exec_tasks_dir=self._exec_tasks_dir,
         )
         running = asyncio.create_task(executor.run(), name="docker-executor")

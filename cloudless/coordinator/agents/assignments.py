@@ -13,6 +13,7 @@ from cloudless.core.state import Task, View
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.tasks.node_features import field_feature_of
 from cloudless.core.tasks.registry_digests import inline_digest
+from cloudless.core.versions import has_reached
 from cloudless.core.volumes.image_volumes import keeps_image_volumes
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_pb2 as pb
@@ -78,7 +79,8 @@ def _to_assignment(view: View, task: Task) -> TaskDesired:
     if workload is None or not keeps_image_volumes(workload.record):
         return desired
     resumes = desired.task_generation == workload.record.resumed_generation
-    return replace(desired, keeps_image_volumes=True, resumes=resumes)
+    reuses_container = not desired.run and has_reached(feature_level_of(view), feature_gates.CONTAINER_RESTARTS)
+    return replace(desired, keeps_image_volumes=True, resumes=resumes, reuses_container=reuses_container)
 
 
 def _supports_digests(view: View, node_id: str) -> bool:

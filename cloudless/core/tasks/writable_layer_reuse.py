@@ -3,7 +3,8 @@
 Docker Compose keeps a container, including the files that it wrote outside of volumes, until the service is updated or
 recreated. In cloudless, files are therefore inherited when a task restarts. They are also inherited by a new task with
 the same spec that either has the same generation (`compose stop` and `start`) or resumes its predecessor (`compose
-restart`).
+restart`). With `TaskDesired.reuses_container`, a task that restarts keeps its container where possible, and needs no
+copy.
 """
 
 from __future__ import annotations

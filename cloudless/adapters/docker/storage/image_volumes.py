@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from cloudless.adapters.docker.container_config import LABEL_AGENT, LABEL_ATTEMPT, LABEL_TASK
+from cloudless.adapters.docker.container_state import read_attempt
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_errors import EngineApiError
 from cloudless.adapters.docker.host_paths import MOUNTS, find_own_container_id
@@ -56,9 +57,9 @@ class AnonymousVolumes:
         """
         labels = [f"{LABEL_AGENT}={self._agent_id}", *([f"cloudless.workload={workload}"] if workload else [])]
         rows = [row for row in await self._list({"label": labels}) if _is_started_attempt(row)]
-        latest = {row["Labels"][LABEL_TASK]: row for row in sorted(rows, key=_attempt_of)}
+        latest = {row["Labels"][LABEL_TASK]: row for row in sorted(rows, key=read_attempt)}
         return [
-            AnonymousVolume(mount["Name"], mount["Destination"], task_id, _attempt_of(row))
+            AnonymousVolume(mount["Name"], mount["Destination"], task_id, read_attempt(row))
             for task_id, row in latest.items()
             for mount in row.get("Mounts") or ()
             if mount.get("Type") == "volume" and _ANONYMOUS_NAME.fullmatch(mount.get("Name") or "")
@@ -118,7 +119,3 @@ class AnonymousVolumes:
 def _is_started_attempt(row: dict[str, Any]) -> bool:
     labels = row["Labels"]
     return row["State"] != "created" and LABEL_TASK in labels and labels.get(LABEL_ATTEMPT, "").isdigit()
-
-
-def _attempt_of(row: dict[str, Any]) -> int:
-    return int(row["Labels"][LABEL_ATTEMPT])

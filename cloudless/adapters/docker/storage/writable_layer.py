@@ -1,31 +1,64 @@
 """Copy the writable layer of a stopped container into the container that replaces it.
 
-Docker Compose restarts the same container, so files outside of volumes survive a restart. Here every attempt is a new
-container. The engine lists the changed paths; they are read and written as tar streams, and nothing is staged on disk.
+Docker Compose restarts the same container, so files outside of volumes survive a restart. This copy is used
+where that is impossible (`container_restarts`), for example because the new container belongs to another task.
+
+The engine lists the changed paths; they are read and written as tar streams, and nothing is staged on disk.
 The engine has no way to delete a file in a container, so a file of the image that was deleted reappears.
 """
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import json
 import posixpath
+import shutil
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import closing, suppress
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_errors import EngineApiError, EngineUnavailableError
 from cloudless.adapters.docker.response_stream import request_stream
+from cloudless.core.text.quantities import format_size
 
 ADDED, DELETED = 1, 2
 SINGLE_READS_MAX = 50
 """A directory with more changes is read in one request, including unchanged files, instead of one request per change.
 """
+SMALL_COPY_BYTES = 1 << 20
+"""A copy up to this size may use the disk reserve."""
 CHUNK_BYTES = 1 << 20
 IDLE_TIMEOUT_S = 300.0
+
+
+async def check_space(engine: Engine, source_id: str, data_dirs: Collection[Path], reserve_bytes: int) -> str:
+    """Return why a copy of a container's files does not fit, or "". Raises EngineUnavailableError.
+
+    The result is also "" if the sizes are unknown. A copy that fills the disk then fails and is removed.
+    """
+
+    def measure(client: Any) -> Iterator[int]:
+        with _request(client, "GET", f"{source_id}/json", size="1") as response:
+            yield response.json().get("SizeRw") or 0
+
+    size_bytes = 0
+    with suppress(EngineApiError):
+        async with engine.stream(_Connection, lambda connection: measure(connection.client)) as sizes:
+            size_bytes = sum([size async for size in sizes])
+    for directory in data_dirs:
+        with suppress(OSError):  # A containerized agent may not see Docker's directories.
+            usage = await asyncio.to_thread(shutil.disk_usage, directory)
+            if size_bytes > max(usage.free - reserve_bytes, SMALL_COPY_BYTES):
+                return (
+                    f"they take {format_size(size_bytes)}, and {directory} has {format_size(usage.free)} free, "
+                    f"of which {format_size(reserve_bytes)} must stay free; store files that you need in a volume"
+                )
+    return ""
 
 
 async def inherit_files(engine: Engine, source_id: str, target_name: str) -> str:

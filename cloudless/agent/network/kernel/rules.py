@@ -149,10 +149,13 @@ class KernelRules:
         """
         key, active = attempt_key(desired.id, attempt), self._list_active_attempts()
         reserved = {other: ip for other, ip in self._footprint.reserved.items() if other in active and other != key}
-        taken = {*reserved.values(), *(ip for addresses in self._footprint.containers.values() for ip in addresses)}
+        # A container can be started again only with the address of its previous attempt.
+        own = attempt_key(desired.id, attempt - 1) if desired.reuses_container else ""
+        others = (addresses for other, addresses in self._footprint.containers.items() if other != own)
+        taken = {*reserved.values(), *(ip for addresses in others for ip in addresses)}
         address = self._footprint.reserved.get(key, "")
         if not address or IPv4Address(address) not in subnet:
-            address = choose_address(subnet, key, taken)
+            address = choose_address(subnet, desired.id if desired.reuses_container else key, taken)
         self._footprint.reserved = reserved | {key: address}
         return address
 

@@ -64,7 +64,7 @@ CONTAINERS = (
         "hostname",
         "container.hostname",
         Custom(container.read_hostname, TEXT),
-        "The host name of the container. By default, it is the container ID.",
+        "The host name of the container. By default, it is generated and kept across restarts.",
         since="0.2",
         label="name",
     ),
