@@ -7,8 +7,10 @@ because these values may have no recognizable format.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 
+from cloudless.core.model import TaskDesired
 from cloudless.core.redaction import REDACTED, is_secret_name, redact
 
 SECRETS_MAX = 2_000
@@ -20,6 +22,8 @@ LENGTH_MIN = 6
 _secrets: dict[str, None] = {}
 _longest_first: tuple[str, ...] = ()
 """The stored secrets, longest first, so that a secret that starts with another secret is redacted completely."""
+_public_names: tuple[str, ...] = ()
+"""Names that every viewer can read, oldest first. Redacting a part of such a name would reveal the secret."""
 
 
 def register_secret(*values: str) -> None:
@@ -41,6 +45,15 @@ def register_environment_secrets(environment: Mapping[str, str]) -> None:
     register_secret(*_secret_values(environment.items()))
 
 
+def register_public_names(task: TaskDesired) -> None:
+    """Exempt the names of a task and of its image from redaction."""
+    global _public_names
+    repository = re.sub(r"(:[\w.-]+)?(@.*)?$", "", task.spec.image)
+    names = (task.namespace, task.workload, repository, *(volume.claim for volume in task.spec.volumes))
+    new = [name for name in names if len(name) >= LENGTH_MIN and name not in _public_names]
+    _public_names = (*_public_names, *new)[-SECRETS_MAX:]
+
+
 def redact_secrets(text: str) -> str:
     """Return `text` with all secrets redacted."""
     return redact(redact_registered(text))
@@ -54,8 +67,18 @@ def redact_registered(text: str) -> str:
     """
     for value in _longest_first:
         if value in text:
-            text = text.replace(value, REDACTED)
+            text = _redact_value(text, value)
     return text
+
+
+def _redact_value(text: str, value: str) -> str:
+    """Keep the public names that contain the value, except in the position of a password, as in `user:NAME`."""
+    names = sorted((name for name in _public_names if value in name), key=len, reverse=True)
+    if not names:
+        return text.replace(value, REDACTED)
+    public = "|".join(map(re.escape, names))
+    pattern = rf"(?<![A-Za-z0-9=:])({public})(?![A-Za-z0-9])|{re.escape(value)}"
+    return re.sub(pattern, lambda match: match[1] or REDACTED, text)
 
 
 def _secret_values(environment: Iterable[tuple[str, str]]) -> list[str]:

@@ -26,4 +26,5 @@ def _as_before() -> Iterator[None]:
     tracing.set_tracer(None)
     log_fields._PROVIDERS.clear()
     secret_filter._secrets.clear()
+    secret_filter._public_names = ()
     secret_filter._longest_first = ()

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 from cloudless.agent.tasks.report_buffer import ReportBuffer
-from cloudless.core.model import TaskObserved, TaskState
+from cloudless.core.model import TaskObserved, TaskSpec, TaskState
 from cloudless.observability import secret_filter
 from cloudless.observability.secret_filter import (
     SECRETS_MAX,
@@ -42,3 +44,12 @@ def test_the_oldest_secrets_are_forgotten_first() -> None:
     assert len(secret_filter._secrets) == SECRETS_MAX
     assert redact_registered("the-first") == "the-first"
     assert redact_registered(f"secret-{SECRETS_MAX - 1}") == "[redacted]"
+
+
+def test_a_password_is_not_revealed_by_a_gap_in_a_public_name() -> None:
+    register_secret("wordpress")
+    task = SimpleNamespace(namespace="my-wordpress", workload="web", spec=TaskSpec(image="wordpress:latest"))
+    secret_filter.register_public_names(task)
+    message = "my-wordpress/web: loading image wordpress:latest"
+    assert redact_registered(message) == message
+    assert redact_registered("-pwordpress A=wordpress me:wordpress@db") == "-p[redacted] A=[redacted] me:[redacted]@db"
