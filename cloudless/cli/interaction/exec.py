@@ -7,6 +7,7 @@ changes are forwarded.
 from __future__ import annotations
 
 import os
+import select
 import shutil
 import signal
 import sys
@@ -27,13 +28,16 @@ def run_command(
 ) -> int:
     """Run a command in a task and return its exit code. Raises Unavailable if the connection is lost first."""
     size = shutil.get_terminal_size() if terminal else None
+    finished = threading.Event()
     try:
         with (
             start_command(client, task_id, command, stdin=stdin, terminal_size=size, user=user) as session,
             _attach_terminal(session, raw=terminal and stdin, resizes=terminal),
         ):
             if stdin:
-                threading.Thread(target=_forward_input, args=(session,), name="exec-input", daemon=True).start()
+                threading.Thread(
+                    target=_forward_input, args=(session, finished), name="exec-input", daemon=True
+                ).start()
             for name, data in session.read_output():
                 stream = sys.stderr.buffer if name == "stderr" else sys.stdout.buffer
                 stream.write(data)
@@ -41,12 +45,17 @@ def run_command(
             return session.exit_code
     except OutputClosedError:
         return 128 + signal.SIGPIPE  # the remote command is stopped, as a local command would be
+    finally:
+        finished.set()
 
 
-def _forward_input(session: ExecSession) -> None:
+def _forward_input(session: ExecSession, finished: threading.Event) -> None:
     handle = sys.stdin.fileno()
     while True:
         try:
+            select.select([handle], [], [])
+            if finished.is_set():  # The input belongs to a later prompt.
+                return None
             data = os.read(handle, INPUT_BYTES)
         except OSError:
             data = b""
