@@ -149,6 +149,7 @@ class Deployment:
         local = replace(local, safe_releases=history.safe_releases)
         self.safe_releases_note = suggest_safe_releases(self.project, local)
         self.reverted = list_reverted_images(history) if selection.rebuild_reverted else set()
+        self.history = history
         self._nodes = nodes
         self.own_node, is_certain = find_local_node(nodes)
         facts = conversion_inputs.add_nodes(local, self.project, self.deployed, nodes, self.own_node)
@@ -172,6 +173,12 @@ class Deployment:
         """Convert the project as if it mounted its local paths from `checkout`. The deployment does not change."""
         bind_facts = build_bind_facts(checkout, self.local_checkout, self._nodes)
         return convert(self.project, replace(self._facts, bind_mounts=bind_facts))
+
+    def explain_placements(self, volume_nodes: Mapping[str, str]) -> Mapping[str, str]:
+        """Return what determines each service's node, given the volumes that exist after the deployment."""
+        if volume_nodes == self._facts.volume_nodes:
+            return self.conversion.placement_reasons
+        return convert(self.project, replace(self._facts, volume_nodes=volume_nodes)).placement_reasons
 
     def supports(self, level: str) -> bool:
         """Return whether the cluster has reached a feature level."""

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 
 from cloudless.client.compose.deployed_project import list_tasks, list_volumes
 from cloudless.client.compose.deployment import Deployment
@@ -29,10 +30,12 @@ def read_placements(deployment: Deployment) -> dict[str, ServicePlacement]:
     tasks = list_tasks(deployment.client, deployment.namespace)
     names = _map_workload_names(deployment.full_conversion)
     nodes = {service: _list_nodes(select_active(tasks, name)) for service, name in names.items()}
-    _warn_about_separations(deployment, nodes, list_volumes(deployment.client, deployment.namespace))
+    volumes = list_volumes(deployment.client, deployment.namespace)
+    _warn_about_separations(deployment, nodes, volumes)
     last_nodes = {task.desired.workload: [task.desired.node_id] for task in tasks}
     nodes = {service: nodes[service] or last_nodes.get(name, []) for service, name in names.items()}
-    return build_placements(deployment.conversion, nodes)
+    reasons = deployment.explain_placements(_map_volume_nodes(volumes))
+    return build_placements(replace(deployment.conversion, placement_reasons=reasons), nodes)
 
 
 def predict_placements(deployment: Deployment, planned: Sequence[PlannedWorkload]) -> dict[str, ServicePlacement]:
@@ -92,9 +95,12 @@ def _follow_new_claims(deployment: Deployment, nodes: dict[str, list[str]]) -> N
 def _warn_about_separations(
     deployment: Deployment, nodes: Mapping[str, Sequence[str]], volumes: Mapping[str, PersistentVolume]
 ) -> None:
-    volume_nodes = {name: volume.node_id for name, volume in volumes.items() if volume.node_id}
-    for warning in describe_separations(deployment.full_conversion, nodes, volume_nodes):
+    for warning in describe_separations(deployment.full_conversion, nodes, _map_volume_nodes(volumes)):
         warn(warning)
+
+
+def _map_volume_nodes(volumes: Mapping[str, PersistentVolume]) -> dict[str, str]:
+    return {name: volume.node_id for name, volume in volumes.items() if volume.node_id}
 
 
 def _map_workload_names(conversion: Conversion) -> dict[str, str]:

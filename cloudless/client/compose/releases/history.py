@@ -30,12 +30,15 @@ def read_history(client: Client, namespace: str, feature_level: str) -> ListRele
     return client.call(LIST_RELEASES, ListReleasesRequest(namespace=namespace))
 
 
-def list_reverted_images(history: ListReleasesResponse) -> set[str]:
-    """Return the services whose image the cluster has rolled back, and that have not been given an image since."""
+def list_reverted_images(history: ListReleasesResponse, *, with_manual: bool = False) -> set[str]:
+    """Return the services whose image the cluster has rolled back, and that have not been given an image since.
+
+    `with_manual` includes the rollbacks that a user has requested.
+    """
     reverted: set[str] = set()
     for release in reversed(history.releases):
         services = {change.service for change in release.changes if any(f.startswith("image") for f in change.fields)}
-        if release.restored_number and release.HasField("auto_rollback"):
+        if release.restored_number and (with_manual or release.HasField("auto_rollback")):
             reverted |= services
         else:
             reverted = reverted - services if release.changes else set()
