@@ -586,10 +586,60 @@ def test_crm_takes_over_the_data_in_its_anonymous_volumes(shell):
     assert shell.volumes() == []
 
     shell.write(".env", "COMMAND=sleep 999\n")
-    assert "will not be copied" not in shell.compose("up", "-d", "--take-over").stderr
+    output = shell.compose("up", "-d", "--take-over").stderr
+    assert "will not be copied" not in output
+    assert re.search(r"loaded image crm-db on agent-\d\n.*stop Docker container", output, re.DOTALL)
     read = "; ".join(f"cat {path}/rows; stat -c %u:%g {path}" for path in paths)
     expected = [line for path in paths for line in (path, "70:71")]
     assert shell.compose("exec", "db", "sh", "-c", read).stdout.split() == expected
+
+
+def start_with_docker(shell, image, *options):
+    """Start the service `web` as Docker Compose would, and return the container's name."""
+    project = shell.folder.name
+    labels = [f"--label=com.docker.compose.{label}" for label in (f"project={project}", "service=web", "config-hash=1")]
+    shell.docker("run", "-d", "--init", f"--name={project}-web-1", *labels, *options, image, "sleep", "999")
+    return f"{project}-web-1"
+
+
+def test_wiki_keeps_running_in_docker_if_no_node_can_load_its_image(shell):
+    container = start_with_docker(shell, IMAGE)
+    with ImageRegistry(image_layer("wiki")) as registry:
+        shell.write("compose.yaml", f"services: {{web: {{image: '{registry.image}'}}}}")
+        registry.forbidden |= {f"/v2/web/blobs/{digest}": b"" for digest in registry.blobs}
+        output = shell.compose("up", "-d", "--take-over", code=10).stderr
+    assert "containers have not been stopped" in output
+    assert shell.docker("inspect", "--format={{.State.Running}}", container) == "true"
+
+
+def test_press_stays_with_its_data_after_a_takeover(shell):
+    shell.write("Dockerfile", f"FROM {IMAGE}\nVOLUME /uploads\n")
+    shell.docker("build", "-t", "press-web", str(shell.folder))
+    start_with_docker(shell, "press-web")
+    shell.write("compose.yaml", f"services: {{web: {{image: press-web, command: sleep 999, {QUICK}}}}}")
+    assert "stays with volume web.image-volumes.0" in shell.compose("up", "-d", "--take-over").stderr
+
+
+def test_dependency_keeps_its_image_in_a_run_after_a_rollback(shell):
+    shell.write("Dockerfile", f"FROM {IMAGE}\nCOPY version /version\n")
+    shell.write(
+        "compose.yaml",
+        f"""
+        services:
+          api: {{build: ., command: sleep 999, {QUICK}}}
+          tool: {{image: "{IMAGE}", depends_on: [api], profiles: [tools]}}
+        """,
+    )
+    for version in ("good", "bad"):
+        shell.write("version", version)
+        shell.compose("up", "-d", "--build")
+    shell.compose("rollback", "--yes")
+    tasks = shell.compose("ps", "-q", "api").stdout
+    shell.compose("run", "tool", "true")
+    assert shell.compose("ps", "-q", "api").stdout == tasks
+    shell.compose("stop")
+    shell.compose("run", "tool", "true")
+    assert shell.compose("exec", "api", "cat", "/version").stdout == "good"
 
 
 def test_cache_starts_again_after_an_interrupted_renewal(shell):

@@ -7,6 +7,7 @@ import socket
 import ssl
 import threading
 import zlib
+from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import replace
 from http import HTTPStatus
@@ -14,6 +15,7 @@ from http.client import HTTPConnection, HTTPException, HTTPResponse
 from urllib.parse import quote, urljoin, urlsplit
 
 from cloudless.adapters.http.page_assets import list_assets
+from cloudless.adapters.http.page_links import list_linked_hosts
 from cloudless.adapters.http.probes import BODY_BYTES_MAX, DRAIN_S
 from cloudless.core.model import Route, RouteProtocol, RouteTls
 from cloudless.core.model.network.service_fault import (
@@ -46,9 +48,20 @@ _URL_PUNCTUATION = "%/?=&:@!$'()*+,;"
 
 
 class PageProbe:
-    """Connects only to the task at `address`, and follows only redirects that stay within the route."""
+    """Connects only to the task at `address`, and follows only redirects that stay within the route.
 
-    def __init__(self, route: Route, address: tuple[str, int], timeout_s: float = RESPONSE_TIMEOUT_S) -> None:
+    `connect` replaces the direct connection, for example with a tunnel.
+    """
+
+    def __init__(
+        self,
+        route: Route,
+        address: tuple[str, int],
+        timeout_s: float = RESPONSE_TIMEOUT_S,
+        connect: Callable[[], socket.socket] | None = None,
+    ) -> None:
+        self._connect = connect or (lambda: socket.create_connection(address, CONNECT_TIMEOUT_S))
+        self._last_page = (b"", "")
         self._route = route
         self._address = address
         self._timeout_s = timeout_s
@@ -71,6 +84,7 @@ class PageProbe:
                     return replace(result, reason=REDIRECT_LOOP) if target == self._prefix else result
                 visited.append(target)
                 result, location = self._request(target)
+                self._last_page = (self._html, location)
                 if target != self._prefix:
                     result = replace(result, redirected_to=hash_page(quote(target, _URL_PUNCTUATION)))
                 if _LOCAL_URL.match(location) and not self._is_local_site():
@@ -80,6 +94,10 @@ class PageProbe:
             return replace(result, defect=MISSING_ASSET) if self._lacks_assets(visited[-1]) else result
         finally:
             deadline.cancel()
+
+    def list_linked_hosts(self) -> set[str]:
+        """Return the hosts to which the page that `run` has received sends its visitors."""
+        return list_linked_hosts(*self._last_page)
 
     def abort(self) -> None:
         """Make `run` return. Any thread may call this method."""
@@ -99,7 +117,7 @@ class PageProbe:
     def _request(self, target: str) -> tuple[ProbeResult, str]:
         self._html = b""
         try:
-            self._socket = socket.create_connection(self._address, CONNECT_TIMEOUT_S)
+            self._socket = self._connect()
         except OSError as error:
             return ProbeResult(REFUSED if isinstance(error, ConnectionRefusedError) else UNREACHABLE), ""
         with self._socket:

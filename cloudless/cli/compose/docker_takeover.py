@@ -26,6 +26,7 @@ from cloudless.client.compose.local_docker.docker_project import Container
 from cloudless.client.compose.safeguards.docker_writers import list_shared_mounts
 from cloudless.client.compose.service_lifecycle import delete_volume, delete_workload, wait_until_removed
 from cloudless.client.compose.takeover.decision import TakeoverDecision, save_decision
+from cloudless.client.compose.takeover.image_preload import preload_images
 from cloudless.client.operations.volumes.volume_import import import_volume
 from cloudless.core.compose.plan.manifests import list_values
 from cloudless.core.compose.plan.project_workloads import mounts_volume
@@ -66,24 +67,27 @@ class Takeover:
         return sources
 
     @contextmanager
-    def perform(self) -> Iterator[None]:
+    def perform(self, timeout_s: float) -> Iterator[None]:
         """Stop the local Docker containers and copy their volumes to the cluster. This happens only if the user
         accepted the takeover.
 
         Both steps are rolled back if they fail or the `with` block raises an exception.
         """
         if self.is_accepted:
-            with lock_project(self.deployment.project.name), self._migrate():
+            with lock_project(self.deployment.project.name), self._migrate(timeout_s):
                 yield
         else:
             self._save_decision()
             yield
 
     @contextmanager
-    def _migrate(self) -> Iterator[None]:
+    def _migrate(self, timeout_s: float) -> Iterator[None]:
         self._require_unchanged()
         placements = plan_volume_placement(self.deployment, self.existing_volumes, self.anonymous)
         running = [container for container in self.containers if container.is_running]
+        if running:
+            preload_images(self.deployment, self._map_volume_nodes(placements), timeout_s)
+            self._require_unchanged()
         stopped: list[Container] = []
         with interrupt_on_signals():
             try:
@@ -109,6 +113,11 @@ class Takeover:
             "their volumes in Docker",
             err=True,
         )
+
+    def _map_volume_nodes(self, placements: Sequence[tuple[set[str], str]]) -> dict[str, str]:
+        """Return the nodes of the volumes that will exist before the services start."""
+        names = {*self.map_sources(), *self.existing_volumes}
+        return {name: node_id for volumes, node_id in placements for name in volumes & names if node_id}
 
     def _require_unchanged(self) -> None:
         """Raise Conflict if another command deployed the project concurrently. This is the case if workloads or volumes

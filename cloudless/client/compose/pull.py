@@ -57,7 +57,7 @@ def pull_images(
             client, conversion, inventory, list(map(_select_image_fields, services.values())), "always"
         )
     pulls = {
-        service: with_unique_name(_build_pull(manifest), "pull")
+        service: with_unique_name(build_pull(manifest), "pull")
         for service, manifest in services.items()
         if manifest["metadata"]["name"] not in resolved.failed_workloads
     }
@@ -69,14 +69,14 @@ def pull_images(
             stack.enter_context(remove_on_exit(client, manifest, hooks))
         apply_manifests(client, conversion, pulls, images=ResolvedImages())
         for service, manifest in pulls.items():
-            tasks = _wait_for_pulls(client, manifest, timeout_s)
+            tasks = wait_for_pulls(client, manifest, timeout_s)
             errors += [
                 f"{service} on {task.desired.node_id}: {task.observed.message}"
                 for task in tasks
-                if _has_pull_failed(task)
+                if has_pull_failed(task)
             ]
             errors += [] if tasks else [f"no node can run service {service}"]
-            if nodes := sorted(task.desired.node_id for task in tasks if not _has_pull_failed(task)):
+            if nodes := sorted(task.desired.node_id for task in tasks if not has_pull_failed(task)):
                 report(f"{service}: pulled {manifest['spec']['image']} on {', '.join(nodes)}")
     if errors:
         raise ImageMissing(
@@ -147,7 +147,7 @@ def _list_services_to_pull(conversion: Conversion, inventory: Inventory) -> Iter
             yield service, manifest
 
 
-def _build_pull(service: Manifest) -> Manifest:
+def build_pull(service: Manifest) -> Manifest:
     spec = {
         "image": service["spec"]["image"],
         "imagePullPolicy": "ALWAYS",
@@ -164,7 +164,7 @@ def _build_pull(service: Manifest) -> Manifest:
     return {**service, "metadata": metadata, "spec": spec}
 
 
-def _wait_for_pulls(client: Client, manifest: Manifest, timeout_s: float) -> list[Task]:
+def wait_for_pulls(client: Client, manifest: Manifest, timeout_s: float) -> list[Task]:
     namespace, name = manifest["metadata"]["namespace"], manifest["metadata"]["name"]
 
     def poll() -> tuple[bool, list[Task], str]:
@@ -176,7 +176,7 @@ def _wait_for_pulls(client: Client, manifest: Manifest, timeout_s: float) -> lis
     return wait_for(poll, timeout_s, "fetched")
 
 
-def _has_pull_failed(task: Task) -> bool:
+def has_pull_failed(task: Task) -> bool:
     """Return whether a task that `compose pull` started has failed to pull its image.
 
     If the image was pulled but does not contain `true`, either the container's init process exits with an error, or

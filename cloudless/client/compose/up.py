@@ -31,6 +31,7 @@ from cloudless.client.compose.project_apply import apply_then_restart, apply_wit
 from cloudless.client.compose.project_resources import Values, push_folders, read_values
 from cloudless.client.compose.releases.history import list_releases, suggest_rollback
 from cloudless.client.compose.releases.images import select_images
+from cloudless.client.compose.releases.production_links import warn_about_production_links
 from cloudless.client.compose.releases.release_wait import ReleaseWait
 from cloudless.client.compose.safeguards.anonymous_volumes import confirm_renewal, renew_volumes
 from cloudless.client.compose.safeguards.common_ports import check_deployment
@@ -121,7 +122,7 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
     is_migration = takeover is not None and takeover.is_accepted  # An interrupted migration is rolled back.
     with (
         nullcontext() if is_migration else _report_interruption(deployment),
-        takeover.perform() if takeover is not None else nullcontext(),
+        takeover.perform(options.timeout_s) if takeover is not None else nullcontext(),
         report_kept_files(deployment),
     ):
         deployment.save_record()
@@ -143,6 +144,8 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
             result.exposure.CopyFrom(wait_exposed(client, result, options.timeout_s))
     warn_about_services({service: result.exposure.faults for service, result in results.items()})
     _report_leftovers(deployment)
+    if deployment.preview:
+        warn_about_production_links(deployment, deployment.preview)
     return results
 
 

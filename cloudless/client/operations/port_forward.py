@@ -95,7 +95,8 @@ def forward_connection(client: Client, connection: socket.socket, remote: Remote
             # The option is set in advance, so that the connection is also reset if this process exits.
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
             start = _build_start(client, remote)
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if connection.family != socket.AF_UNIX:
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             for response in client.duplex(FORWARD_PORT, open_requests):
                 if response.HasField("started"):
                     uploads[-1].accepted.put(True)

@@ -142,7 +142,6 @@ def run_up(params: Mapping[str, Any], *, with_next_steps: bool = False) -> Mappi
     from cloudless.client.compose.deployment import Deployment
     from cloudless.client.compose.placement.service_nodes import read_placements
     from cloudless.client.compose.releases.previews import open_preview
-    from cloudless.client.compose.takeover.hook import NO_TAKEOVER
     from cloudless.client.compose.up import UpOptions, deploy_project
 
     up_options = UpOptions(
@@ -162,7 +161,7 @@ def run_up(params: Mapping[str, Any], *, with_next_steps: bool = False) -> Mappi
         if choice.preview:
             open_preview(client, choice, params["services"], up_options.timeout_s, with_data=params["with_data"])
         deployment = Deployment(client, choice, _select_services(params), TerminalHooks())
-        takeover = NO_TAKEOVER if choice.preview else DockerTakeoverHook(params["take_over"])
+        takeover = DockerTakeoverHook(params["take_over"])
         results = deploy_project(deployment, up_options, takeover)
         addresses = _show_results(client, results, read_placements(deployment))
         click.echo(deployment.stopwatch.summarize(), err=True)
@@ -256,13 +255,12 @@ def show_plan(params: Mapping[str, Any]) -> bool:
     from cloudless.client.compose.deployment import Deployment
     from cloudless.client.compose.dry_run import preview_deployment
     from cloudless.client.compose.placement.service_nodes import predict_placements
-    from cloudless.client.compose.takeover.hook import NO_TAKEOVER
 
     with current().client() as client:
         deployment = Deployment(client, get_project_selection(), _select_services(params), TerminalHooks())
         steps, workload_plans, port_conflict = preview_deployment(
             deployment,
-            NO_TAKEOVER if deployment.preview else DockerTakeoverHook(),
+            DockerTakeoverHook(),
             remove_orphans=params.get("remove_orphans", False),
         )
         placements = predict_placements(deployment, workload_plans)

@@ -36,6 +36,8 @@ def find_local_project(deployment: Deployment, *, again: bool = False) -> LocalP
 
     Return None if there are none, or if the user has already decided. If `again` is true, decisions are ignored.
     """
+    if deployment.preview:  # A preview gets its data from the cluster.
+        return None
     try:
         containers = docker_project.list_containers(deployment.project.name) if docker_cli.is_installed() else []
         has_volumes = bool(deployment.full_conversion.prerequisites.volumes)

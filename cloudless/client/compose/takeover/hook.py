@@ -17,7 +17,7 @@ class PlannedTakeover(Protocol):
 
     is_accepted: bool
 
-    def perform(self) -> AbstractContextManager[None]:
+    def perform(self, timeout_s: float) -> AbstractContextManager[None]:
         """Migrate the data before the `with` block, and roll the migration back if the block fails."""
 
 
@@ -30,7 +30,7 @@ class _DeclinedTakeover:
     is_accepted: bool = False
 
     @contextmanager
-    def perform(self) -> Iterator[None]:
+    def perform(self, timeout_s: float) -> Iterator[None]:
         save_decision(self.deployment, TakeoverDecision(self.is_accepted, self.claims))
         yield
 

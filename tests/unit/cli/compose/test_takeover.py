@@ -4,6 +4,7 @@ import json
 import os
 import signal
 from contextlib import nullcontext
+from types import SimpleNamespace
 
 import pytest
 
@@ -13,9 +14,11 @@ from cloudless.cli.compose import docker_takeover
 from cloudless.cli.options import confirmation
 from cloudless.client.compose import project_resources, up
 from cloudless.client.compose.local_docker import docker_cli, docker_project
+from cloudless.client.compose.safeguards.local_docker_data import find_local_project
 from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.compose.names import PART_LENGTH_MAX, to_hashed_name
+from cloudless.core.model import PreviewRecord
 from cloudless.errors import Conflict, NoSpace
 from cloudless.rpc.v1 import node_pb2, workload_pb2
 from tests.unit.cli.compose.projects import asked, has_written, hold, service, write
@@ -36,7 +39,7 @@ def container(name):
 
 
 @pytest.fixture
-def orders(tmp_path, coordinator):
+def orders(tmp_path, coordinator, monkeypatch):
     """Return a function that lists the containers that Docker has stopped and started so far."""
     (tmp_path / "bin/docker").write_text(
         f"""#!/bin/sh
@@ -50,6 +53,7 @@ def orders(tmp_path, coordinator):
     )
     (tmp_path / "bin/docker").chmod(0o755)
     (tmp_path / "orders").touch()
+    monkeypatch.setattr(docker_takeover, "preload_images", lambda *_: None)
     db = {"image": "x", "volumes": ["a:/a", "b:/b"]}
     write({"web": {"image": "x", "depends_on": ["db"]}, "db": db}, volumes={"a": None, "b": None})
     plans = [{"name": "db", "starts": [{"node_id": "n2"}]}, {"name": "web"}]
@@ -289,3 +293,7 @@ def test_the_library_does_not_leave_data_in_the_local_docker_behind_without_a_co
         assert raised.value.message in [event.message for event in events]
         connection.compose.up()
     assert (cluster.volume_names(), orders()) == (["a", "b"], [])
+
+
+def test_a_preview_ignores_the_data_in_the_local_docker(orders):
+    assert find_local_project(SimpleNamespace(preview=PreviewRecord(namespace="shop--pr-1"))) is None
