@@ -612,12 +612,23 @@ def test_wiki_keeps_running_in_docker_if_no_node_can_load_its_image(shell):
     assert shell.docker("inspect", "--format={{.State.Running}}", container) == "true"
 
 
-def test_press_stays_with_its_data_after_a_takeover(shell):
+def test_press_keeps_its_host_name_and_stays_with_its_data_after_a_takeover(shell):
     shell.write("Dockerfile", f"FROM {IMAGE}\nVOLUME /uploads\n")
     shell.docker("build", "-t", "press-web", str(shell.folder))
-    start_with_docker(shell, "press-web")
+    hostname = shell.docker("exec", start_with_docker(shell, "press-web"), "hostname")
     shell.write("compose.yaml", f"services: {{web: {{image: press-web, command: sleep 999, {QUICK}}}}}")
     assert "stays with volume web.image-volumes.0" in shell.compose("up", "-d", "--take-over").stderr
+    assert shell.compose("exec", "web", "hostname").stdout.strip() == hostname
+    assert "web changed" not in shell.compose("up", "-d").stderr
+
+
+def test_partial_takeover_keeps_the_host_name_for_a_later_deployment(shell):
+    hostname = shell.docker("exec", start_with_docker(shell, IMAGE), "hostname")
+    service = f"{{image: '{IMAGE}', command: sleep 999, {QUICK}}}"
+    shell.write("compose.yaml", f"services: {{db: {service}, web: {service}}}")
+    shell.compose("up", "-d", "--take-over", "db")
+    shell.compose("up", "-d")
+    assert shell.compose("exec", "web", "hostname").stdout.strip() == hostname
 
 
 def test_dependency_keeps_its_image_in_a_run_after_a_rollback(shell):
@@ -626,14 +637,16 @@ def test_dependency_keeps_its_image_in_a_run_after_a_rollback(shell):
         "compose.yaml",
         f"""
         services:
-          api: {{build: ., command: sleep 999, {QUICK}}}
+          api:
+            <<: {{build: ., command: "sh -c 'grep good /version && exec sleep 999'", {QUICK}}}
+            healthcheck: {{test: grep good /version, interval: 1s}}
           tool: {{image: "{IMAGE}", depends_on: [api], profiles: [tools]}}
         """,
     )
-    for version in ("good", "bad"):
-        shell.write("version", version)
-        shell.compose("up", "-d", "--build")
-    shell.compose("rollback", "--yes")
+    shell.write("version", "good")
+    shell.compose("up", "-d")
+    shell.write("version", "bad")
+    assert "rolled back" in shell.compose("up", "-d", "--build", code=10).stderr
     tasks = shell.compose("ps", "-q", "api").stdout
     shell.compose("run", "tool", "true")
     assert shell.compose("ps", "-q", "api").stdout == tasks

@@ -26,6 +26,7 @@ from cloudless.client.compose.local_docker.docker_project import Container
 from cloudless.client.compose.safeguards.docker_writers import list_shared_mounts
 from cloudless.client.compose.service_lifecycle import delete_volume, delete_workload, wait_until_removed
 from cloudless.client.compose.takeover.decision import TakeoverDecision, save_decision
+from cloudless.client.compose.takeover.hostnames import collect_hostnames
 from cloudless.client.compose.takeover.image_preload import preload_images
 from cloudless.client.operations.volumes.volume_import import import_volume
 from cloudless.core.compose.plan.manifests import list_values
@@ -73,6 +74,8 @@ class Takeover:
 
         Both steps are rolled back if they fail or the `with` block raises an exception.
         """
+        if self.is_accepted or self.existing_volumes:  # `--no-take-over` resumes with the copies of a killed takeover.
+            self.deployment.add_initial_hostnames(collect_hostnames(self.containers))
         if self.is_accepted:
             with lock_project(self.deployment.project.name), self._migrate(timeout_s):
                 yield
@@ -219,7 +222,7 @@ class Takeover:
 
     def _save_decision(self) -> None:
         claims = self.decided_claims.union(self.deployment.full_conversion.prerequisites.volumes, self.volumes)
-        save_decision(self.deployment, TakeoverDecision(self.is_accepted, claims))
+        save_decision(self.deployment, TakeoverDecision(self.is_accepted, claims, self.deployment.initial_hostnames))
 
     def _finalize(self) -> None:
         try:

@@ -49,6 +49,7 @@ from cloudless.client.operations.artifacts.docker_socket import reuse_inspection
 from cloudless.client.transport.pagination import pages
 from cloudless.client.transport.rpc_catalog import LIST_NODES
 from cloudless.client.transport.sync_client import Client
+from cloudless.core import feature_gates
 from cloudless.core.compose.bind_mounts import BindMounts
 from cloudless.core.compose.convert.inputs_and_outputs import Build, Conversion
 from cloudless.core.compose.convert.safe_releases import suggest_safe_releases
@@ -64,6 +65,7 @@ from cloudless.core.compose.project_identity import list_images
 from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.compose.volume_claims import assign_claims
 from cloudless.core.model import ExecutorKind
+from cloudless.core.tasks.hostnames import INITIAL_HOSTNAMES_ANNOTATION
 from cloudless.errors import Conflict, InvalidSpec, NotFound, UserError
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from cloudless.rpc.v1.workload_pb2 import ApplyResult
@@ -129,6 +131,11 @@ class Deployment:
         self.namespace = choice.resolve_namespace(self.project)
         self.deployed, self.record = open_project(client, choice, self.project)
         self.observed = to_observed_project(self.deployed)
+        self.initial_hostnames = {
+            service: names
+            for service, workload in self.observed.services.items()
+            if (names := workload.record.annotations.get(INITIAL_HOSTNAMES_ANNOTATION))
+        }
         self.origin_warning = describe_unknown_origin(client, choice, self.project, self.record)
         self.inventory = read_inventory(client, self.namespace, self.deployed)
         nodes = [node for page in pages(client, LIST_NODES, ListNodesRequest()) for node in page.nodes]
@@ -173,6 +180,13 @@ class Deployment:
         """Convert the project as if it mounted its local paths from `checkout`. The deployment does not change."""
         bind_facts = build_bind_facts(checkout, self.local_checkout, self._nodes)
         return convert(self.project, replace(self._facts, bind_mounts=bind_facts))
+
+    def add_initial_hostnames(self, hostnames: Mapping[str, str]) -> None:
+        """Give the services that are not deployed yet the host names of the containers that they take over."""
+        new = {service: names for service, names in hostnames.items() if service not in self.deployed.services}
+        if new and self.supports(feature_gates.STABLE_HOST_NAMES):
+            self.initial_hostnames |= new
+            self.full_conversion, self.conversion = self._convert()
 
     def explain_placements(self, volume_nodes: Mapping[str, str]) -> Mapping[str, str]:
         """Return what determines each service's node, given the volumes that exist after the deployment."""
@@ -327,6 +341,9 @@ class Deployment:
 
     def _convert(self) -> tuple[Conversion, Conversion]:
         whole = convert(self.project, self._facts)
+        for service in self.initial_hostnames.keys() & whole.manifests.keys():
+            annotations = whole.manifests[service]["metadata"]["annotations"]
+            annotations[INITIAL_HOSTNAMES_ANNOTATION] = self.initial_hostnames[service]
         for service, count in self.selection.scale.items():
             select_services(whole, [service]).manifests[service]["spec"]["replicas"] = count
         selected = select_services(whole, self.selection.services, with_dependencies=self.selection.with_dependencies)

@@ -23,6 +23,7 @@ from cloudless.client.compose.service_startup import start_services
 from cloudless.client.compose.service_tasks.run_volumes import add_run_volumes, convert_run_volumes
 from cloudless.client.compose.service_tasks.temporary_workloads import remove_on_exit, with_unique_name
 from cloudless.client.compose.takeover.hook import NO_TAKEOVER, TakeoverHook
+from cloudless.client.compose.takeover.hostnames import restore_hostnames
 from cloudless.client.compose.up import apply_and_start
 from cloudless.client.compose.writable_folders.kept_files import describe_kept_files, read_folder_warning
 from cloudless.client.operations.polling import wait_for
@@ -195,6 +196,7 @@ def _start_dependencies(deployment: Deployment, options: RunOptions, takeover_ho
     )
     values = read_values(deployment.conversion.prerequisites)
     takeover_hook.require_decided(deployment)
+    restore_hostnames(deployment)
     require_no_orphan_writer(deployment.desired.exclude(options.service), deployment.observed)
     require_no_shadowed_volume(deployment.desired, deployment.observed)
     require_no_docker_writer(deployment)

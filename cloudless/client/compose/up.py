@@ -40,6 +40,7 @@ from cloudless.client.compose.safeguards.docker_writers import require_no_docker
 from cloudless.client.compose.service_lifecycle import remove_workloads
 from cloudless.client.compose.service_startup import run_services
 from cloudless.client.compose.takeover.hook import NO_TAKEOVER, TakeoverHook
+from cloudless.client.compose.takeover.hostnames import restore_hostnames
 from cloudless.client.compose.writable_folders.kept_files import report_kept_files
 from cloudless.client.operations.polling import wait_exposed, wait_for_network
 from cloudless.client.progress import report, warn
@@ -98,6 +99,7 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
     if not options.assume_yes:
         offer_bind_mounts(deployment)
     report_conversion_notes(deployment.conversion)
+    restore_hostnames(deployment)
     if deployment.safe_releases_note:
         report(f"note: {deployment.safe_releases_note}")
     values = read_values(deployment.conversion.prerequisites)

@@ -41,6 +41,7 @@ class Container:
     is_running: bool
     restarts_always: bool
     image: str = ""
+    hostname: str = ""
     slot: int | None = 0
     anonymous: tuple[tuple[str, str], ...] = ()
     writable_mounts: frozenset[str] = frozenset()
@@ -147,6 +148,7 @@ def _read_container(details: dict[str, Any]) -> Container:
         is_running=details["State"]["Running"],
         restarts_always=details["HostConfig"]["RestartPolicy"]["Name"] == "always",
         image=details.get("Image", ""),
+        hostname=details["Config"].get("Hostname", ""),
         slot=_read_slot(details["Config"]["Labels"]),
         anonymous=tuple(
             (mount["Destination"], mount["Name"]) for mount in volumes if _ANONYMOUS.fullmatch(mount["Name"])

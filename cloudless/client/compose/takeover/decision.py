@@ -6,8 +6,9 @@ The decision is a config in the project's namespace, so it outlives `down`.
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.transport.rpc_catalog import GET_CONFIG, SET_CONFIG
@@ -18,10 +19,11 @@ DECISION_CONFIG = "compose.moved-in"
 
 @dataclass(frozen=True, slots=True)
 class TakeoverDecision:
-    """Whether the user accepted the takeover, and the claims that the decision covers."""
+    """Whether the user accepted the takeover, the claims that the decision covers, and the old host names."""
 
     is_accepted: bool
     claims: frozenset[str]
+    hostnames: Mapping[str, str] = field(default_factory=dict)
 
 
 def find_decision(deployment: Deployment) -> TakeoverDecision | None:
@@ -32,11 +34,15 @@ def find_decision(deployment: Deployment) -> TakeoverDecision | None:
     value = deployment.client.call(GET_CONFIG, request).value
     with suppress(ValueError):
         if isinstance(document := json.loads(value), dict) and document:
-            return TakeoverDecision(bool(document.get("taken")), frozenset(document.get("volumes", ())))
+            claims = frozenset(document.get("volumes", ()))
+            return TakeoverDecision(bool(document.get("taken")), claims, document.get("hostnames", {}))
     return None
 
 
 def save_decision(deployment: Deployment, decision: TakeoverDecision) -> None:
-    value = json.dumps({"taken": decision.is_accepted, "volumes": sorted(decision.claims)}).encode()
+    document = {"taken": decision.is_accepted, "volumes": sorted(decision.claims)}
+    if decision.hostnames:
+        document["hostnames"] = decision.hostnames
+    value = json.dumps(document).encode()
     request = SetConfigRequest(namespace=deployment.namespace, name=DECISION_CONFIG, value=value)
     deployment.client.call(SET_CONFIG, request)
