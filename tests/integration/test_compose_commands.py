@@ -242,6 +242,10 @@ def test_generated_files_are_downloaded_and_their_edits_are_deployed(shell):
     shell.paste(re.search(r"`(cloudless volume export .*)`", output)[1])
     assert (shell.folder / "files/keys/key").read_text() == "rotated\n"
 
+    (shell.folder / "files/app.conf").unlink()
+    shell.compose("up", "-d")
+    assert shell.compose("exec", "app", "cat", "/data/app.conf").stdout == "edited\n"
+
 
 def test_uploads_that_another_checkout_lacks_are_named_before_they_are_deleted(shell):
     shell.write("data/db.sqlite3", "SQLite format 3\0rows")

@@ -34,13 +34,15 @@ class SyncState:
     """The sync state of a claim that is populated from a folder.
 
     `digest` is the applied folder version, or "" if there is none, and `index` is its index. `since_ms` is the time
-    when that version was requested. `begun` lists the indexes of unfinished syncs.
+    when that version was requested. `begun` lists the indexes of unfinished syncs. `generated` lists the files of
+    the index that a task created first. A sync never deletes them, because other checkouts may not have them.
     """
 
     digest: str = ""
     since_ms: int = 0
     index: Index = ()
     begun: tuple[Index, ...] = ()
+    generated: tuple[str, ...] = ()
 
     def needs_sync(self, digest: str, since_ms: int) -> bool:
         """Return whether the volume must be synced to the requested folder version."""
@@ -54,7 +56,9 @@ def read_sync_state(volume: Path) -> SyncState:
     try:
         document = json.loads(volume.with_name(STATE_FILE).read_bytes())
         begun = tuple(map(_read_index, document["begun"]))
-        return SyncState(str(document["digest"]), int(document["since_ms"]), _read_index(document["index"]), begun)
+        index = _read_index(document["index"])
+        generated = tuple(document.get("generated", ()))
+        return SyncState(str(document["digest"]), int(document["since_ms"]), index, begun, generated)
     except FileNotFoundError:
         return SyncState()
     except (ValueError, KeyError, TypeError) as error:
@@ -82,13 +86,26 @@ def sync_folder(volume: Path, target: SyncState, read: ReadContent, mounted: Col
         applied = replace(applied, index=(top,))
     tree = VolumeTree(volume)
     guarded = find_protected_paths(applied.index, applied.begun, new, tree.has, tree.is_sqlite)
+    generated = _find_generated(applied, new, tree)
+    omitted = generated - {entry.path for entry in new}
+    guarded = {path: path for path in omitted if tree.has(path)} | guarded
+    applied = replace(applied, generated=tuple(sorted(generated)))
     new, *before = (tuple(e for e in index if e.path not in guarded) for index in (new, applied.index, *applied.begun))
     changed = find_changed(before, new)
     plan = plan_folder(changed, new, tree.observe(changed, new))
     _write(volume, replace(applied, begun=tuple(dict.fromkeys((*applied.begun, new)))))
     changed_concurrently = tree.apply_plan(plan, read, mounted)
-    _write(volume, SyncState(target.digest, max(target.since_ms, applied.since_ms), new))
+    since_ms = max(target.since_ms, applied.since_ms)
+    _write(volume, SyncState(target.digest, since_ms, new, generated=tuple(sorted(generated - omitted))))
     return sorted({*plan.kept, *changed_concurrently, *guarded.values()})
+
+
+def _find_generated(applied: SyncState, new: Index, tree: VolumeTree) -> set[str]:
+    if not applied.digest:  # The files of an imported volume came from the folder.
+        return set()
+    synced = {entry.path for index in (applied.index, *applied.begun) for entry in index}
+    added = (entry.path for entry in new if entry.kind is EntryKind.FILE and entry.path not in synced)
+    return {*applied.generated, *filter(tree.has, added)}
 
 
 def _write(volume: Path, applied: SyncState) -> None:

@@ -52,7 +52,7 @@ def describe_folder_deletions(deployment: Deployment) -> Iterator[str]:
             lines += [f"  and {len(paths) - LISTED_FILES_MAX} more"] if len(paths) > LISTED_FILES_MAX else []
             heading = (
                 f"these files no longer exist in {folder.path} and will be deleted from volume {name} (files "
-                "modified by a task are kept):"
+                "created or modified by a task are kept):"
             )
             yield "\n".join((heading, *lines))
 
