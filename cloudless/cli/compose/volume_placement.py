@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from cloudless.cli.compose.anonymous_volume_takeover import AnonymousData
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.manifest_apply import plan_manifests
-from cloudless.core.compose.plan.inventory import strip_missing_references
+from cloudless.client.compose.placement.service_nodes import build_placement_manifests
 from cloudless.core.compose.plan.manifests import Manifest, list_values
 from cloudless.errors import Conflict
 
@@ -49,11 +49,10 @@ def plan_volume_placement(
 
 
 def _plan_starts(deployment: Deployment) -> dict[str, str]:
-    """Return the node on which the scheduler would start each service, ignoring dependencies."""
-    manifests = strip_missing_references(deployment.conversion, deployment.inventory)
-    for manifest in manifests.values():
-        manifest["spec"].pop("after", None)
-    plans = dict(zip(manifests, plan_manifests(deployment.client, deployment.conversion, manifests), strict=True))
+    """Return the node on which the scheduler would start each service."""
+    manifests = build_placement_manifests(deployment)
+    planned = plan_manifests(deployment.client, deployment.conversion, manifests, skip_waits=True)
+    plans = dict(zip(manifests, planned, strict=True))
     if problems := [
         f"{name}: {plan.unplaced[0].text}" for name, plan in plans.items() if plan.unplaced and not plan.starts
     ]:

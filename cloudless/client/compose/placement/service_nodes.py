@@ -14,11 +14,12 @@ from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.placement.cluster_facts import select_active
 from cloudless.client.compose.safeguards.common_ports import plan_with_free_ports
 from cloudless.client.progress import warn
+from cloudless.core import feature_gates
 from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.builds import group_builds
 from cloudless.core.compose.plan.inventory import strip_missing_references
-from cloudless.core.compose.plan.manifests import list_values
+from cloudless.core.compose.plan.manifests import Manifest, list_values
 from cloudless.core.compose.plan.placement import ServicePlacement, build_placements, describe_separations
 from cloudless.errors import CloudlessError
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
@@ -39,7 +40,7 @@ def read_placements(deployment: Deployment) -> dict[str, ServicePlacement]:
 
 
 def predict_placements(deployment: Deployment, planned: Sequence[PlannedWorkload]) -> dict[str, ServicePlacement]:
-    """Return where the selected services would run. The scheduler may later choose other, equally suitable nodes."""
+    """Return where the selected services would run, given the current load of the nodes."""
     nodes = _predict_service_nodes(deployment, planned)
     _warn_about_separations(deployment, nodes, deployment.volumes)
     return build_placements(deployment.conversion, nodes)
@@ -57,12 +58,19 @@ def predict_image_nodes(deployment: Deployment, image: str) -> list[str]:
     return []
 
 
-def _predict_service_nodes(deployment: Deployment, planned: Sequence[PlannedWorkload] | None) -> dict[str, list[str]]:
+def build_placement_manifests(deployment: Deployment) -> Mapping[str, Manifest]:
+    """Return the manifests for a plan with `skip_waits`. Older coordinators place only services without `after`."""
     manifests = strip_missing_references(deployment.conversion, deployment.inventory)
-    # The scheduler does not place a service that is waiting for its dependencies.
-    dependencies = [manifest["spec"].pop("after", None) for manifest in manifests.values()]
+    if not deployment.supports(feature_gates.PROJECT_SPREADING):
+        for manifest in manifests.values():
+            manifest["spec"].pop("after", None)
+    return manifests
+
+
+def _predict_service_nodes(deployment: Deployment, planned: Sequence[PlannedWorkload] | None) -> dict[str, list[str]]:
+    dependencies = (manifest["spec"].get("after") for manifest in deployment.conversion.manifests.values())
     if planned is None or any(dependencies):
-        planned = plan_with_free_ports(deployment, manifests)[1]
+        planned = plan_with_free_ports(deployment, build_placement_manifests(deployment), skip_waits=True)[1]
     plans = {plan.name: plan for plan in planned}
     tasks = list_tasks(deployment.client, deployment.namespace)
     nodes = {
