@@ -11,13 +11,17 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+import requests
+
 from tests import postgresql
 from tests.docker_engine import DockerDaemon, find_busybox
 from tests.faults.hosts.root_image import BUSYBOX_ARCHIVE, ROOT_IMAGE
+from tests.waiting import DEADLINE_S
 
 FOREIGN_ARCHITECTURE, _FOREIGN_ELF_MACHINE = ("amd64", 62) if platform.machine() == "aarch64" else ("arm64", 183)
 _ELF_MACHINE_OFFSET = 18
 _BASE_IMAGE = "shop-base"
+_MANIFEST_TYPE = "application/vnd.docker.distribution.manifest.v2+json"
 
 
 class ImagePublisher:
@@ -34,16 +38,22 @@ class ImagePublisher:
         self._push(f"{postgresql.IMAGE}:1", "postgres", "1")
         context = str(Path(__file__).with_name("app"))
         _require_success(self._client.build(context, tag=_BASE_IMAGE, rm=True, decode=True))
+        self._push(_BASE_IMAGE, _BASE_IMAGE, "1")
 
     def publish(self, project: str, service: str, tag: str, version: str, behavior: str = "") -> None:
-        """Push a version of a service. The script `app/web` defines the behaviors."""
-        container = self._client.create_container(
-            _BASE_IMAGE,
-            [service],
-            environment={"VERSION": version, "BEHAVIOR": behavior},
-            labels={"shop": project, "version": version},
-        )
-        self._push(self._client.commit(container)["Id"], f"{project}/{service}", tag)
+        """Push a version of a service. The script `app/web` defines the behaviors.
+
+        Only the configuration differs from the base image, so the registry's API is much faster than `docker commit`.
+        """
+        base, target = (f"http://{self.registry}/v2/{name}" for name in (_BASE_IMAGE, f"{project}/{service}"))
+        manifest = _call_registry("GET", f"{base}/manifests/1", headers={"Accept": _MANIFEST_TYPE}).json()
+        config = _call_registry("GET", f"{base}/blobs/{manifest['config']['digest']}").json()
+        config["config"]["Env"] += [f"VERSION={version}", f"BEHAVIOR={behavior}"]
+        config["config"] |= {"Cmd": [service], "Labels": {"shop": project, "version": version}}
+        manifest["config"] |= _upload_blob(target, json.dumps(config).encode())
+        for layer in manifest["layers"]:
+            _call_registry("POST", f"{target}/blobs/uploads/", params={"mount": layer["digest"], "from": _BASE_IMAGE})
+        _call_registry("PUT", f"{target}/manifests/{tag}", json=manifest, headers={"Content-Type": _MANIFEST_TYPE})
 
     def publish_foreign(self, project: str, service: str, tag: str) -> None:
         """Push an image whose configuration and program both declare another architecture."""
@@ -65,6 +75,21 @@ class ImagePublisher:
         repository = f"{self.registry}/{name}"
         self._client.tag(image, repository, tag)
         _require_success(self._client.push(repository, tag, stream=True, decode=True))
+
+
+def _upload_blob(repository_url: str, content: bytes) -> dict[str, Any]:
+    digest = f"sha256:{hashlib.sha256(content).hexdigest()}"
+    location = _call_registry("POST", f"{repository_url}/blobs/uploads/").headers["Location"]
+    _call_registry("PUT", location, params={"digest": digest}, data=content)
+    return {"digest": digest, "size": len(content)}
+
+
+def _call_registry(method: str, url: str, **options: Any) -> requests.Response:
+    with requests.Session() as session:
+        session.trust_env = False  # An HTTP proxy cannot reach the sandbox.
+        response = session.request(method, url, timeout=DEADLINE_S, **options)
+    response.raise_for_status()
+    return response
 
 
 def _require_success(progress: Iterable[dict[str, Any]]) -> None:
