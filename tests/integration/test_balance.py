@@ -1,46 +1,57 @@
-"""The commands that the doctor prints for an imbalance correct it."""
+"""Compose services share the nodes, and the commands that the doctor prints for an imbalance correct it."""
 
 import json
 import re
 from collections import Counter
 
-import pytest
+from tests.docker_engine import IMAGE
+from tests.integration.test_compose_commands import cluster, pytestmark, shell
 
-from cloudless.core.compose_labels import PROJECT_LABEL
-from tests.integration.cloudless_cli import must, run_cli
-from tests.integration.cluster import manifest_of
-
-pytestmark = [pytest.mark.integration, pytest.mark.root]
-PAIRS = {"blog": "blog-db", "chat": "chat-db", "wiki": "wiki-db"}
-
-
-def apply_service(cluster, name, **spec):
-    manifest = json.loads(manifest_of(name, **spec))
-    manifest["metadata"]["labels"] = {PROJECT_LABEL: "default"}
-    cluster.apply(json.dumps(manifest))
-    cluster.until(lambda: find_node(cluster, name), f"{name} runs")
+__all__ = ["cluster", "pytestmark", "shell"]
+SERVICE = {
+    "image": IMAGE,
+    "command": ["sleep", "1000000"],
+    "restart": "always",
+    "init": True,
+    "x-cloudless": {"rollout": {"minReady": "0s"}},
+}
+APPLICATIONS = ("wiki", "blog")
 
 
-def find_node(cluster, name):
-    nodes = [task.desired.node_id for task in cluster.tasks(name) if task.state == "RUNNING"]
-    return nodes[0] if len(nodes) == 1 else None
+def write_project(shell, *unrelated):
+    services = dict.fromkeys(unrelated, SERVICE)
+    for name in APPLICATIONS:
+        services[name] = SERVICE | {"depends_on": [f"{name}-db"]}
+        services[f"{name}-db"] = SERVICE | {"volumes": [f"{name}:/{name}"]}
+    shell.write("compose.yaml", json.dumps({"services": services, "volumes": dict.fromkeys(APPLICATIONS)}))
 
 
-def test_the_doctors_commands_spread_applications_with_their_databases(cluster):
-    must(run_cli(cluster, "cluster", "scheduler", "set", "--pack", "50"))
-    for web, db in PAIRS.items():
-        apply_service(cluster, db, volumes=[{"name": "data", "mountPath": f"/{db}", "persistent": True}])
-        apply_service(cluster, web, after=[{"workload": db}])
-    assert len({find_node(cluster, name) for pair in PAIRS.items() for name in pair}) == 1
+def map_nodes(shell):
+    return {row["service"]: row["node"] for row in json.loads(shell.compose("ps", "-o", "json").stdout)}
 
-    findings = json.loads(run_cli(cluster, "doctor", "-o", "json").text)["findings"]
+
+def test_planned_nodes_are_the_nodes_that_up_uses(shell):
+    write_project(shell, "mail", "cron")
+    plans = json.loads(shell.cloudless("plan", "-o", "json").stdout)
+    shell.compose("up", "-d")
+    nodes = map_nodes(shell)
+    assert nodes == {plan["name"]: plan["placement"]["nodes"][0] for plan in plans}
+    assert all(nodes[name] == nodes[f"{name}-db"] for name in APPLICATIONS)
+    assert min(Counter(nodes.values())[agent.name] for agent in shell.cluster.agents) >= 2
+
+
+def test_imbalance_is_corrected_by_the_doctors_commands(shell):
+    write_project(shell)
+    shell.paste("cloudless cluster scheduler set --pack 50 && cloudless node cordon agent-2")
+    shell.compose("up", "-d")
+    shell.paste("cloudless node uncordon agent-2")
+    shell.compose("exec", "-T", "blog-db", "sh", "-c", "echo saved >/blog/post")
+
+    findings = json.loads(shell.cloudless("doctor", "-o", "json").stdout)["findings"]
     (fix,) = (finding["cure"] for finding in findings if finding["code"] == "nodes-unbalanced")
-    for command in re.findall(r"cloudless ([^;`]+)", fix):
-        must(run_cli(cluster, *command.split()))
+    shell.paste("set -e; " + re.findall("`(.*)`", fix)[0])
 
-    def count_pairs():
-        return Counter((find_node(cluster, web), find_node(cluster, db)) for web, db in PAIRS.items())
-
-    expected = {(agent.name, agent.name): 1 for agent in cluster.agents}
-    cluster.until(lambda: count_pairs() == expected, "each node runs one application and its database")
-    assert "nodes-unbalanced" not in run_cli(cluster, "doctor").text
+    expected = {"blog": "agent-2", "blog-db": "agent-2", "wiki": "agent-1", "wiki-db": "agent-1"}
+    shell.cluster.until(lambda: map_nodes(shell) == expected, "each node runs one application and its database")
+    assert shell.compose("exec", "-T", "blog-db", "cat", "/blog/post").stdout == "saved\n"
+    assert "nodes-unbalanced" not in shell.cloudless("doctor").stdout
