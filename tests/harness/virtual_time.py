@@ -91,11 +91,22 @@ def virtually(test: Callable[P, Coroutine[Any, Any, R]]) -> Callable[P, R]:
     return run
 
 
+def is_time_virtual() -> bool:
+    return isinstance(asyncio.get_running_loop(), VirtualTimeLoop)
+
+
 def freeze(seconds: float) -> None:
     """Stop this process for `seconds` of virtual time: nothing runs, all that fell due is late afterwards."""
     loop = asyncio.get_running_loop()
     assert isinstance(loop, VirtualTimeLoop)
     loop.freeze(seconds)
+
+
+def skip_time(seconds: float) -> None:
+    """Advance the clock of a real event loop, so that a long timeout expires at a chosen step of the test."""
+    loop = asyncio.get_running_loop()
+    read_time = loop.time
+    loop.time = lambda: read_time() + seconds
 
 
 async def eventually(condition: Callable[[], bool], *, within_s: float = 30.0) -> float:

@@ -16,7 +16,7 @@ from cloudless.adapters.watchdog import client, program
 from cloudless.adapters.watchdog.program import Watchdog
 from cloudless.core.tasks.disconnect_timeout import TaskLimit
 from cloudless.core.tasks.fence_lease import FenceDeadline
-from tests.waiting import stands_still, wait_until
+from tests.waiting import DEADLINE_S, stands_still, wait_until
 
 LIMITED = {"executor": "process", "stop_after_s": 10.0, "grace_s": 2.0}
 FREE = {"executor": "process", "stop_after_s": 60.0, "grace_s": 2.0}
@@ -93,7 +93,7 @@ async def test_deadlines_count_as_sent_only_after_the_watchdog_has_read_them(mon
         monkeypatch.setattr(client, "SEND_TIMEOUT_S", 0.05)
         with pytest.raises(OSError, match="does not respond"):
             await sender.send_deadlines([replace(deadline, attempt=2)])
-        assert sender._process.wait(30) == -signal.SIGKILL
+        assert sender._process.wait(DEADLINE_S) == -signal.SIGKILL
     finally:
         sender._process.kill()
         sender._process.wait()
@@ -109,7 +109,7 @@ def test_a_late_response_of_docker_is_checked_against_the_current_deadline(watch
         watchdog.mark_expired(1000.0)
 
     def respond(method, path):
-        renewed.wait(30)
+        renewed.wait(DEADLINE_S)
         requests.append(path)
         return b'[{"Id": "c", "Labels": {"cloudless.task": "db"}}]'
 
@@ -118,5 +118,5 @@ def test_a_late_response_of_docker_is_checked_against_the_current_deadline(watch
     watchdog.stop_expired()
     set_deadline(kill_at_s)
     renewed.set()
-    watchdog.containers.thread.join(30)
+    watchdog.containers.thread.join(DEADLINE_S)
     assert requests[1:] == killed

@@ -14,7 +14,7 @@ from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.adapters.host.disk_stats import DiskSpace
 from cloudless.agent.state import disk_space
 from cloudless.agent.state.disk_space import DiskMonitor
-from tests.waiting import DEADLINE_S
+from tests.waiting import DEADLINE_S, until
 
 _Statvfs = namedtuple("_Statvfs", "f_flag")
 MIB = 1024**2
@@ -75,6 +75,7 @@ async def test_a_disk_that_hangs_is_a_fault_and_is_asked_once_only(monkeypatch: 
             await asyncio.gather(watched.check(), watched.check()) == ["the disk that contains / is not responding"] * 2
         )
         assert await watched.check() == "the disk that contains / is not responding"
+        await until(lambda: asked)
         assert len(asked) == 1
         assert describe(watched) == [("disk-pressure", False, "the disk that contains / is not responding")]
         go_on.set()

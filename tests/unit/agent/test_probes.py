@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -33,6 +32,8 @@ from cloudless.errors import ExecutorUnavailable
 from cloudless.ports import ExecRequest
 from cloudless.settings import AgentSettings
 from tests.harness.fake_executor import FakeExecution, FakeExecutor, FakeMachine
+from tests.harness.fleet.agent import ForgetfulJournal
+from tests.harness.virtual_time import VirtualClock, eventually, freeze, is_time_virtual, virtually
 from tests.waiting import DEADLINE_S, NEVER_S, until
 
 RUNNING = TaskState.RUNNING
@@ -43,7 +44,9 @@ def exec_probe(*command: str, **fields: Any) -> Probe:
 
 
 def tcp_probe(**fields: Any) -> Probe:
-    return replace(Probe(kind=ProbeKind.TCP, port="http", period_s=0.05, failure_threshold=1), **fields)
+    return replace(
+        Probe(kind=ProbeKind.TCP, port="http", period_s=0.05, timeout_s=DEADLINE_S, failure_threshold=1), **fields
+    )
 
 
 def build_task(task_id: str = "t1", **spec: Any) -> TaskDesired:
@@ -65,17 +68,22 @@ class Executor(FakeExecutor):
         return super().exec(request)
 
 
+class InstantJournal(ForgetfulJournal):
+    """Virtual time does not wait for the threads of the real journal."""
+
+    def close(self) -> None: ...
+
+
 class World:
     def __init__(self, root: Path, machine: FakeMachine) -> None:
         self.machine = machine
         self.reports = ReportBuffer()
         self.executor = Executor(machine)
-        self.journal = Journal(root, threads_max=2)
+        self.journal = InstantJournal() if is_time_virtual() else Journal(root, threads_max=2)
+        clock = VirtualClock() if is_time_virtual() else SystemClock()
         settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1")
         executors = {self.executor.name: self.executor}
-        self.runner = TaskComponents(
-            settings, AgentLimits(), executors, self.journal, self.reports, SystemClock()
-        ).runner
+        self.runner = TaskComponents(settings, AgentLimits(), executors, self.journal, self.reports, clock).runner
 
     def task(self, task_id: str = "t1") -> LocalTask:
         return self.runner.tasks[task_id]
@@ -128,24 +136,30 @@ async def test_a_task_that_listens_soon_is_ready_long_before_the_second_period(t
         server.close()
 
 
+@virtually
 async def test_a_liveness_failure_restarts_the_task_after_its_backoff_and_reports_why(tmp_path: Path) -> None:
     async with living(tmp_path, FakeMachine()) as world:
         probe = exec_probe("say", "broken", failure_threshold=2)
         world.runner.assign(build_task(liveness_probe=replace(probe, command=("exit", "9"))))
-        await until(lambda: world.task().state is TaskState.BACKOFF)
+        await eventually(lambda: world.task().state is TaskState.BACKOFF)
         why = "the liveness probe failed 2 times in a row: exit exited with code 9"
         assert world.task().message == f"{why}; the task restarts in 0.1 s (restart 1)"
-        await until(lambda: world.task().attempt == 2 and world.runs())
-        await until(lambda: world.task().attempt == 3 and world.runs())
+        await eventually(lambda: world.task().attempt == 2 and world.runs())
+        await eventually(lambda: world.task().attempt == 3 and world.runs())
         assert world.task().probe_failures == 2
         assert world.machine.starts == 3
 
 
+@virtually
 async def test_a_probe_that_hangs_fails_at_its_timeout_and_leaves_nothing(tmp_path: Path) -> None:
     async with living(tmp_path, FakeMachine()) as world:
-        world.runner.assign(build_task(readiness_probe=exec_probe("hang", timeout_s=0.2, failure_threshold=1)))
-        await until(lambda: world.task().message == "not ready: the command hang did not finish within 0.2 s")
-        await until(lambda: world.machine.executions == 0)
+        probe = exec_probe("hang", timeout_s=2.0, period_s=60.0, failure_threshold=2)
+        world.runner.assign(build_task("live", liveness_probe=probe))
+        await eventually(lambda: world.machine.executions == 1)
+        assert await eventually(lambda: world.machine.executions == 0) == pytest.approx(2.0, abs=0.02)
+        world.runner.assign(build_task(readiness_probe=probe))
+        await eventually(lambda: world.task().message == "not ready: the command hang did not finish within 2 s")
+        await eventually(lambda: world.machine.executions == 1)
     await asyncio.sleep(0)
     assert world.machine.executions == 0
 
@@ -163,6 +177,7 @@ async def test_two_hundred_tasks_are_probed_while_one_of_each_kind_hangs(tmp_pat
     await until(lambda: world.machine.executions == 0)
 
 
+@virtually
 async def test_a_command_that_ends_in_time_passes_though_its_exit_code_comes_late(tmp_path: Path, monkeypatch) -> None:
     probe = exec_probe("exit", "0", timeout_s=1.0, failure_threshold=1)
 
@@ -173,15 +188,16 @@ async def test_a_command_that_ends_in_time_passes_though_its_exit_code_comes_lat
     monkeypatch.setattr(FakeExecution, "wait", wait)
     async with living(tmp_path, FakeMachine()) as world:
         world.runner.assign(build_task(readiness_probe=probe))
-        await until(lambda: world.task().ready or world.task().message.startswith("not ready: exit"))
+        await eventually(lambda: world.task().ready or world.task().message.startswith("not ready: exit"))
         assert world.task().ready
 
 
+@virtually
 async def test_an_executor_that_is_away_says_nothing_of_its_tasks(tmp_path: Path) -> None:
     async with living(tmp_path, FakeMachine()) as world:
         probe = exec_probe("exit", "0", period_s=0.02, failure_threshold=1)
         world.runner.assign(build_task(readiness_probe=probe, liveness_probe=probe))
-        await until(lambda: world.task().ready)
+        await eventually(lambda: world.task().ready)
         world.executor.away = True
         before = world.task()
         for _ in range(50):
@@ -190,22 +206,23 @@ async def test_an_executor_that_is_away_says_nothing_of_its_tasks(tmp_path: Path
 
 
 @pytest.mark.parametrize("passes", [True, False])
+@virtually
 async def test_a_task_found_again_keeps_its_readiness_until_its_probe_has_settled(tmp_path: Path, passes: bool) -> None:
     machine = FakeMachine()
     probe = exec_probe("exit", "0", failure_threshold=3)
     async with living(tmp_path, machine) as world:
         world.runner.assign(build_task(readiness_probe=probe))
-        await until(lambda: world.task().ready)
+        await eventually(lambda: world.task().ready)
         (journaled,) = world.runner.tasks.values()
     if not passes:
         failing = replace(journaled.desired.spec, readiness_probe=replace(probe, command=("exit", "1")))
         journaled = replace(journaled, desired=replace(journaled.desired, spec=failing))
     async with living(tmp_path, machine, journaled) as world:
         assert world.task().ready
-        await until(lambda: world.task().ready is passes)
+        await eventually(lambda: world.task().ready is passes)
         if passes:
             reports = world.task().sequence
-            await until(lambda: world.task().attempt_started_s > 0)
+            await eventually(lambda: world.task().attempt_started_s > 0)
             for _ in range(50):
                 await asyncio.sleep(0.005)
             assert world.task().sequence <= reports + 1, "nothing to report but that it was found"
@@ -221,12 +238,13 @@ async def test_what_is_stopped_is_asked_no_more(tmp_path: Path) -> None:
         await until(lambda: "t1" not in world.runner.tasks)
 
 
+@virtually
 async def test_an_agent_that_was_held_up_does_not_blame_the_task(tmp_path: Path) -> None:
     async with living(tmp_path, FakeMachine()) as world:
         probe = exec_probe("hang", timeout_s=0.3, period_s=60.0, failure_threshold=1)
         world.runner.assign(build_task(liveness_probe=probe))
-        await until(lambda: world.machine.executions == 1)
-        time.sleep(STALL_THRESHOLD_S + 1.0)  # the whole loop, as when the process is stopped
-        await until(lambda: world.machine.executions == 0)
+        await eventually(lambda: world.machine.executions == 1)
+        freeze(STALL_THRESHOLD_S + 1.0)
+        await eventually(lambda: world.machine.executions == 0)
         await asyncio.sleep(0.05)
         assert (world.runs(), world.task().probe_failures) == (True, 0)

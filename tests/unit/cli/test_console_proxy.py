@@ -18,7 +18,7 @@ from cloudless.cli.console.coordinator_pool import CoordinatorPool
 from cloudless.cli.console.proxy import Proxy
 from cloudless.cli.console.server import check_loopback
 from cloudless.errors import InvalidSpec
-from tests.waiting import DEADLINE_S
+from tests.waiting import DEADLINE_S, NEVER_S
 
 TOKEN = "t0ken-of-the-test"
 OWN = {"Authorization": f"Bearer {TOKEN}"}
@@ -43,7 +43,7 @@ class Upstream:
     async def answer(self, asked: HttpRequest) -> HttpResponse | StreamingResponse:
         self.asked.append(asked)
         if self.behave == "hang":
-            await asyncio.sleep(30)
+            await asyncio.sleep(NEVER_S)
         if asked.path == "/v1/exec" and self.status == 200:
             return WebSocketResponse(self._echo, self._closed)
         if asked.path == "/v1/watch":
@@ -138,6 +138,11 @@ async def test_only_the_page_itself_may_ask(headers: dict[str, str], status: int
             async with at.session.request(verb, at.base + "/v1/nodes", headers={**OWN, **headers}) as answer:
                 assert (answer.status, (await answer.json(content_type=None))["code"]) == (status, code)
         assert at.first.asked == at.second.asked == []
+
+
+@pytest.fixture(autouse=True)
+def _extend_connect_timeout(monkeypatch):
+    monkeypatch.setattr("cloudless.adapters.http.client.CONNECT_MAX_S", DEADLINE_S)
 
 
 async def test_the_page_may_ask_and_takes_neither_token_nor_cookie_nor_origin_along() -> None:

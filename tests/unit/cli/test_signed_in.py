@@ -32,6 +32,7 @@ from cloudless.errors import Unavailable
 from cloudless.rpc.v1 import common_pb2, node_pb2
 from tests.harness.builders import TestCluster
 from tests.unit.coordinator.identity.test_authorizer import THEIRS, build, enrol
+from tests.waiting import DEADLINE_S
 
 CLOSED = "127.0.0.1:1"
 NODES = node_pb2.DESCRIPTOR.services_by_name["NodeService"]
@@ -87,7 +88,7 @@ async def test_a_context_keeps_working_when_the_coordinator_used_to_sign_in_is_l
             assert (await run("node", "list")).exit_code == 0
         answer = await run("node", "list")
         assert answer.exit_code == 0, answer.output
-        assert (await run("--timeout", "5", "node", "list", "-o", "json")).stdout == "[]\n"
+        assert (await run("--timeout", str(DEADLINE_S), "node", "list", "-o", "json")).stdout == "[]\n"
 
 
 async def test_another_address_of_the_same_cluster_keeps_the_identity(file, cluster):
@@ -144,9 +145,12 @@ async def test_signing_in_at_the_api_port_reports_the_wrong_port(file, cluster):
     assert "--join-address" in answer.stderr
 
 
-async def test_the_doctor_does_not_take_a_coordinator_for_a_stranger_because_nobody_is_signed_in(file, cluster):
+async def test_the_doctor_does_not_take_a_coordinator_for_a_stranger_because_nobody_is_signed_in(
+    file, cluster, monkeypatch
+):
+    monkeypatch.setattr("cloudless.cli.doctor.coordinator_facts.QUERY_TIMEOUT_S", DEADLINE_S)
     async with coordinator(cluster) as address:
-        answer = await run("-c", address, "--timeout", "5", "cluster", "doctor", "-o", "json")
+        answer = await run("-c", address, "--timeout", str(DEADLINE_S), "cluster", "doctor", "-o", "json")
     found = {finding["code"]: finding for finding in json.loads(answer.stdout)["findings"]}
     assert "not-a-coordinator" not in found
     assert "not signed in" in found["denied"]["evidence"][0]

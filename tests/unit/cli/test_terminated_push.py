@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.unit.client.operations.test_uploads import client, install_docker  # noqa: F401
+from tests.waiting import DEADLINE_S
 
 
 @pytest.mark.parametrize("command", ["image push web", "compose -p shop build --push"])
@@ -17,7 +18,9 @@ def test_sigterm_removes_the_exported_files(client, install_docker, tmp_path, co
     (tmp_path / "compose.yaml").write_text("services: {web: {build: .}}")
     (tmp_path / "Dockerfile").write_text("FROM scratch")
     arguments = [Path(sys.executable).with_name("cloudless"), "--coordinator", client.addresses[0], *command.split()]
-    done = subprocess.run(arguments, cwd=tmp_path, env={**os.environ, "TMPDIR": str(tmp_path)}, timeout=20, check=False)
+    done = subprocess.run(
+        arguments, cwd=tmp_path, env={**os.environ, "TMPDIR": str(tmp_path)}, timeout=DEADLINE_S, check=False
+    )
     assert done.returncode == -signal.SIGTERM
     assert "cloudless-push-" in (tmp_path / "listing").read_text()
     assert not list(tmp_path.glob("cloudless-push-*"))

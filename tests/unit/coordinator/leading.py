@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from cloudless.coordinator.state.cluster_state_replica import Replica
-from cloudless.coordinator.state.group_commit import Committer
 from cloudless.core import keys
 from cloudless.core.model import (
     NodeStatus,
@@ -22,6 +20,7 @@ from cloudless.rpc.codec import encode_record
 from tests.harness.builders import build_node, build_task_template
 from tests.harness.faulty_store import FaultyStore
 from tests.harness.memory_store import MemoryStore
+from tests.harness.store_clients import build_store_clients
 from tests.harness.virtual_time import VirtualClock, running
 
 CLOCK = VirtualClock()
@@ -33,8 +32,7 @@ class Cluster:
     def __init__(self) -> None:
         self.memory = MemoryStore(CLOCK.monotonic_s)
         self.store = FaultyStore(self.memory)
-        self.replica = Replica(self.store, CLOCK)
-        self.committer = Committer(self.store, CLOCK)
+        self.replica, self.committer = build_store_clients(self.store, CLOCK)
 
     async def put(self, key: str, record: Record) -> int:
         return (await self.memory.txn(Txn(then=(Put(key, encode_record(record)),)), timeout_s=1)).revision

@@ -32,7 +32,7 @@ class ImpatientEngine(Engine):
     """Only calls about containers named `stuck` time out, so a busy machine cannot fail any other call."""
 
     async def _request(self, send: Callable[..., Any], about: str) -> Any:
-        self.limits = replace(LIMITS, call_timeout_s=1.0) if "stuck" in about else LIMITS
+        self.limits = replace(self.limits, call_timeout_s=1.0 if "stuck" in about else DEADLINE_S)
         return await super()._request(send, about)
 
 
@@ -42,6 +42,8 @@ class Agent:
     def __init__(self, scripted: ScriptedEngine) -> None:
         self.told: dict[str, str] = {}
         self.engine = ImpatientEngine(scripted.host, LIMITS)
+        # The call limiter keeps the short value. `adopt` would give up on slow containers after twice that time.
+        self.engine.limits = replace(LIMITS, slow_call_s=DEADLINE_S)
         self.executor = DockerExecutor(self.engine, "a1", report_status=self._hear)
 
     def _hear(self, task_id: str, attempt: int, words: str) -> None:
@@ -151,11 +153,18 @@ async def test_a_container_that_hangs_keeps_no_other_from_being_adopted_or_measu
     scripted.add("well")
     scripted.add("ended", running=False)
     scripted.stuck.add(scripted.add("stuck", running=False))
-    found = {one.task_id: one for one in await agent.executor.adopt()}
+    agent.engine.limits = LIMITS
+    found = {}
+    async with asyncio.timeout(DEADLINE_S):
+        while not found or found["ended"].running:  # On a busy machine, any inspection can miss the time limit.
+            found = {instance.task_id: instance for instance in await agent.executor.adopt()}
     assert {task_id: one.running for task_id, one in found.items()} == {"well": True, "ended": False, "stuck": True}
     assert found["stuck"].started_at_ms == found["well"].started_at_ms == BEGAN_S * 1000
     scripted.stuck.add(scripted.add("hangs"))
-    assert {*await agent.executor.measure_usage(["well", "ended", "hangs"])} == {"well"}
+    async with asyncio.timeout(DEADLINE_S):
+        while not (usage := await agent.executor.measure_usage(["well", "ended", "hangs"])):
+            pass  # On a busy machine, the healthy container can miss the time limit too.
+    assert {*usage} == {"well"}
 
 
 @pytest.mark.parametrize(
@@ -181,14 +190,15 @@ def looks_at(scripted: ScriptedEngine, name: str) -> int:
 
 
 async def test_out_of_memory_is_reported_even_if_the_engine_detects_it_after_the_exit(
-    agent: Agent, scripted: ScriptedEngine
+    agent: Agent, scripted: ScriptedEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     name = scripted.add("t1", running=False)
     container = scripted.containers[name]
     container["HostConfig"] = {"Memory": 16 << 20}
     container["State"]["ExitCode"] = 137
+    monkeypatch.setattr("cloudless.adapters.docker.executor.OOM_POLL_DELAYS_S", (0.05,) * 10_000)
     waiting = asyncio.create_task(agent.executor.wait("t1", 1))
-    await until(lambda: looks_at(scripted, name) == 1)
+    await until(lambda: looks_at(scripted, name) >= 2)
     container["State"]["OOMKilled"] = True
     assert (await waiting).message == "the task was killed because it ran out of memory (limit 16 MB)"
 

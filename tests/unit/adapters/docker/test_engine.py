@@ -149,8 +149,9 @@ async def test_a_hanging_engine_costs_bounded_time_and_threads_and_is_taken_up_a
 
 
 async def test_calls_under_way_fail_as_soon_as_the_engine_is_known_to_hang(scripted: ScriptedEngine) -> None:
-    engine = Engine(scripted.host, EngineLimits(call_timeout_s=NEVER_S, probe_period_s=0.05, probe_timeout_s=SHORT_S))
+    engine = Engine(scripted.host, EngineLimits(call_timeout_s=NEVER_S, probe_period_s=0.05, probe_timeout_s=NEVER_S))
     await engine.call(info)
+    engine.limits = replace(engine.limits, probe_timeout_s=SHORT_S)
     scripted.mute = True
     running = asyncio.create_task(engine.run())
     with pytest.raises(EngineUnavailableError):

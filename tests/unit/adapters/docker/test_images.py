@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import json
 from collections.abc import AsyncIterator
@@ -18,7 +19,8 @@ from cloudless.adapters.docker.images.registry_auth import RegistryAuth
 from cloudless.core.model import ImagePullPolicy
 from cloudless.errors import ImageMissing, TemporaryError
 from cloudless.ports import ImageLogin
-from tests.waiting import until
+from tests.harness.virtual_time import skip_time
+from tests.waiting import NEVER_S, until
 
 
 def log_in(directory: Path, password: str) -> None:
@@ -102,10 +104,13 @@ async def test_a_helper_that_fails_is_tried_again(helpers: Path, lines: str, wor
 
 
 async def test_nothing_is_left_of_a_helper_that_hangs(helpers: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(credential_helper, "HELPER_TIMEOUT_S", 1.0)
-    write_helper(helpers, f"sleep 600 & echo $! >{helpers}/pid; wait")
-    with pytest.raises(TemporaryError, match="the helper did not finish within 1 s"):
-        await build_config(ImageLogin(registry="ghcr.io", helper="cloud"))
+    monkeypatch.setattr(credential_helper, "HELPER_TIMEOUT_S", NEVER_S)
+    write_helper(helpers, f"read registry; sleep 600 & echo $! >{helpers}/pid; : >{helpers}/started; wait")
+    building = asyncio.create_task(build_config(ImageLogin(registry="ghcr.io", helper="cloud")))
+    await until((helpers / "started").exists)
+    skip_time(NEVER_S)
+    with pytest.raises(TemporaryError, match="the helper did not finish within 3600 s"):
+        await building
     process = Path("/proc", (helpers / "pid").read_text().strip(), "stat")
     await until(lambda: not process.exists() or process.read_text().rpartition(")")[2].split()[0] == "Z")
 

@@ -17,7 +17,7 @@ from cloudless.adapters.docker.running_container import http_exchange
 from cloudless.adapters.docker.running_container.archives import extract_archive, read_archive
 from cloudless.adapters.host.http_client import InvalidResponseError, connect_tcp, connect_unix, fetch
 from cloudless.errors import Conflict
-from tests.waiting import until
+from tests.waiting import DEADLINE_S, until
 
 OK = b"HTTP/1.1 200 OK\r\n"
 CHUNKED = OK + b"Transfer-Encoding: chunked\r\n\r\n"
@@ -26,7 +26,7 @@ HOST = {"Host": "test"}
 
 @pytest.fixture(params=[asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
 def run(request):
-    return lambda coroutine: request.param(asyncio.wait_for(coroutine, 20))
+    return lambda coroutine: request.param(asyncio.wait_for(coroutine, DEADLINE_S))
 
 
 @asynccontextmanager

@@ -20,6 +20,7 @@ from cloudless.errors import Unavailable
 from cloudless.rpc.v1 import cluster_pb2, event_pb2, maintenance_pb2, node_pb2, objects_pb2, volume_pb2
 from cloudless.rpc.v1.common_pb2 import ResponseHeader
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
+from tests.waiting import DEADLINE_S
 
 IDS = ("c1", "c2", "c3")
 MIB = 1 << 20
@@ -82,7 +83,7 @@ class Cluster:
         )
 
     def run(self, *words: str, via: str = "c1", env: dict[str, str] | None = None) -> Result:
-        arguments = ["--coordinator", self.fakes[via].address, "--timeout", "2", "cluster", *words]
+        arguments = ["--coordinator", self.fakes[via].address, "--timeout", str(DEADLINE_S), "cluster", *words]
         return CliRunner().invoke(cli, arguments, env=CLEAN_ENVIRONMENT | (env or {}))
 
     def codes(self, *words: str, env: dict[str, str] | None = None) -> set[str]:
@@ -102,7 +103,8 @@ def no_other_etcd(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-def cluster() -> Iterator[Cluster]:
+def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
+    monkeypatch.setattr("cloudless.cli.doctor.coordinator_facts.QUERY_TIMEOUT_S", DEADLINE_S)
     made = Cluster()
     yield made
     made.stop()

@@ -10,6 +10,7 @@ import pytest
 
 from cloudless import __version__
 from cloudless.cli.install.executable import find_program
+from tests.waiting import DEADLINE_S
 
 
 def test_the_fallback_command_runs_when_no_script_is_installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -21,7 +22,7 @@ def test_the_fallback_command_runs_when_no_script_is_installed(tmp_path: Path, m
     assert command[:2] == (sys.executable, "-m")
 
     result = subprocess.run(
-        [*command, "--version"], cwd=tmp_path, capture_output=True, text=True, timeout=30, check=False
+        [*command, "--version"], cwd=tmp_path, capture_output=True, text=True, timeout=DEADLINE_S, check=False
     )
 
     assert result.returncode == 0, result.stderr

@@ -14,6 +14,7 @@ from cloudless.errors import HistoryUnavailable, Unavailable, WaitTimeout, outco
 from cloudless.rpc.v1.event_pb2 import ListEventsResponse, WatchResponse
 from cloudless.rpc.v1.exec_pb2 import ExecTaskResponse
 from cloudless.rpc.v1.identity_pb2 import WhoAmIResponse
+from tests.waiting import DEADLINE_S
 
 STARTED = ExecTaskResponse(started={})
 LARGE_INPUT = b"x" * INPUT_BYTES * 100
@@ -47,7 +48,7 @@ def test_a_blocked_writer_returns_when_the_session_ends():
     with start_command(SimpleNamespace(duplex=start_and_disconnect), "t1", ["true"], stdin=True) as session:
         writer = threading.Thread(target=session.write_input, args=(LARGE_INPUT,), daemon=True)
         writer.start()
-    writer.join(10)
+    writer.join(DEADLINE_S)
     assert not writer.is_alive()
 
 

@@ -76,7 +76,7 @@ class Coordinator:
             response = await self._plan(PlanComposeRequest(project=project, compose_file=text, **fields), context())
         finally:
             set_current_caller(None)
-        await self.service.cluster.replica.linearize(timeout_s=5)
+        await self.service.cluster.replica.linearize(timeout_s=DEADLINE_S)
         assert self.service.view.revision == revision, "planning must not write"
         response.ClearField("header")
         return response
@@ -110,7 +110,7 @@ async def coordinator(tmp_path, monkeypatch):
     monkeypatch.setattr(handler, "convert_in_subprocess", convert)
     async with serving(tmp_path / "coordinator") as service:
         await service.cluster.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level="0.5"))
-        await service.cluster.replica.linearize(timeout_s=5)
+        await service.cluster.replica.linearize(timeout_s=DEADLINE_S)
         yield Coordinator(service)
 
 
@@ -199,7 +199,7 @@ async def test_a_pushed_image_is_a_requirement_if_up_can_push_it_again(coordinat
     record = ArtifactRecord(namespace="shop", kind=ArtifactKind.IMAGE, name="app:1", versions=(version,))
     await coordinator.service.cluster.put(keys.artifact("shop", ArtifactKind.IMAGE.value, "app:1"), record)
     text = f"services: {{web: {{image: 'app:1'{fields}}}}}"
-    await coordinator.service.cluster.replica.linearize(timeout_s=5)
+    await coordinator.service.cluster.replica.linearize(timeout_s=DEADLINE_S)
     await coordinator.deploy(text)
     response = await coordinator.plan(text)
     assert (response.services[0].action, response.services[0].may_change) == ("unchanged", may_change)
@@ -215,7 +215,7 @@ async def test_an_image_is_built_again_unless_an_unreachable_node_has_it(coordin
     version = ArtifactVersion(digest="v1", holders=(ArtifactHolder(node_id=node_id, agent_id=disk),))
     record = ArtifactRecord(namespace="shop", kind=ArtifactKind.IMAGE, name="app:1", versions=(version,))
     await coordinator.service.cluster.put(keys.artifact("shop", ArtifactKind.IMAGE.value, "app:1"), record)
-    await coordinator.service.cluster.replica.linearize(timeout_s=5)
+    await coordinator.service.cluster.replica.linearize(timeout_s=DEADLINE_S)
     response = await coordinator.plan("services: {web: {image: 'app:1', build: .}}")
     assert list_requirements(response) == [("image", "app:1", ["web"], True)] * is_built
 

@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Iterable
 from pathlib import Path
 
+import pytest
+
 from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.adapters.discovery.dns_lookup import LookupFailed, LookupKind, LookupRecord, LookupResult
 from cloudless.adapters.etcd_process.coordinator_address_cache import CoordinatorCache
@@ -50,6 +52,11 @@ def answer(id: str, phase: str = "member", cluster: str = "x", instance: str = "
     )  # fmt: skip
 
 
+@pytest.fixture(autouse=True)
+def _wait_for_all_seeds(monkeypatch):
+    monkeypatch.setattr("cloudless.coordinator.bootstrap.discovery.SEEDS_WAIT_S", DEADLINE_S)
+
+
 async def test_seeds_and_learned_addresses_are_queried_and_the_own_address_is_recognized_by_the_response(
     tmp_path: Path,
 ) -> None:
@@ -78,8 +85,9 @@ async def test_seeds_and_learned_addresses_are_queried_and_the_own_address_is_re
 
 
 async def test_known_peers_are_not_delayed_by_dns_and_an_unresolved_seed_counts_as_a_possible_peer(
-    tmp_path: Path,
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.undo()  # Restore the short wait for seeds.
     world = World()
     world.at = {"b:1": answer("c2")}
     world.hangs = True

@@ -32,6 +32,7 @@ from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest, ScaleWorkloadReq
 from tests.harness.builders import build_node
 from tests.unit.coordinator.identity.serving import CLUSTER_ID, context, serving
 from tests.unit.coordinator.releases.fake_nodes import FakeNodeImages
+from tests.waiting import DEADLINE_S
 
 
 class Shop:
@@ -84,7 +85,7 @@ class Shop:
 
     async def put(self, key, record):
         await self.service.cluster.put(key, record)
-        await self.service.cluster.replica.linearize(timeout_s=5)
+        await self.service.cluster.replica.linearize(timeout_s=DEADLINE_S)
 
     async def set_level(self, level):
         await self.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level=level))

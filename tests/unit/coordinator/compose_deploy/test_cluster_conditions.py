@@ -16,6 +16,7 @@ from tests.unit.coordinator.compose_deploy.conftest import Shop
 from tests.unit.coordinator.compose_deploy.test_compose_deploy import ENV, SHOP
 from tests.unit.coordinator.identity.serving import Service
 from tests.unit.coordinator.leading import CLOCK
+from tests.waiting import DEADLINE_S
 
 
 @pytest.mark.parametrize(
@@ -57,6 +58,6 @@ async def test_a_full_store_rejects_a_deployment_but_not_a_removal(shop):
         await shop.deploy("services: {other: {image: x}}", remove_orphans=True)
     assert shop.view.revision == revision
     assert [list((await shop.remove(plan_revision=revision)).workloads) for _ in range(2)] == [["db"], []]
-    await cluster.committer.commit(Change(deletes=(keys.volume("shop", "data"),)), timeout_s=5)
+    await cluster.committer.commit(Change(deletes=(keys.volume("shop", "data"),)), timeout_s=DEADLINE_S)
     await shop.remove(plan_revision=revision, delete_source=True)
     assert (await shop.read_source()).version == 0

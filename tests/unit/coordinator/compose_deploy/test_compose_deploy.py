@@ -20,6 +20,7 @@ from cloudless.core.plan import Change
 from cloudless.errors import Conflict, InvalidSpec, TooLarge
 from cloudless.rpc.v1.secret_pb2 import GetConfigRequest
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest
+from tests.waiting import DEADLINE_S
 
 SHOP = """\
 services:
@@ -260,8 +261,10 @@ async def test_a_removal_follows_the_reverse_dependency_order_and_keeps_volumes(
         for _ in range(2):
             assert not (await shop.remove(plan_revision=planned.header.revision)).can_continue
         assert [key[1] for key, workload in shop.view.workloads.items() if workload.record.deleted_at_ms] == [name]
-        await shop.service.cluster.committer.commit(Change(deletes=(keys.workload("shop", name),)), timeout_s=5)
-        await shop.service.cluster.replica.linearize(timeout_s=5)
+        await shop.service.cluster.committer.commit(
+            Change(deletes=(keys.workload("shop", name),)), timeout_s=DEADLINE_S
+        )
+        await shop.service.cluster.replica.linearize(timeout_s=DEADLINE_S)
     assert (await shop.read_source()).compose_file == SHOP
     done = await shop.remove(plan_revision=planned.header.revision, delete_source=True)
     assert (done.workloads, list(done.volumes), (await shop.read_source()).version) == ([], ["data"], 0)

@@ -27,7 +27,6 @@ from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.httpapi.api_builder import build_api
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.expiry_leases import RecordLeases, RollingLease
-from cloudless.coordinator.state.group_commit import Committer
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, Record
 from cloudless.errors import Unavailable
@@ -36,6 +35,7 @@ from cloudless.rpc.codec import encode_record
 from cloudless.settings import CoordinatorSettings
 from tests.harness.builders import build_node
 from tests.harness.memory_store import MemoryStore
+from tests.harness.store_clients import build_store_clients
 from tests.harness.virtual_time import running
 
 MANIFEST = "apiVersion: cloudless/v1\nkind: Workload\nmetadata: {name: web}\nspec: {command: [run], replicas: 2}\n"
@@ -91,7 +91,7 @@ async def serving(door: Any = None, **settings: Any) -> AsyncIterator[Served]:
     """Serve a cluster with one node, n1."""
     clock = SystemClock()
     store = MemoryStore(clock.monotonic_s)
-    replica, committer = Replica(store, clock), Committer(store, clock)
+    replica, committer = build_store_clients(store, clock)
     leases = RecordLeases(RollingLease(store, clock), RollingLease(store, clock))
     access = StateAccess("c1", replica, committer, leases, clock, RandomIds())
     parts = {

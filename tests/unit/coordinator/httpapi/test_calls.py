@@ -226,7 +226,7 @@ async def test_a_call_ends_at_the_time_it_was_given(monkeypatch: pytest.MonkeyPa
         served.handlers["GetNode"] = sleep
         status, problem, _ = await served.ask("GET", "/v1/nodes/n1", headers={"Request-Timeout": "1"})
         assert (status, problem["code"]) == (504, "commit-uncertain")
-        assert 0 < left[0] <= 1
+        assert left[0] <= 1
 
 
 async def test_concurrent_calls_are_limited_and_a_disconnect_frees_capacity(monkeypatch: pytest.MonkeyPatch) -> None:

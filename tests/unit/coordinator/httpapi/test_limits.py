@@ -135,6 +135,7 @@ async def test_a_stream_that_nobody_reads_is_ended(monkeypatch: pytest.MonkeyPat
             while served.server._runner.server.connections:  # broken off, though nothing was read
                 await asyncio.sleep(0.01)
         assert told < 1_000, "what nobody reads is not made"
+        monkeypatch.undo()
         assert (await served.ask("GET", "/v1/nodes"))[0] == 200
         writer.close()
 

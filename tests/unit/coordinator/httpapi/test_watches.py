@@ -87,7 +87,8 @@ async def test_a_watch_sends_a_change_and_resumes_after_the_last_change_sent() -
             assert (await next_change(events_of(answer)))[0] == latest
 
 
-async def test_what_fails_before_the_first_event_is_an_answer_with_its_own_status() -> None:
+async def test_what_fails_before_the_first_event_is_an_answer_with_its_own_status(monkeypatch) -> None:
+    monkeypatch.setattr(telling, "FIRST_MESSAGE_WAIT_S", DEADLINE_S)
     async with serving() as served:
         assert (await served.ask("GET", "/v1/watch?kinds=nodes"))[0] == 400
         assert (await served.ask("GET", "/v1/watch", headers={"Last-Event-ID": "x"}))[0] == 400

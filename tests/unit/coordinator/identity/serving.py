@@ -29,6 +29,7 @@ from cloudless.core.model import ClusterRecord, Role
 from cloudless.rpc.v1 import identity_pb2 as pb
 from tests.harness.virtual_time import running
 from tests.unit.coordinator.leading import CLOCK, Cluster
+from tests.waiting import DEADLINE_S
 
 CLUSTER_ID = "0123456789abcdef"
 HOLDINGS = generate_key_material(CLUSTER_ID, int(time.time() * 1000))
@@ -121,5 +122,5 @@ async def serving(folder: Path) -> AsyncIterator[Service]:
             await cluster.put(keys.authority(record.id), record)
         service = Service(cluster, folder)
         async with running(service.issuer.run(), service.auditor.run()):
-            await cluster.replica.linearize(timeout_s=5)
+            await cluster.replica.linearize(timeout_s=DEADLINE_S)
             yield service

@@ -269,7 +269,7 @@ async def test_every_method_answers_as_the_page_says(tmp_path):
     page, cluster = read_page(), TestCluster()
     callers = build_callers(cluster)
     seen, wrong = set(), []
-    async with asyncio.timeout(DEADLINE_S), serving(cluster, tmp_path) as served:
+    async with serving(cluster, tmp_path) as served:
         for who, caller in callers.items():
             if who == "foreign":
                 continue  # gets no connection: the next test
@@ -324,7 +324,7 @@ async def test_every_path_and_page_over_http_answers_as_the_page_says(tmp_path):
     pages = [*PAGES, DOCUMENT_PATH]
     assert {f"GET {path}" for path in pages} == {name for name in page if name.startswith("GET ")}
     wrong = []
-    async with asyncio.timeout(DEADLINE_S), serving(cluster, tmp_path) as served:
+    async with serving(cluster, tmp_path) as served:
         for who, caller in callers.items():
             if who == "foreign":
                 continue

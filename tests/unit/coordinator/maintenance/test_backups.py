@@ -18,6 +18,7 @@ from cloudless.core.model import BackupSettings, ClusterRecord
 from cloudless.errors import CorruptBackup
 from tests.unit.adapters.backup.test_file_format import CONTENTS, SECRET, manifest_of, pieces_of
 from tests.unit.coordinator.leading import CLOCK, Cluster, leading
+from tests.waiting import DEADLINE_S
 
 HOUR_MS = 3_600_000
 ONE = BackupSettings(keep_last=1, keep_daily=0, keep_weekly=0)
@@ -41,7 +42,7 @@ def file_of(directory: Path, hour: int, cluster: str = "c1", secret: bytes | Non
 async def maker_in(cluster: Cluster, tmp_path: Path) -> BackupCreator:
     """Return a maker without an etcd, whose target is the directory `backups`."""
     revision = await cluster.put(keys.CLUSTER, ClusterRecord(id="c1"))
-    await cluster.replica.wait_for(revision, timeout_s=1)
+    await cluster.replica.wait_for(revision, timeout_s=DEADLINE_S)
     key_file = tmp_path / "backup.key"
     key_file.write_bytes(SECRET)
     settings: Any = SimpleNamespace(data_dir=tmp_path, backup_key_file=key_file)

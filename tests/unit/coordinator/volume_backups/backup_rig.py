@@ -32,6 +32,7 @@ from tests.harness.builders import DOCKER, build_node, build_workload
 from tests.harness.virtual_time import running
 from tests.unit.coordinator.identity.serving import CLUSTER_ID, context, serving
 from tests.unit.coordinator.leading import CLOCK
+from tests.waiting import DEADLINE_S
 
 DAY_S = 86_400
 WRITER = {"s3_access_key_id": "writer", "s3_secret_access_key": "the-writer-secret"}
@@ -243,7 +244,7 @@ class Rig:
 
     async def put(self, key, record):
         await self.service.cluster.put(key, record)
-        await self.service.cluster.replica.linearize(timeout_s=1)
+        await self.service.cluster.replica.linearize(timeout_s=DEADLINE_S)
 
     async def put_volume(self, name="data", namespace="default", **fields):
         fields = {"id": f"{namespace}-{name}", "node_id": "n1", "agent_id": "disk-n1", **fields}

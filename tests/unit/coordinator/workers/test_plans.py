@@ -22,7 +22,8 @@ from cloudless.core.state import View
 from cloudless.core.state.snapshot import take_snapshot
 from cloudless.errors import NotFound, TooLarge
 from tests.harness.builders import TestCluster
-from tests.waiting import DEADLINE_S, until
+from tests.harness.virtual_time import skip_time
+from tests.waiting import DEADLINE_S, NEVER_S, until
 
 LARGE = INLINE_TASKS_MAX + 1
 
@@ -101,17 +102,21 @@ async def test_a_plan_that_takes_too_long_is_ended_and_refused(monkeypatch: pyte
 
 
 async def test_a_plan_is_aborted_even_if_it_loses_the_interrupt(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(planner_thread, "PLANNING_TIMEOUT_S", 0.2)
-    lost = threading.Event()
+    monkeypatch.setattr(planner_thread, "PLANNING_TIMEOUT_S", NEVER_S)
+    started, lost = threading.Event(), threading.Event()
 
     def plan(view: View) -> None:
         with contextlib.suppress(SystemExit):  # as Python does while it calls a destructor
+            started.set()
             spin(view)
         lost.set()
         spin(view)
 
+    planning = asyncio.create_task(RequestPlanner().make(TestCluster().machine, TASKS_MAX, "a", plan))
+    await until(started.is_set)
+    skip_time(NEVER_S)
     with pytest.raises(TooLarge):
-        await RequestPlanner().make(TestCluster().machine, TASKS_MAX, "a", plan)
+        await planning
     assert lost.is_set()
     assert "plan" not in {thread.name for thread in threading.enumerate()}
 

@@ -33,8 +33,9 @@ from cloudless.adapters.dns.wire_format import DATAGRAM_BYTES_PLAIN, ZoneSetting
 from cloudless.core.service_discovery import Question, Reply, Requester, Zone, answer
 from cloudless.errors import PortInUse, Unavailable
 from tests.harness.builders import TestCluster
+from tests.harness.virtual_time import skip_time
 from tests.unit.core.naming.cluster import add_task, build_cluster
-from tests.waiting import DEADLINE_S
+from tests.waiting import DEADLINE_S, NEVER_S
 
 TERMS = ZoneSettings("cloudless", 5)
 WEB = "web.default.svc.cloudless."
@@ -70,12 +71,12 @@ class Responder:
         return await dns.asyncquery.udp(query, "127.0.0.1", timeout_s, self.port, ignore_unexpected=True)
 
     async def tcp(self, query: dns.message.Message) -> dns.message.Message:
-        return await dns.asyncquery.tcp(query, "127.0.0.1", 5.0, self.port)
+        return await dns.asyncquery.tcp(query, "127.0.0.1", DEADLINE_S, self.port)
 
     def resolver(self) -> dns.asyncresolver.Resolver:
         resolver = dns.asyncresolver.Resolver(configure=False)
         resolver.nameservers = [dns.nameserver.Do53Nameserver("127.0.0.1", self.port)]
-        resolver.lifetime = 5.0
+        resolver.lifetime = resolver.timeout = DEADLINE_S
         return resolver
 
 
@@ -317,13 +318,15 @@ async def test_what_the_garbage_collector_takes_is_charged_to_nobody() -> None:
 
 
 async def test_a_client_gets_a_few_connections_and_an_idle_one_is_closed() -> None:
-    limits = replace(DnsLimits(), connections_client_max=2, idle_s=0.2)
+    limits = replace(DnsLimits(), connections_client_max=2, idle_s=NEVER_S)
     made = Responder(limits)
     made.port = await made.server.start()
     try:
         opened = [await asyncio.open_connection("127.0.0.1", made.port) for _ in range(3)]
         async with asyncio.timeout(DEADLINE_S):
             assert await opened[2][0].read() == b"", "one too many is closed at once"
+        skip_time(NEVER_S)
+        async with asyncio.timeout(DEADLINE_S):
             assert [await reader.read() for reader, _ in opened[:2]] == [b"", b""], "the others once they are idle"
         for _, writer in opened:
             writer.close()
