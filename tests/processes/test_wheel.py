@@ -103,6 +103,7 @@ def test_the_wheel_installs_only_the_cloudless_package(wheel):
     files = list_files(wheel)
     assert {name.partition("/")[0] for name in files} == {"cloudless", f"cloudless-{cloudless.__version__}.dist-info"}
     assert [name for name in files if "generator" in name or "codegen" in name] == []
+    assert "cloudless/constraints.txt" in files
     etcd_modules = {f"cloudless/{path.relative_to(ROOT)}" for path in (ROOT / "etcd").rglob("*.py")}
     assert {"cloudless/py.typed", "cloudless/__init__.pyi", "cloudless/etcd/__init__.py", *etcd_modules} <= set(files)
 

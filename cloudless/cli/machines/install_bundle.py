@@ -4,7 +4,8 @@ The archive contains these files:
 
     install.sh           creates an environment beside the active one (see `cli.install.environments`)
     *.whl                cloudless, pip and the dependencies, as they are installed locally
-    tested.txt           the dependency versions, for a host that must download other wheels from a package index
+    tested.txt           the library versions that the host should install (see `libraries`)
+    client.txt           the versions that are installed locally
     pip.conf             the local package index settings, if there are any
     etcd.tar.gz          the etcd binaries, for coordinators
     restic.gz            the restic binary, for backups of volumes
@@ -28,6 +29,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cloudless.cli.install.environments import ENVIRONMENTS, NAME_PREFIX, STAGED
+from cloudless.cli.machines.libraries import INSTALL_LIBRARIES, read_tested_versions
 from cloudless.cli.machines.wheels import find_libraries, is_portable, write_own_wheel, write_wheel
 from cloudless.cli.options.operating_system import is_linux
 from cloudless.etcd.cache import PROGRAMS, SYSTEM_ROOT
@@ -101,18 +103,11 @@ copy_libraries() {{
   printf '#!/bin/sh\nexec %s -m pip "$@"\n' "$new/bin/python" >"$new/bin/pip"
   chmod 755 "$new/bin/pip"
 }}
-install() {{
-  "$new/bin/python" ${{pip:--m pip}} install --quiet --find-links . --retries 2 --disable-pip-version-check \
-    --root-user-action ignore "$@"
-}}
-take_brought() {{ install --no-index --no-deps --requirement tested.txt ${{brought:+"./$brought"}}; }}
+{INSTALL_LIBRARIES}
 install_packages() {{
-  if [ "$like_here" != yes ] || ! take_brought 2>log; then
-    if [ -e pip.conf ]; then export PIP_CONFIG_FILE="$PWD/pip.conf"; fi
-    install --constraint tested.txt ${{brought:+"./$brought"}} ./cloudless-*.whl
-  fi
+  install_libraries
   # Force the reinstallation, because a different build may have the same version.
-  install --no-index --no-deps --force-reinstall ./cloudless-*.whl
+  install --quiet --no-index --no-deps --force-reinstall ./cloudless-*.whl
   "$new/bin/cloudless" --version >/dev/null
 }}
 if has_build "$dir"; then
@@ -179,7 +174,8 @@ def make_bundle(environ: Mapping[str, str], etcd: Path | None, restic: Path | No
                 write_wheel(directory, library)
         (directory / "install.sh").write_text(INSTALL_SCRIPT)
         pins = sorted(f"{library.metadata['Name']}=={library.version}\n" for library in libraries.values())
-        (directory / "tested.txt").write_text("".join(pins))
+        (directory / "client.txt").write_text("".join(pins))
+        (directory / "tested.txt").write_text(read_tested_versions())
         if index := pip_settings(environ):
             (directory / "pip.conf").write_text(index)
         if etcd is not None:
@@ -189,8 +185,8 @@ def make_bundle(environ: Mapping[str, str], etcd: Path | None, restic: Path | No
         packed = io.BytesIO()
         with tarfile.open(fileobj=packed, mode="w", format=tarfile.GNU_FORMAT) as archive:
             archive.add(directory, arcname=".", filter=_as_root)
-        # The build ID ignores restic, because a different ID restarts the services.
-        build = hashlib.sha256(own_wheel.read_bytes() + "".join(pins).encode()).hexdigest()
+        # The build ID ignores restic and the local libraries, because a different ID restarts the services.
+        build = hashlib.sha256(own_wheel.read_bytes()).hexdigest()
         return Bundle(packed.getvalue(), f"{build}{WITH_ETCD}" if etcd is not None else build)
 
 

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass
-from itertools import pairwise
 from pathlib import Path
 
 import click
 
 from cloudless.adapters.restic.binary_lookup import find_restic
 from cloudless.cli.machines.install_bundle import PROGRAM, Bundle, make_bundle, matches_local_platform
+from cloudless.cli.machines.install_errors import build_install_error
 from cloudless.cli.machines.membership import Membership
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.options.operating_system import is_linux
@@ -21,7 +20,6 @@ from cloudless.etcd.binary_lookup import EtcdNotFound, SearchOptions, find
 from cloudless.etcd.progress import report_to_stderr
 
 COORDINATOR, AGENT = "coordinator", "agent"
-_EXCEPTION = re.compile(r"[\w.]+(Error|Exception)\b")
 _UNPACK = 'd=$(mktemp -d) && trap "rm -rf $d" EXIT && tar -xf - -C "$d" && sh "$d/install.sh" "$@"'
 
 
@@ -105,12 +103,10 @@ def upload_bundle(machine: Machine, bundle: Bundle, *, activate: bool = True) ->
     command.append("yes" if activate else "no")
     lines: list[str] = []
     if machine.ssh.follow(machine.as_root(command), bundle.archive, lines.append):
-        raise StartupError(
-            f"cannot install cloudless on the remote host: {_find_error_line(lines)}",
-            hint="check that the remote host can reach the Python package index (set by your local "
-            "PIP_INDEX_URL or the host's pip settings). The host must download dependencies if its "
-            "operating system, Python version or CPU architecture differs from this machine's",
-        )
+        raise build_install_error(lines)
+    for line in lines:
+        if line.startswith("warning: "):
+            machine.report(line)
 
 
 def join_cluster(machine: Machine, cluster: Membership, role: str, options: Sequence[str]) -> None:
@@ -134,16 +130,3 @@ def install(machine: Machine, role: str, options: Sequence[str], token: str = ""
         raise StartupError(
             f"`cloudless {role} install` exited with code {code} on the remote host; see its output above"
         )
-
-
-def _find_error_line(lines: Sequence[str]) -> str:
-    """Extract the error message from the installer's output.
-
-    This is the exception that ends a traceback, the last error line from pip, or else the last line of output.
-    """
-    output = [line for line in lines if line.strip()]
-    exceptions = [line for previous, line in pairwise(output) if previous[0] == " " and _EXCEPTION.match(line)]
-    if exceptions:
-        return exceptions[-1]
-    errors = [line for line in output if line.startswith("ERROR")]
-    return (errors or output or ["no error message was printed"])[-1].removeprefix("ERROR: ")

@@ -191,12 +191,14 @@ def test_the_installation_completes_if_restic_cannot_be_stored(host):
     assert (host.programs / "build").read_text() == "build-2\n"
 
 
-def test_restic_does_not_change_the_build_id(tmp_path, monkeypatch):
+def test_restic_and_the_local_libraries_do_not_change_the_build_id(tmp_path, monkeypatch):
     file = tmp_path / "file"
     file.write_text("content")
     monkeypatch.setattr(install_bundle, "write_own_wheel", lambda directory: file)
     monkeypatch.setattr(install_bundle, "find_libraries", dict)
-    assert install_bundle.make_bundle({}, None, file).build == install_bundle.make_bundle({}, None, None).build
+    build = install_bundle.make_bundle({}, None, None).build
+    monkeypatch.setattr(install_bundle, "find_libraries", lambda: {"click": distribution("click")})
+    assert install_bundle.make_bundle({}, None, file).build == build
 
 
 def test_a_bundle_from_macos_contains_no_native_code(tmp_path, monkeypatch):
@@ -207,6 +209,6 @@ def test_a_bundle_from_macos_contains_no_native_code(tmp_path, monkeypatch):
     monkeypatch.setattr(install_bundle, "find_libraries", lambda: {n: distribution(n) for n in ("click", "bcrypt")})
     with tarfile.open(fileobj=io.BytesIO(remote_install.build_bundle(with_etcd=True).archive)) as archive:
         names = {name.partition("-")[0] for name in archive.getnames()}
-        assert names - {"./pip.conf"} == {".", "./click", "./install.sh", "./tested.txt"}
+        assert names - {"./pip.conf"} == {".", "./click", "./client.txt", "./install.sh", "./tested.txt"}
         assert b"bcrypt==" in archive.extractfile("./tested.txt").read()
     assert not install_bundle.matches_local_platform(sys.version_info[:2], platform.machine(), "other")

@@ -4,10 +4,10 @@ import zipfile
 from importlib.metadata import distribution
 
 import pytest
+from packaging.requirements import Requirement
 
 from cloudless import __version__
 from cloudless.cli.machines.install_bundle import pip_settings
-from cloudless.cli.machines.remote_install import _find_error_line
 from cloudless.cli.machines.wheels import find_libraries, write_own_wheel, write_wheel
 
 
@@ -54,21 +54,9 @@ def test_a_library_becomes_a_wheel_for_the_systems_that_it_was_made_for(tmp_path
 
 def test_the_uploaded_pip_supports_hosts_with_a_newer_python():
     """A pip before 23.1.2, such as that of a new Debian 12 environment, crashes on Python 3.12."""
-    (requirement,) = [line for line in distribution("cloudless").requires if line.startswith("pip>=")]
-    assert int(requirement.removeprefix("pip>=").partition(".")[0]) > 23
+    (pip,) = [Requirement(line) for line in distribution("cloudless").requires if line.startswith("pip")]
+    assert "23.1.1" not in pip.specifier
     assert "pip" in find_libraries()
-
-
-@pytest.mark.parametrize(
-    ("output", "cause"),
-    [
-        ("ERROR: No matching distribution found for grpcio\nnotice: done", "No matching distribution found for grpcio"),
-        ("ERROR: Exception:\nTraceback:\n  File 'x'\nOSError: no space left", "OSError: no space left"),
-        ("tar: cannot write", "tar: cannot write"),
-    ],
-)
-def test_a_failed_installation_reports_its_cause(output, cause):
-    assert _find_error_line(output.splitlines()) == cause
 
 
 def test_libraries_are_those_that_run_needs():
