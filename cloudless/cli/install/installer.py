@@ -30,6 +30,7 @@ from cloudless.cli.install.executable import find_build, find_program, put_on_pa
 from cloudless.cli.install.host_network import install_network_tools, install_wireguard, warn_about_firewall
 from cloudless.cli.install.host_packages import install_btrfs_tools, warn_about_missing_docker
 from cloudless.cli.install.initial_credentials import create_agent_token, find_enrollment_addresses, sign_in_first_admin
+from cloudless.cli.install.needrestart import exempt_from_needrestart
 from cloudless.cli.install.options import InstallOptions, resolve_settings
 from cloudless.cli.install.preflight import run_preflight_checks, wait_for_safe_restart, warn_about_docker_snap
 from cloudless.cli.install.proxy_settings import find_proxy_settings
@@ -136,6 +137,8 @@ class Installer:
                 wait_for_safe_restart(settings, report_status)
         if settings.tls and not bootstraps:
             self._enroll(settings, token, create_token)
+        if systemd.is_available:
+            exempt_from_needrestart(self.layout, role)
         if has_changes:
             self._write(role, file, {**desired, TOKEN: None}, unit if systemd.is_available else "")
         elif is_running and not state.enabled:

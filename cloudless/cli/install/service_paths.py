@@ -39,6 +39,9 @@ class Layout:
         """
         return self.settings_dir / f".{role}.build"
 
+    def needrestart_file(self, role: str) -> Path:
+        return self.settings_dir.with_name("needrestart") / "conf.d" / f"cloudless-{role}.conf"
+
     def unit_file(self, role: str) -> Path:
         return self.units_dir / unit_name(role)
 

@@ -52,10 +52,11 @@ class InstalledService:
         return (read_coordinator_settings if self.role == COORDINATOR else read_agent_settings)(environ)
 
     def uninstall(self) -> None:
-        """Stop and disable the service, and remove its unit file."""
+        """Stop and disable the service, and remove its unit file and its needrestart exemption."""
         systemd, unit = Systemd(self.layout.booted), unit_name(self.role)
         if systemd.is_available:
             systemd.stop(unit)
+        self.layout.needrestart_file(self.role).unlink(missing_ok=True)
         remove_durably(self.layout.unit_file(self.role))
         if systemd.is_available:
             systemd.unload(unit)

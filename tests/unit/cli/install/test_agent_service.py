@@ -17,6 +17,7 @@ from cloudless.cli.install.installer import Installer
 from cloudless.cli.install.options import InstallOptions, read_settings, split_settings
 from cloudless.cli.install.service_paths import Layout
 from cloudless.cli.install.systemd import Systemd
+from cloudless.cli.install.uninstall import InstalledService
 from cloudless.errors import BadSettings, Conflict, InvalidSpec, StartupError, StoreTimeout
 from tests.fake_systemd import FakeSystemd
 from tests.free_ports import free_ports
@@ -86,6 +87,16 @@ def test_a_service_runs_with_its_settings_and_is_left_alone_afterwards(installer
 
     assert not installer.install(agent).changed
     assert (systemd.pid(UNIT), systemd.calls()) == (pid, calls)
+
+
+def test_an_existing_service_is_exempt_from_needrestart_until_it_is_uninstalled(installer, agent, tmp_path):
+    installer.install(agent)
+    exemption = tmp_path / "needrestart/conf.d/cloudless-agent.conf"
+    exemption.unlink()
+    assert not installer.install(agent).changed
+    assert r"$nrconf{override_rc}{qr(^cloudless-agent\.service$)} = 0;" in exemption.read_text().splitlines()
+    InstalledService("agent", installer.layout).uninstall()
+    assert not exemption.exists()
 
 
 def test_a_newer_version_restarts_it_and_keeps_the_settings(installer, agent, systemd, monkeypatch):
