@@ -23,6 +23,7 @@ from cloudless.errors import StartupError, Unavailable
 CONNECT_TIMEOUT_S = 20
 KEEPALIVE_INTERVAL_S = 15
 _SSH_FAILED = 255
+_LOGIN_MESSAGE_LENGTH_MAX = 400
 _HOST_KEY_CHANGED = "REMOTE HOST IDENTIFICATION HAS CHANGED"
 _CONTROL_PERSIST_S = 60
 """The time for which a shared connection stays open after `node add` is killed."""
@@ -69,6 +70,8 @@ class Ssh:
                 f"ssh cannot connect: {_last_line(result.err)}",
                 hint=_suggest_fix(result.err, self.target, self.options),
             )
+        if result.code:
+            raise _rejected_login_error(result, self.target)
 
     def run(self, command: str, stdin: bytes = b"", *, first: bool = False) -> CommandResult:
         """Run a command on the remote host, and return its exit code and output."""
@@ -168,6 +171,17 @@ def _write_stdin(stream: object, data: bytes) -> None:
 def _last_line(text: str) -> str:
     lines = [line.strip() for line in text.splitlines() if line.strip()]
     return lines[-1] if lines else "no error message was printed"
+
+
+def _rejected_login_error(result: CommandResult, target: str) -> Unavailable:
+    """Build the error for an account that cannot run commands. cloud-init's message names the user that can."""
+    output = " ".join(f"{result.err} {result.out}".split())[-_LOGIN_MESSAGE_LENGTH_MAX:]
+    if user := re.search(r'login as the user "(?!NONE")([\w.-]+)"', output):
+        hint = f"use {user[1]}@{target.rpartition('@')[2]} instead; cloudless then runs its commands with sudo"
+    else:
+        hint = "log in with ssh to check the account, or use another user (USER@HOST) who has passwordless sudo"
+    reason = output or f"the exit code is {result.code}"
+    return Unavailable(f"ssh connects, but the host does not let this user run commands: {reason}", hint=hint)
 
 
 def _changed_host_key_error(text: str, target: str, options: Sequence[str]) -> Unavailable:

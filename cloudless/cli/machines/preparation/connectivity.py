@@ -25,13 +25,15 @@ class Connectivity:
 
     `blocked` describes the required connections that failed, and `warnings` the optional ones. `round_trip_ms` is the
     slowest round trip between coordinators. `client_addresses` holds the API address that this machine must use for
-    each coordinator that is behind NAT or in a private network.
+    each coordinator that is behind NAT or in a private network. `blocked_hosts` names the targets of all failed
+    connections.
     """
 
     blocked: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     round_trip_ms: float = 0.0
     client_addresses: dict[str, str] = field(default_factory=dict)
+    blocked_hosts: set[str] = field(default_factory=set)
 
 
 def check_connectivity(plan: Plan) -> Connectivity:
@@ -42,6 +44,7 @@ def check_connectivity(plan: Plan) -> Connectivity:
         [text for result in results for text in result.warnings],
         max(result.round_trip_ms for result in results),
         {name: address for result in results for name, address in result.client_addresses.items()},
+        {name for result in results for name in result.blocked_hosts},
     )
 
 
@@ -88,6 +91,7 @@ def _check_from_host(source: HostPlan, plan: Plan) -> Connectivity:
         times_ms = {port: measured[target.address, port] for port in _list_required_ports(source, target)}
         if blocked := [port for port, time_ms in times_ms.items() if time_ms is None]:
             result.blocked.append(_describe_blocked(source.name, target.name, target.address, blocked))
+            result.blocked_hosts.add(target.name)
         elif COORDINATOR in source.roles and COORDINATOR in target.roles:
             result.round_trip_ms = max(result.round_trip_ms, min(filter(None, times_ms.values()), default=0.0))
     return result
@@ -120,6 +124,7 @@ def _check_from_here(host: HostPlan, plan: Plan) -> Connectivity:
         is_required = plan.creates_cluster and not blocked.isdisjoint(host.ports.clients)
         messages = result.blocked if is_required else result.warnings
         messages.append(_describe_blocked("this machine", host.name, address, blocked))
+        result.blocked_hosts.add(host.name)
     return result
 
 

@@ -16,6 +16,7 @@ from cloudless.cli.machines.preparation.connectivity import (
     select_profile,
 )
 from cloudless.cli.machines.preparation.firewall import change_firewall
+from cloudless.cli.machines.preparation.iptables_advice import describe_iptables_fix
 from cloudless.cli.machines.preparation.packages import install_packages
 from cloudless.cli.machines.preparation.plan import HostPlan, Plan
 from cloudless.cli.machines.preparation.planner import run_step
@@ -52,8 +53,13 @@ def _open_firewall(host: HostPlan, machine: Machine) -> None:
 
 
 def _require_open_ports(plan: Plan, connectivity: Connectivity) -> None:
+    rejecting = [host for host in plan.hosts if host.firewall.blocking_rule and host.name in connectivity.blocked_hosts]
+    firewalls = "iptables and the firewall of your provider" if rejecting else "the firewall of your provider"
     for text in connectivity.warnings:
-        click.echo(f"warning: {text}; check the firewall of your provider", err=True)
+        click.echo(f"warning: {text}; check {firewalls}", err=True)
+    for host in rejecting:
+        for line in describe_iptables_fix(host, plan):
+            click.echo(line, err=True)
     if not connectivity.blocked:
         return
     for heading, lines in (
@@ -63,6 +69,13 @@ def _require_open_ports(plan: Plan, connectivity: Connectivity) -> None:
         click.echo(heading, err=True)
         for line in lines:
             click.echo(f"  {line}", err=True)
+    if rejecting:
+        names = ", ".join(host.name for host in rejecting)
+        raise StartupError(
+            f"{_NOT_INSTALLED}, because required ports are blocked, and iptables filters the connections to {names}",
+            hint="add the iptables rules above, and run the same command again. If the ports stay blocked, also allow "
+            "the inbound rules in your provider's firewall",
+        )
     raise StartupError(
         f"{_NOT_INSTALLED}, because the network or a firewall that it cannot change blocks required ports",
         hint="allow the inbound rules above, for example in your provider's firewall, and run the same command again. "

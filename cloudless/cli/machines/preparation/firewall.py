@@ -22,16 +22,22 @@ from cloudless.core.network.port_ranges import TASK_PORTS
 
 _COMMENT = "comment 'cloudless'"
 """Marks the ufw rules that may be deleted when their source leaves the cluster."""
+_CATCH_ALL_RULE = re.compile(r'(?m)^-A INPUT (?:-m comment --comment (?:".*"|\S+) )?-j (ACCEPT|DROP|REJECT)(?: .*)?$')
+_DROP_POLICY = "-P INPUT DROP"
 
 
 @dataclass(frozen=True, slots=True)
 class FirewallPlan:
-    """The `commands` open `public_ports` to everyone, and the cluster's ports to the addresses in `peers`."""
+    """The `commands` open `public_ports` to everyone, and the cluster's ports to the addresses in `peers`.
+
+    `blocking_rule` is the catch-all rule of a plain iptables firewall, which cloudless does not change.
+    """
 
     name: str = ""
     public_ports: tuple[int, ...] = ()
     peers: tuple[str, ...] = ()
     commands: tuple[str, ...] = ()
+    blocking_rule: str = ""
 
 
 def plan_firewall(
@@ -40,7 +46,7 @@ def plan_firewall(
     """Plan the missing rules. `observed` is the result of `probe.observe_firewall`."""
     configurations = _read_configurations(observed)
     if not configurations:
-        return FirewallPlan()
+        return FirewallPlan(blocking_rule=_find_blocking_rule(observed["iptables"]))
     firewall = configurations[0]
     public = _list_blocked(configurations, (Opening("tcp", port, port, public=True) for port in public_ports))
     if firewall.name == UFW:
@@ -72,6 +78,13 @@ def remove_peer_rules(machine: Machine, address: str) -> None:
         options = [f"--remove-rich-rule={rule}" for rule in sorted(rules) if rule in existing]
         commands += _change_firewalld(read_firewalld(observed["zones"], observed["default_zone"]), options)
     change_firewall(machine, commands)
+
+
+def _find_blocking_rule(iptables: str) -> str:
+    """Return the rule or the policy of the INPUT chain that rejects all remaining packets, or ""."""
+    if rule := _CATCH_ALL_RULE.search(iptables):
+        return "" if rule[1] == "ACCEPT" else rule[0]
+    return _DROP_POLICY if _DROP_POLICY in iptables.splitlines() else ""
 
 
 def _read_configurations(observed: Mapping[str, str]) -> list[Firewall]:

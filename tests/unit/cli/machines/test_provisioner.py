@@ -265,6 +265,21 @@ Host key verification failed."""
     assert "`ssh-keygen -f /srv/keys/known_hosts -R '[box]:2222'`" in refused.value.hint
 
 
+@pytest.mark.parametrize(
+    ("output", "hint"),
+    [
+        ('Please login as the user "ubuntu" rather than the user "root".', "use ubuntu@box instead"),
+        ('Please login as the user "NONE" rather than the user "root".', "use another user"),
+        ("This account is currently not available.", "use another user"),
+    ],
+)
+def test_a_disabled_login_is_reported_with_the_message_of_the_host(monkeypatch, tmp_path, output, hint):
+    monkeypatch.setattr(Ssh, "run", lambda *_, **__: CommandResult(142, f"{output}\n\n", ""))
+    with pytest.raises(Unavailable, match=output) as refused:
+        Ssh("root@box", (), tmp_path, interactive=False).open()
+    assert hint in refused.value.hint
+
+
 def test_options_for_ssh_are_written_as_people_know_them():
     assert read_options(["-p 2222", "-i 'my key'", "ProxyJump=gate"]) == (
         "-p", "2222", "-i", "my key", "-o", "ProxyJump=gate",
