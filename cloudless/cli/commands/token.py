@@ -121,7 +121,7 @@ def _choose_namespaces(options: Options, role: str, bound: tuple[str, ...]) -> t
 
 def build_join_command(client: Client, options: Options, role: str, names: tuple[str, ...], secret: str) -> str:
     """Build the command that a new host or user runs to join the cluster."""
-    coordinators, context = _find_coordinators(client, options), options.find_context()
+    coordinators, context = _find_coordinators(client, options, role), options.find_context()
     join_addresses = ",".join(context.join_addresses) if context else ""
     if role not in ("agent", "coordinator"):
         return shlex.join(
@@ -133,11 +133,15 @@ def build_join_command(client: Client, options: Options, role: str, names: tuple
     return shlex.join([*command, *(["--set", f"ENROL_AT={join_addresses}"] if join_addresses else [])])
 
 
-def _find_coordinators(client: Client, options: Options) -> str:
-    """Return the advertised coordinator addresses as a comma-separated list, omitting the default port."""
+def _find_coordinators(client: Client, options: Options, role: str) -> str:
+    """Return the coordinator addresses for a new host or user as a comma-separated list, omitting the default port."""
+    from cloudless.client.operations.ci_credentials import choose_login_addresses
     from cloudless.client.operations.join_tokens import list_advertised_addresses
 
-    addresses = list_advertised_addresses(client) or options.addresses()
+    if role in ("agent", "coordinator"):
+        addresses = list_advertised_addresses(client) or options.addresses()
+    else:
+        addresses = choose_login_addresses(client, options.addresses())
     return ",".join(address.removesuffix(":8080") for address in addresses)
 
 

@@ -30,6 +30,7 @@ from cloudless.cli.machines.client_addresses import remember_client_addresses
 from cloudless.cli.machines.install_bundle import Bundle
 from cloudless.cli.machines.membership import Membership, query_membership
 from cloudless.cli.machines.name_conflicts import check_name
+from cloudless.cli.machines.public_addresses import find_public_addresses, store_public_address
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.machines.remote_install import (
     AGENT,
@@ -62,6 +63,7 @@ class Provisioner:
     host_requests: Mapping[str, ProvisionRequest] = field(default_factory=dict)
     service_range: str = ""
     client_addresses: Mapping[str, str] = field(default_factory=dict)
+    stores_public_addresses: bool = True
 
     @cached_property
     def bundle(self) -> Bundle:
@@ -103,16 +105,27 @@ class Provisioner:
         ]
         new = [machine for machine in self.machines if machine not in existing]
         _run_concurrently(new, lambda machine: upload_bundle(machine, self.bundle))
+        public_addresses = find_public_addresses(self.machines) if self.stores_public_addresses else {}
         if first is not None:
             self._bootstrap(first)
+            self._store_public_addresses([first], public_addresses)
         self._upgrade_all(existing)
         _run_concurrently([machine for machine in new if machine is not first], self._join)
+        self._store_public_addresses([machine for machine in self.machines if machine is not first], public_addresses)
         if self.client_addresses and self.membership is not None:
             self.membership = query_membership(self.options)  # The response lists the new coordinators.
             self._remember_client_addresses(self.machines)
 
     def _get_request(self, machine: Machine) -> ProvisionRequest:
         return self.host_requests.get(machine.ssh.target, self.request)
+
+    def _store_public_addresses(self, machines: Iterable[Machine], addresses: Mapping[str, str]) -> None:
+        for machine in machines:
+            if not machine.error and machine.id in addresses:
+                store_public_address(self.options, machine, addresses[machine.id], is_new=self._is_new_node(machine))
+
+    def _is_new_node(self, machine: Machine) -> bool:
+        return machine.host is not None and AGENT not in machine.host.installed
 
     def _remember_client_addresses(self, machines: Iterable[Machine]) -> None:
         names = {machine.id for machine in machines if not machine.error}

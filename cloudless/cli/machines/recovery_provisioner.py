@@ -53,6 +53,10 @@ class RecoveryProvisioner(Provisioner):
         is_current = machine.host is not None and self.bundle.is_installed(machine.host.build)
         return not is_current and super()._needs_serial_restart(machine)
 
+    def _is_new_node(self, machine: Machine) -> bool:
+        """An installed host belongs to an interrupted run of this recovery."""
+        return True
+
     def _join(self, machine: Machine) -> None:
         """A host that has already joined keeps its join addresses, because new settings would restart its services."""
         if machine.host is not None and self._get_request(machine).role in machine.host.installed:

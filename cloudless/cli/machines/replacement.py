@@ -30,6 +30,7 @@ from cloudless.cli.machines.encryption import require_working_tunnels
 from cloudless.cli.machines.host_inspection import REPLACEMENT_FILE, Host
 from cloudless.cli.machines.membership import Membership, query_membership
 from cloudless.cli.machines.preparation.workflow import Preparation
+from cloudless.cli.machines.public_addresses import find_public_addresses, store_public_address
 from cloudless.cli.machines.remote_host import OPEN, Machine
 from cloudless.cli.machines.remote_install import (
     AGENT,
@@ -58,7 +59,7 @@ from cloudless.client.operations.volumes.volume_lifecycle import release_volume
 from cloudless.client.operations.volumes.volume_lookup import get_volume
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.model.node import PUBLIC_ADDRESS_LABEL
+from cloudless.core.network.zones.node_addresses import ADDRESS_LABELS
 from cloudless.errors import CloudlessError, Conflict, NotFound, StartupError, Unavailable
 from cloudless.rpc.v1.identity_pb2 import ListIdentitiesRequest, RevokeIdentityRequest
 from cloudless.rpc.v1.node_pb2 import UpdateNodeRequest
@@ -225,8 +226,9 @@ class HostReplacement:
         request = UpdateNodeRequest(node_id=plan.new_name, cordoned=False, draining=False, create=True)
         if plan.node is not None:
             request.set_labels.update(plan.node.spec.labels)
-            if request.set_labels.pop(PUBLIC_ADDRESS_LABEL, None):  # The new host may have another address.
-                request.remove_labels.append(PUBLIC_ADDRESS_LABEL)
+            for label in ADDRESS_LABELS:  # The new host may have another address.
+                if request.set_labels.pop(label, None):
+                    request.remove_labels.append(label)
             request.set_taints.extend(plan.node.spec.taints)
             # The taints must be in place before the node gets its first task. Coordinators before 0.5 ignore `create`.
             with suppress(NotFound):
@@ -236,6 +238,9 @@ class HostReplacement:
             client.call(rpc.UPDATE_NODE, request)
             with suppress(NotFound):
                 remove_node(client, plan.old_name)
+        is_declined = self.preparation is not None and self.preparation.is_declined
+        if not is_declined and (address := find_public_addresses([self.machine]).get(self.machine.id)):
+            store_public_address(self.options, self.machine, address)
 
     def _release(self, client: Client, plan: ReplacementPlan, volumes: Iterable[PersistentVolume]) -> None:
         for volume in volumes:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from cloudless.client.operations.identities import list_identities, revoke_identity
-from cloudless.client.operations.join_tokens import list_advertised_addresses, to_role
+from cloudless.client.operations.join_tokens import list_advertised_addresses, list_public_api_addresses, to_role
 from cloudless.client.progress import warn
 from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.rpc_catalog import CREATE_CI_CREDENTIAL
@@ -78,11 +78,21 @@ def choose_runner_addresses(client: Client, own_addresses: Sequence[str]) -> tup
     The addresses that the admin uses come first, because they may be public while the advertised addresses are private.
     Loopback addresses are used only if there are no others.
     """
-    addresses = tuple(dict.fromkeys((*own_addresses, *list_advertised_addresses(client))))
+    addresses = tuple(
+        dict.fromkeys((*own_addresses, *list_public_api_addresses(client), *list_advertised_addresses(client)))
+    )
     if remote := tuple(address for address in addresses if not _is_loopback(address)):
         return remote
     warn("the cluster has only loopback addresses, so the credential works only on this machine")
     return addresses
+
+
+def choose_login_addresses(client: Client, own_addresses: Sequence[str]) -> tuple[str, ...]:
+    """Return the coordinator addresses for an invitation. Private addresses come last, for users in that network."""
+    advertised = list_advertised_addresses(client)
+    external = [address for address in own_addresses if address not in advertised and not _is_loopback(address)]
+    addresses = (*external, *list_public_api_addresses(client), *advertised)
+    return tuple(dict.fromkeys(addresses or own_addresses))
 
 
 def list_credentials(client: Client, read: ReadOptions | None = None) -> list[IdentityRecord]:

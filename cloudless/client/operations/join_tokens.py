@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from cloudless.client.operations.nodes import list_nodes
 from cloudless.client.transport.rpc_catalog import CREATE_TOKEN, GET_STATUS, LIST_TOKENS, REVOKE_TOKEN
+from cloudless.core.discovery.addresses import join_address, split_address
+from cloudless.core.model.node import PUBLIC_ADDRESS_LABEL
 from cloudless.errors import CloudlessError
 from cloudless.rpc.v1.cluster_pb2 import GetStatusRequest
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
@@ -67,6 +70,17 @@ def list_advertised_addresses(client: Client) -> tuple[str, ...]:
     except CloudlessError:
         return ()
     return tuple(sorted(filter(None, (coordinator.record.api_address for coordinator in coordinators))))
+
+
+def list_public_api_addresses(client: Client) -> list[str]:
+    """Return the API address of each running coordinator whose host has a public address label."""
+    try:
+        nodes = [node for node in list_nodes(client) if node.info.address and PUBLIC_ADDRESS_LABEL in node.spec.labels]
+    except CloudlessError:
+        return []
+    labels = {split_address(node.info.address)[0]: node.spec.labels[PUBLIC_ADDRESS_LABEL] for node in nodes}
+    endpoints = map(split_address, list_advertised_addresses(client))
+    return [join_address(labels[host].split(",")[0].strip(), port) for host, port in endpoints if host in labels]
 
 
 def to_role(name: str) -> Role.ValueType:

@@ -88,7 +88,8 @@ def _may_forward(address: str, proxies: Mapping[str, ProxyNode]) -> bool:
 
 def _check_dns(host: str, resolved: list[str], proxies: Mapping[str, ProxyNode]) -> Iterator[RouteCheck]:
     online = [address for address, proxy in proxies.items() if not proxy.offline]
-    dns_hint = f"point the DNS record to a proxy node: {', '.join(online[:ADDRESSES_MAX]) or 'none available'}"
+    suggested = [address for address in online if ip_address(address).is_global] or online
+    dns_hint = f"point the DNS record to a proxy node: {', '.join(suggested[:ADDRESSES_MAX]) or 'none available'}"
     if not resolved:
         yield RouteCheck(
             subject="dns", verdict="problem", text=f"host name {host} does not resolve to an IP address", hint=dns_hint

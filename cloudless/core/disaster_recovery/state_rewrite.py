@@ -24,8 +24,8 @@ from cloudless.core.model import (
     VolumeRecord,
 )
 from cloudless.core.model.event import DATA_LOSS_EVENTS
-from cloudless.core.model.node import PUBLIC_ADDRESS_LABEL
 from cloudless.core.model.run import Run, RunHistory, RunState
+from cloudless.core.network.zones.node_addresses import ADDRESS_LABELS
 from cloudless.core.volumes.recovery_state import LOST_NODE_PREFIX, is_lost_node
 from cloudless.core.volumes.restore_state import (
     find_restore,
@@ -61,7 +61,7 @@ def rewrite_record(rewrite: StateRewrite, key: Key, record: Record) -> Record | 
                 common_ports_freed=rewrite.free_ports,
             )
         case NodeSpec():
-            labels = {name: value for name, value in record.labels.items() if name != PUBLIC_ADDRESS_LABEL}
+            labels = {name: value for name, value in record.labels.items() if name not in ADDRESS_LABELS}
             is_inherited = key.parts[0] in rewrite.node_ids and (labels or record.taints)
             return NodeSpec(labels=labels, taints=record.taints) if is_inherited else None
         case IdentityRecord(role=Role.AGENT | Role.COORDINATOR, revoked_at_ms=0):

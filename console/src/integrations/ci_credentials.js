@@ -47,7 +47,7 @@ function openCreate(refresh) {
   const write = createWriter("IdentityService/CreateCiCredential");
   function load() {
     if (!crypto.subtle) throw rejection("The browser generates keys only for pages that are served over HTTPS.");
-    return Promise.all([generateKey(), readApiAddresses()]);
+    return Promise.all([generateKey(), readApiAddresses().then(({ forUsers }) => forUsers)]);
   }
   prepare(title, load, ([{ key, csrPem }, addresses]) => ask({
     title,

@@ -80,16 +80,16 @@ function openCreate(refresh) {
         h("p", {}, `The token cannot be shown again, and it expires at ${moment(expiresAtMs)}.`),
         secretField("Token", token),
         h("p", {}, "Run this command on the new machine, and paste the token:"),
-        h("code", {}, buildJoinCommand(role, names, addresses.join(",")))));
+        h("code", {}, buildJoinCommand(role, names, addresses))));
       refresh();
     },
   }));
 }
 
-function buildJoinCommand(role, names, coordinators) {
-  if (!["agent", "coordinator"].includes(role)) return `cloudless login -c ${coordinators}`;
+function buildJoinCommand(role, names, { forHosts, forUsers }) {
+  if (!["agent", "coordinator"].includes(role)) return `cloudless login -c ${forUsers.join(",")}`;
   const nameOption = names.length === 1 && !names[0].endsWith("*") ? ` --name ${names[0]}` : "";
-  return `cloudless ${role} install --join ${coordinators} --token -${nameOption}`;
+  return `cloudless ${role} install --join ${forHosts.join(",")} --token -${nameOption}`;
 }
 
 function openRevoke(id, refresh) {

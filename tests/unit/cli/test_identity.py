@@ -18,6 +18,7 @@ from cloudless.errors import Conflict, Denied, NotFound
 from cloudless.rpc.v1 import identity_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1.cluster_pb2 import CoordinatorStatus, GetStatusResponse, RemoveMemberResponse
+from cloudless.rpc.v1.node_pb2 import ListNodesResponse
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
 
 TOKEN = Token("abcdefgh23", bytes(32), "ab" * 32)
@@ -53,6 +54,15 @@ def test_with_a_token_comes_the_whole_command_for_the_new_host(coordinator):
     told = run(coordinator, "token", "create", "--role", "coordinator", "--name", "c2").stderr
     assert told == "cloudless coordinator install --join 10.0.0.1,10.0.0.2 --token - --name c2\n"
     assert run(coordinator, "token", "create", "--role", "viewer").stderr == "cloudless login -c 10.0.0.1,10.0.0.2\n"
+
+
+def test_an_invitation_starts_with_the_public_address_while_hosts_use_the_private_one(coordinator):
+    node = {"info": {"address": "10.0.0.1:8090"}, "spec": {"labels": {"cloudless.io/public-address": "192.0.2.1,::2"}}}
+    status = GetStatusResponse(coordinators=[{"record": {"api_address": "10.0.0.1:7380"}}])
+    coordinator.answer(rpc_catalog.GET_STATUS, status)
+    coordinator.answer(rpc_catalog.LIST_NODES, ListNodesResponse(nodes=[node]))
+    assert "login -c 192.0.2.1:7380,10.0.0.1:7380\n" in run(coordinator, "token", "create", "--role", "viewer").stderr
+    assert "--join 10.0.0.1:7380 " in run(coordinator, "token", "create").stderr
 
 
 def test_what_a_token_is_for_is_passed_on(coordinator: FakeCoordinator) -> None:

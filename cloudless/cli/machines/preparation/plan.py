@@ -25,6 +25,7 @@ class HostPlan:
     - `request` is None for a member on which only the firewall changes.
     - `advertised` holds the roles of a member, with the address settings that the cluster knows.
     - `address` is the IP address that the other hosts use.
+    - `public_address` is the global SSH address of a new node whose `address` is private.
     - `selected_settings` are the NAME=VALUE settings that the plan has added to the request.
     """
 
@@ -33,6 +34,7 @@ class HostPlan:
     request: ProvisionRequest | None = None
     advertised: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     address: str = ""
+    public_address: str = ""
     is_down: bool = False
     selected_settings: tuple[str, ...] = ()
     survey: Survey = field(default_factory=Survey)

@@ -33,6 +33,7 @@ def build_document(plan: Plan) -> dict[str, Any]:
         {
             "name": host.name,
             "address": host.address,
+            "publicAddress": host.public_address,
             "roles": host.roles,
             "newRoles": sorted(host.new_roles),
             "packages": list(host.packages.names),
@@ -74,6 +75,8 @@ def _describe_changes(host: HostPlan) -> Iterator[str]:
     else:
         yield f"install cloudless {__version__}"
     yield from (f"set {text}" for text in host.selected_settings)
+    if host.public_address:
+        yield f"use {host.public_address} as the public address, for DNS records and invitations"
 
 
 def _describe_restore(restore: RestorePlan) -> Iterator[str]:

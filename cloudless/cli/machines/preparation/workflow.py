@@ -52,6 +52,7 @@ class Preparation:
     selects_roles: bool = True
     restore: RestorePlan | None = None
     plan: Plan | None = None
+    is_declined: bool = False
     _old_address: str = ""
     _connections: ExitStack = field(default_factory=ExitStack)
 
@@ -65,6 +66,7 @@ class Preparation:
             self.plan = self._plan_installation(provisioner)
         question = "Create the cluster?" if original.request.first_admin else "Add the hosts?"
         if (plan := self._confirm("Restore the cluster?" if self.restore else question)) is None:
+            original.stores_public_addresses = not self.is_declined
             original.run()
             return original.machines
         provisioner.client_addresses = self.prepare(provisioner.membership)
@@ -183,6 +185,7 @@ class Preparation:
         if self.is_optional:
             if not click.confirm("Apply this plan? If you answer no, only cloudless is installed", None, err=True):
                 self.plan = None
+                self.is_declined = True
         elif question or not confirmation.is_interactive():  # A replacement asks its own question.
             confirmation.confirm_plan(question, yes=self.assume_yes)
         return self.plan

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_address
@@ -17,6 +17,9 @@ from cloudless.core.network.settings import is_proxy_node, network_of
 from cloudless.core.state.cluster_view import Node, View
 from cloudless.core.tasks.node_features import field_feature_of
 
+DETECTED_ADDRESS_LABEL = "cloudless.io/detected-address"
+"""The value that the installer gave `PUBLIC_ADDRESS_LABEL`. If the two labels differ, a user has set the address."""
+ADDRESS_LABELS = (PUBLIC_ADDRESS_LABEL, DETECTED_ADDRESS_LABEL)
 RETURN_DELAY_S, RETURN_DELAY_MAX_S = 30.0, 480.0
 STABLE_AFTER_S = 1800.0
 """The return delay doubles with each failure, until a node has had none for this long."""
@@ -35,15 +38,29 @@ def list_public_addresses(node: Node, *, allows_private: bool = True) -> list[st
     with suppress(ValueError):
         if PUBLIC_ADDRESS_LABEL in node.spec.labels:
             return parse_addresses(node.spec.labels[PUBLIC_ADDRESS_LABEL])
-        advertised = parse_addresses(node.info.address.rpartition(":")[0].strip("[]") if node.info else "")
-        return [address for address in advertised if allows_private or ip_address(address).is_global]
+        return [address for address in _list_advertised(node) if allows_private or ip_address(address).is_global]
     return []
 
 
+def has_detected_address(labels: Mapping[str, str]) -> bool:
+    return PUBLIC_ADDRESS_LABEL in labels and labels[PUBLIC_ADDRESS_LABEL] == labels.get(DETECTED_ADDRESS_LABEL)
+
+
 def collect_addresses(nodes: Iterable[Node], zone: DnsZone) -> frozenset[str]:
-    return frozenset(
-        address for node in nodes for address in list_public_addresses(node, allows_private=zone.settings.private)
-    )
+    return frozenset(address for node in nodes for address in _list_zone_addresses(node, zone))
+
+
+def _list_zone_addresses(node: Node, zone: DnsZone) -> list[str]:
+    """An internal site stays in the private network, unless a user has set another address."""
+    if zone.settings.private and has_detected_address(node.spec.labels):
+        return _list_advertised(node)
+    return list_public_addresses(node, allows_private=zone.settings.private)
+
+
+def _list_advertised(node: Node) -> list[str]:
+    with suppress(ValueError):
+        return parse_addresses(node.info.address.rpartition(":")[0].strip("[]") if node.info else "")
+    return []
 
 
 def is_serving(view: View, node: Node) -> bool:

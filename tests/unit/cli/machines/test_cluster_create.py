@@ -31,6 +31,7 @@ class Servers:
         self.facts, self.surveys, self.changes = defaultdict(dict), defaultdict(dict), defaultdict(str)
         self.blocked, self.round_trip_ms, self.installation, self.members = set(), 1, None, {}
         self.resets, self.cluster_ids = False, {}
+        self.iptables = "-A ufw-before-input -j ufw-user-input"
 
     def run(self, name, command):
         words, output = shlex.split(command), ""
@@ -53,7 +54,7 @@ class Servers:
             return [None if self.resets and at in listening else self.measure([at])[0] for at in argument]
         return {
             "observe_host": {"programs": ["apt-get"], "settings": {}, **self.surveys[name]},
-            "observe_firewall": {"iptables": "-A ufw-before-input -j ufw-user-input"},
+            "observe_firewall": {"iptables": self.iptables, "zones": ""},
             "find_route": [f"10.0.0.{name[1:]}", argument],
             "measure_fsync": 1,
         }[function]
@@ -241,6 +242,25 @@ def test_a_host_behind_nat_is_reached_at_its_ssh_address(servers, monkeypatch):
     monkeypatch.setattr(connectivity, "find_ssh_host", lambda machine: "192.0.2.1")
     run("cluster create -y h1")
     assert servers.installation.client_addresses == {"h1": "192.0.2.1:7380"}
+
+
+def test_the_plan_proposes_a_public_address_only_for_new_hosts(servers, ssh_addresses):
+    ssh_addresses.update(h1=["11.0.0.1"], h2=["11.0.0.2"])
+    assert "use 11.0.0.1 as the public address" in run("cluster create --dry-run h1").stdout
+    servers.add_member("h1", coordinator=True)
+    hosts = json.loads(run("node add --dry-run -o json h1 h2").stdout)["hosts"]
+    assert [host["publicAddress"] for host in hosts] == ["", "11.0.0.2"]
+
+
+@pytest.mark.parametrize("rule", ["-A INPUT -j REJECT --reject-with icmp-host-prohibited", "-P INPUT DROP"])
+def test_a_blocking_iptables_rule_is_named_with_the_rules_that_open_the_ports(servers, rule):
+    servers.iptables = f"-A INPUT -s 192.0.2.9/32 -j DROP\n{rule}\n"
+    assert "iptables" not in run("cluster create -y h1 h2 h3").stderr
+    servers.blocked = {7383}
+    output = run("cluster create -y h1 h2 h3", fails=True).stderr
+    assert f"On h1, the iptables rule `{rule}` blocks" in output
+    assert "rules.v4:\n    -A INPUT -p tcp -m multiport --dports 80,443,7380,8070 -j ACCEPT\n" in output
+    assert "iptables -I INPUT -s 10.0.0.2,10.0.0.3 -p udp --dport" in output
 
 
 def test_the_ranges_avoid_the_route_of_a_vpn(servers):

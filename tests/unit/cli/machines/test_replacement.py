@@ -305,3 +305,12 @@ def test_a_host_whose_services_are_down_is_repaired_without_replace(world, optio
     assert (result.exit_code, world.volumes[0].id) == (0, "v1")
     assert "installing it again" in result.stderr
     assert "warning" not in result.stderr
+
+
+@pytest.mark.parametrize("name", ["h1", "h4"])
+def test_a_replacement_behind_nat_gets_its_own_public_address(world, ssh_addresses, name):
+    world.host_name = name
+    world.nodes["h1"].spec.labels["cloudless.io/public-address"] = "11.0.0.1"
+    ssh_addresses["root@new"] = ["11.0.0.4"]
+    assert add("--replace --old-name h1 --release-volumes").exit_code == 0
+    assert world.nodes[name].spec.labels["cloudless.io/public-address"] == "11.0.0.4"

@@ -1,0 +1,12 @@
+import pytest
+
+from cloudless.cli.machines import public_addresses
+
+
+@pytest.fixture(autouse=True)
+def ssh_addresses(monkeypatch):
+    """The IP addresses of each SSH target. No test reads the SSH configuration or queries DNS for them."""
+    addresses = {}
+    monkeypatch.setattr(public_addresses, "find_ssh_host", lambda machine: machine.ssh.target)
+    monkeypatch.setattr(public_addresses, "resolve_host", lambda name: addresses.get(name, []))
+    return addresses
