@@ -10,6 +10,7 @@ import itertools
 from collections.abc import Iterable
 
 from tests.architecture.tree import ROOT
+from tests.faults.apps import report as apps_report
 from tests.faults.catalogue import FAULTS, Fault
 from tests.faults.rig.collection import Proof
 from tests.faults.rig.results import Result, read_results
@@ -22,7 +23,8 @@ _HEAD = """\
 # Fault tolerance
 
 The site scorecard shows what the visitors of a web application experience during releases, failures and maintenance.
-The [fault tests](#fault-tests) below it list what you can expect from the cluster after each kind of fault.
+[Real applications](#real-applications) shows whether programs such as WordPress and RabbitMQ keep their data.
+The [fault tests](#fault-tests) list what you can expect from the cluster after each kind of fault.
 """
 _FAULT_TESTS = """
 ## Fault tests
@@ -46,7 +48,9 @@ def render(proofs: Iterable[Proof]) -> str:
     """Return the page as Markdown."""
     by_test = {result["test"]: result for result in read_results(ROOT / RESULTS)}
     tests = list(proofs)
-    parts = [_HEAD, report.render_section(report.read_scores(ROOT / report.RESULTS)), _FAULT_TESTS]
+    site = report.render_section(report.read_scores(ROOT / report.RESULTS))
+    applications = apps_report.render_section(report.read_scores(ROOT / apps_report.RESULTS))
+    parts = [_HEAD, site, applications, _FAULT_TESTS]
     for group, faults in itertools.groupby(FAULTS, key=lambda fault: fault.group):
         parts.append(f"\n### {group}\n\n{_TABLE_HEAD}")
         for fault in faults:

@@ -1,0 +1,1 @@
+"""A Django application that stores notes and processes them in the background."""

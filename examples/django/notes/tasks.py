@@ -1,0 +1,14 @@
+"""The background jobs."""
+
+from celery import Celery
+from django.apps import apps
+from django.db import OperationalError
+
+app = Celery(broker="redis://redis")
+
+
+@app.task(autoretry_for=[OperationalError], retry_backoff=True, max_retries=10)
+def count_words(note_id: int) -> None:
+    note = apps.get_model("notes.Note").objects.get(id=note_id)
+    note.words = len(note.text.split())
+    note.save()

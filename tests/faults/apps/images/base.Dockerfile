@@ -1,0 +1,2 @@
+FROM packages
+COPY install-packages /usr/local/bin/

@@ -1,0 +1,13 @@
+#!/bin/bash
+set -e
+chown -R postgres "$PGDATA"
+chmod 700 "$PGDATA"
+if [ ! -e "$PGDATA/PG_VERSION" ]; then
+  read -ra options <<<"$POSTGRES_INITDB_ARGS"
+  echo "$POSTGRES_PASSWORD" >/tmp/password
+  gosu postgres initdb --username "$POSTGRES_USER" --pwfile /tmp/password "${options[@]}"
+  echo "CREATE DATABASE $POSTGRES_USER" | gosu postgres postgres --single postgres
+  echo "host all all all scram-sha-256" >>"$PGDATA/pg_hba.conf"
+  echo "listen_addresses = '*'" >>"$PGDATA/postgresql.conf"
+fi
+exec gosu postgres "$@"

@@ -1,0 +1,4 @@
+#!/bin/bash
+set -e
+chown -R redis .
+exec gosu redis "$@" --protected-mode no

@@ -1,0 +1,94 @@
+"""A copy of a Compose project from `examples/`, in which only the images' registry is changed."""
+
+from __future__ import annotations
+
+import itertools
+import shutil
+import ssl
+from typing import Any
+
+import requests
+import yaml
+from requests.adapters import HTTPAdapter
+
+from tests.architecture.tree import ROOT
+from tests.faults.hosts.host import GATEWAY, Host
+from tests.faults.scorecard.testbed import Testbed
+
+USER, PASSWORD = "app", "test-Password-1"
+COMMAND_TIMEOUT_S = 900
+CONNECT_TIMEOUT_S, RESPONSE_TIMEOUT_S = 5, 60
+_command_numbers = itertools.count(1)
+
+
+def run_logged(testbed: Testbed, *arguments: str, project: str = "") -> None:
+    """Run the CLI in a project's directory, save its output, and require that it succeeds."""
+    log = testbed.directory / f"{next(_command_numbers):03}-{project or 'cluster'}-{arguments[0]}.log"
+    process = testbed.cluster.spawn(*arguments, log=log, cwd=testbed.directory / project)
+    try:
+        exit_code = process.wait(COMMAND_TIMEOUT_S)
+    finally:
+        process.kill()
+    assert exit_code == 0, f"`{' '.join(arguments[:2])}` exited with {exit_code}; see {log.name}"
+
+
+class Project:
+    def __init__(self, testbed: Testbed, name: str) -> None:
+        self.name = name
+        self.directory = testbed.directory / name
+        self.domain = f"{name}.test"
+        self.address = testbed.addresses[-1]
+        """The host to which clients connect."""
+        self._testbed = testbed
+        self._copy_example()
+        testbed.dns.hold(self.domain, "A", *testbed.addresses)
+
+    def run(self, *arguments: str) -> None:
+        run_logged(self._testbed, *arguments, project=self.name)
+
+    def request(self, method: str, path: str, token: str = "", **options: Any) -> requests.Response:
+        """Send an HTTPS request to the project's route, and require that it succeeds."""
+        headers = {"Host": self.domain, "Authorization": f"Bearer {token}" if token else None}
+        options |= {"headers": headers, "timeout": (CONNECT_TIMEOUT_S, RESPONSE_TIMEOUT_S), "allow_redirects": False}
+        with requests.Session() as session:
+            session.trust_env = False
+            session.mount("https://", _ServerNameAdapter(self.domain, self._testbed.trust))
+            response = session.request(method, f"https://{self.address}{path}", **options)
+        response.raise_for_status()
+        return response
+
+    def change_all_services(self) -> None:
+        services = {name: {"environment": {"RELEASE": "2"}} for name in self.list_services()}
+        (self.directory / "compose.override.yaml").write_text(yaml.safe_dump({"services": services}))
+
+    def list_services(self) -> list[str]:
+        return list(yaml.safe_load((self.directory / "compose.yaml").read_text())["services"])
+
+    def list_volumes(self) -> list[dict[str, Any]]:
+        """Return the volumes in use, sorted by name."""
+        volumes = self._testbed.cluster.find_json("-n", self.name, "volume", "list")
+        assert volumes, "the cluster lists no volumes"
+        return sorted((volume for volume in volumes if volume["state"] != "COPY"), key=lambda volume: volume["name"])
+
+    def list_processes(self) -> set[tuple[Host, str]]:
+        """Return the host and the main PID of each running container, according to Docker."""
+        command = f"docker ps -q --filter label=cloudless.namespace={self.name} --filter label=cloudless.workload"
+        command += " | xargs -r docker inspect -f '{{if .State.Pid}}{{.State.Pid}}{{end}}'"
+        return {(host, pid) for host in self._testbed.cluster.hosts.values() for pid in host.run(command).split()}
+
+    def _copy_example(self) -> None:
+        shutil.copytree(ROOT / "examples" / self.name, self.directory)
+        for name, keyword in (("compose.yaml", "image: "), ("Dockerfile", "FROM ")):
+            if (path := self.directory / name).exists():
+                path.write_text(path.read_text().replace(keyword, f"{keyword}{self._testbed.images.registry}/"))
+        variables = dict.fromkeys(("PASSWORD", "ROOT_PASSWORD", "SECRET_KEY"), PASSWORD)
+        variables |= {"DOMAIN": self.domain, "ALLOW_FROM": GATEWAY}
+        (self.directory / ".env").write_text("".join(f"{name}={value}\n" for name, value in variables.items()))
+
+
+class _ServerNameAdapter(HTTPAdapter):
+    """Request and verify the certificate of a domain, although the URL contains an IP address."""
+
+    def __init__(self, domain: str, trust: ssl.SSLContext) -> None:
+        super().__init__()
+        self.init_poolmanager(1, 1, server_hostname=domain, ssl_context=trust)

@@ -1,0 +1,70 @@
+"""Store the results of `scripts/faults apps`, and format them for the fault reference.
+
+The results file maps the name of a row to its `outcomes`, `date`, `machine` and `versions`.
+"""
+
+from __future__ import annotations
+
+import datetime
+import json
+from pathlib import Path
+from typing import Any
+
+from tests.faults.apps.rows import ROWS, Row
+from tests.faults.hosts.directory_lock import lock_directory
+from tests.faults.scorecard.report import read_scores
+
+RESULTS = "docs/results/apps.json"
+PASSED = "ok"
+Outcomes = dict[str, dict[str, str]]
+"""For each application and each step that it reached, `PASSED` or the error."""
+
+_SECTION = """
+## Real applications
+
+`sudo scripts/faults apps ROW` deploys the Compose projects in `examples/`. After each step, a client reads all earlier
+records through the application's own interface, and writes another. **The results come from rebuilt images**, which
+use Debian, PyPI, npm and conda-forge packages with the official images' users, paths and variables. The official
+images were not tested. Each row is a single run.
+
+| Row | Application | Hosts | Result |
+|---|---|--:|---|
+{table}
+| Step | What happens |
+|---|---|
+| `up` | The project is deployed to the first host, and set up as its Compose file describes. |
+| `protect` | The volumes get backups on an SFTP server, and standbys if there are three hosts. |
+| `crash` | Every container is killed with SIGKILL. |
+| `release` | A changed variable replaces every container. |
+| `power-cut` | The host with the volumes and the leader loses power and its unflushed writes. With three hosts, every \
+replicated record must be available while it is off. A single host boots again, and must have every flushed record. |
+| `restore` | `backup restore` restores every volume. A record from after the backup must be gone. |
+| `total-loss` | All hosts and the client's credentials are erased, and `cluster create --restore` runs on new hosts. |
+
+The row `upgrade` deploys RabbitMQ without `hostname` on cloudless 0.12. The upgrade and the next `up` must not restart
+it, and its queue must then survive `protect` and `power-cut`.
+"""
+
+
+def save_outcomes(path: Path, row: Row, outcomes: Outcomes, environment: dict[str, Any]) -> None:
+    result = {"outcomes": outcomes, "date": datetime.datetime.now(datetime.UTC).date().isoformat(), **environment}
+    with lock_directory(path.parent):
+        path.write_text(json.dumps(read_scores(path) | {row.name: result}, indent=1) + "\n")
+
+
+def render_section(results: dict[str, Any]) -> str:
+    lines = []
+    for row in ROWS:
+        outcomes = results.get(row.name, {}).get("outcomes", {})
+        for name in row.examples:
+            lines.append(f"| `{row.name}` | {name} | {row.host_count} | {_summarize(row, outcomes.get(name, {}))} |\n")
+    return _SECTION.format(table="".join(lines))
+
+
+def _summarize(row: Row, outcomes: dict[str, str]) -> str:
+    if not outcomes:
+        return "**not measured**"
+    for step in row.steps:
+        if outcomes.get(step) != PASSED:
+            return f"**{'failed' if step in outcomes else 'interrupted'} at `{step}`**"
+    return f"passed all {len(row.steps)} steps"

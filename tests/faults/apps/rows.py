@@ -1,0 +1,33 @@
+"""The rows of `scripts/faults apps`. Each row has its own cluster, and runs its applications concurrently."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+STEPS = ("up", "protect", "crash", "release", "power-cut", "restore", "total-loss")
+_GROUPS = {
+    "backends": ("rabbitmq", "mongodb", "mosquitto"),
+    "sites": ("wordpress", "gitea", "node-red"),
+    "python": ("synapse", "django"),
+}
+
+
+@dataclass(frozen=True)
+class Row:
+    name: str
+    examples: tuple[str, ...]
+    host_count: int
+    steps: tuple[str, ...] = STEPS
+    installed_release: str = ""
+
+    @property
+    def description(self) -> str:
+        hosts = "one host" if self.host_count == 1 else f"{self.host_count} hosts"
+        release = f", deployed with cloudless {self.installed_release}" if self.installed_release else ""
+        return f"{', '.join(self.examples)} on {hosts}{release}"
+
+
+ROWS = (
+    *(Row(f"{name}-{count}", examples, count) for count in (3, 1) for name, examples in _GROUPS.items()),
+    Row("upgrade", ("rabbitmq",), 3, ("up", "upgrade", "protect", "power-cut"), installed_release="0.12.0"),
+)

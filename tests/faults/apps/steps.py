@@ -1,0 +1,126 @@
+"""The incidents of a row. After each, the applications must recover without help."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from functools import partial
+
+from tests.faults.apps.application import Application, retry
+from tests.faults.apps.project import Project, run_logged
+from tests.faults.hosts.cluster import SSH_OPTIONS
+from tests.faults.scorecard.testbed import Testbed
+
+ForEach = Callable[[Callable[[Application], object]], None]
+"""Run an action concurrently for each application that has not failed."""
+_UNFLUSHED_FILE = "/var/lib/unflushed"
+
+
+class Steps:
+    """Each public method is the step with the same name in `rows.py`."""
+
+    def __init__(self, testbed: Testbed, for_each: ForEach, backup_url: str) -> None:
+        self._testbed, self._cluster = testbed, testbed.cluster
+        self._for_each = for_each
+        self._backup_url = backup_url
+        self._run = partial(run_logged, testbed)
+        self._victim, *self._survivors = self._cluster.hosts.values()
+        self._recovery_key = str(testbed.directory / "recovery.key")
+        self._sftp_key = str(testbed.directory / "sftp/client")
+
+    def up(self) -> None:
+        """Deploy to the first host, so that a single power cut affects every volume."""
+        for host in self._survivors:
+            self._run("node", "cordon", host.name)
+        self._for_each(lambda application: application.install())
+        for host in self._survivors:
+            self._run("node", "uncordon", host.name)
+
+    def upgrade(self) -> None:
+        starts = self._cluster.list_container_starts()
+        self._cluster.use_current_cli()
+        self._run("upgrade", "--finish", "-y", *SSH_OPTIONS)
+        self._for_each(lambda application: application.project.run("up"))
+        assert self._cluster.list_container_starts() == starts, "the upgrade or the next `up` restarted a container"
+
+    def protect(self) -> None:
+        keys = ("--ssh-key-file", self._sftp_key, "--save-key", self._recovery_key)
+        self._run("backup", "target", "add", "offsite", self._backup_url, *keys)
+        self._for_each(lambda application: application.project.run("protect", "-y"))
+
+    def crash(self) -> None:
+        self._for_each(lambda application: _kill_containers(application.project))
+
+    def release(self) -> None:
+        self._for_each(lambda application: _release(application.project))
+
+    def power_cut(self) -> None:
+        if self._survivors:
+            self._run("cluster", "transfer-leader", self._victim.name)
+            self._for_each(lambda application: self._wait_for_replication(application.project))
+        else:
+            self._victim.run("sync --file-system /var/lib")  # The kernel does this after about 30 seconds.
+        self._for_each(Application.add_record)  # This record may be lost, but must not damage the others.
+        self._victim.run(f"echo lost >{_UNFLUSHED_FILE}")
+        self._victim.cut_power(drop_unflushed_writes=True)
+        if self._survivors:
+            self._for_each(Application.verify)
+        self._victim.switch_on()
+        self._victim.wait_until_booted()
+        self._testbed.wait_for_nodes()
+        assert "lost" not in self._victim.run(f"cat {_UNFLUSHED_FILE}", check=False), "an unflushed write survived"
+
+    def restore(self) -> None:
+        self._for_each(_back_up)
+        self._for_each(lambda application: _restore(application.project))
+
+    def total_loss(self) -> None:
+        self._for_each(_back_up)
+        self._cluster.replace_all_machines()
+        self._testbed.configure_engines(self._testbed.images.registry)
+        self._cluster.set_cli_variable("SFTP_KEY_FILE", self._sftp_key)
+        source = ("--restore", self._backup_url, "--key-file", self._recovery_key)
+        targets = (f"root@{address}" for address in self._testbed.addresses)
+        self._run("cluster", "create", "-y", *source, *SSH_OPTIONS, *targets)
+
+    def _wait_for_replication(self, project: Project) -> None:
+        written_at_ms = time.time() * 1000
+
+        def require_current_standbys() -> None:
+            for volume in project.list_volumes():
+                name, standby = volume["name"], volume["standby"]
+                assert volume["nodeId"] == self._victim.name, f"the power cut would not affect {name}"
+                assert standby["state"] == "READY", f"the standby of {name} is {standby['state']}"
+                assert int(standby["capturedAtMs"]) > written_at_ms, f"the standby of {name} is not updated"
+
+        retry(require_current_standbys)
+
+
+def _kill_containers(project: Project) -> None:
+    processes = project.list_processes()
+    assert len(processes) == len(project.list_services()), f"{len(processes)} containers are running"
+    for host, pid in processes:
+        host.run(f"kill -KILL {pid}")
+    retry(lambda: _require_replaced(project, processes))
+
+
+def _release(project: Project) -> None:
+    processes = project.list_processes()
+    project.change_all_services()
+    project.run("up")
+    retry(lambda: _require_replaced(project, processes))
+
+
+def _require_replaced(project: Project, processes: set) -> None:
+    assert processes.isdisjoint(project.list_processes()), "an old container is still running"
+
+
+def _back_up(application: Application) -> None:
+    application.project.run("backup", "run", "--wait")
+    application.reverted.add(application.add_record())
+
+
+def _restore(project: Project) -> None:
+    """In the examples, the database's volume is first, so the application restarts after it and has no stale cache."""
+    for volume in project.list_volumes():
+        project.run("backup", "restore", f"{project.name}/{volume['name']}", "-y", "--wait")
