@@ -42,7 +42,7 @@ def build_local(task_id: str = "t1") -> LocalTask:
         backoff_until_s=12.5, pid=7, exit_code=3, signal=9, message="crashed", started_at_ms=11, finished_at_ms=12,
         ready=False, ready_since_ms=13, probe_failures=2, unhealthy="not live", unready="not ready",
         held_up=True, fence_expired=True, repeated=1, readiness_failure="no listener",
-        crash_history=CrashHistory(count=3, incidents_ms=(1, 2), reason="exited"), down_since_ms=2,
+        crash_history=CrashHistory(count=3, incidents_ms=(1, 2), reason="exited"), down_since_ms=2, hostname="a1",
         reason_code="exited",
     )  # fmt: skip
 
