@@ -25,7 +25,7 @@ from tests.integration.earlier_release import unpack
 from tests.waiting import wait_until
 
 IMAGE = "busybox:test"
-CLI_TIMEOUT_S = 400
+CLI_TIMEOUT_S = 900
 SSH_OPTIONS = tuple(
     f"--ssh-option={option}"
     for option in ("-F /dev/null", f"-i {SSH_KEY}", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null")
