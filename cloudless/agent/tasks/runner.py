@@ -72,7 +72,7 @@ from cloudless.core.tasks.state_machine_types import (
     Unlisted,
     Watch,
 )
-from cloudless.observability.secret_filter import register_environment_secrets
+from cloudless.observability.secret_filter import register_environment_secrets, register_public_names
 from cloudless.ports import Clock, Executor
 
 
@@ -274,6 +274,7 @@ class TaskRunner:
 
     def _add(self, task: LocalTask) -> None:
         register_environment_secrets(task.desired.spec.env)
+        register_public_names(task.desired)
         self.files.store.register(task.desired)
         floor = max(task.sequence, self._sequence_floor)
         self.tasks[task.id] = replace(task, sequence=floor)
