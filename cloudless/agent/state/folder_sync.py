@@ -35,7 +35,7 @@ class SyncState:
 
     `digest` is the applied folder version, or "" if there is none, and `index` is its index. `since_ms` is the time
     when that version was requested. `begun` lists the indexes of unfinished syncs. `generated` lists the files of
-    the index that a task created first. A sync never deletes them, because other checkouts may not have them.
+    the index that the volume had first. A sync never deletes them, because other checkouts may not have them.
     """
 
     digest: str = ""
@@ -55,10 +55,10 @@ def read_sync_state(volume: Path) -> SyncState:
     """
     try:
         document = json.loads(volume.with_name(STATE_FILE).read_bytes())
-        begun = tuple(map(_read_index, document["begun"]))
+        unfinished = tuple(map(_read_index, document["begun"]))
         index = _read_index(document["index"])
         generated = tuple(document.get("generated", ()))
-        return SyncState(str(document["digest"]), int(document["since_ms"]), index, begun, generated)
+        return SyncState(str(document["digest"]), int(document["since_ms"]), index, unfinished, generated)
     except FileNotFoundError:
         return SyncState()
     except (ValueError, KeyError, TypeError) as error:
@@ -87,8 +87,9 @@ def sync_folder(volume: Path, target: SyncState, read: ReadContent, mounted: Col
     tree = VolumeTree(volume)
     guarded = find_protected_paths(applied.index, applied.begun, new, tree.has, tree.is_sqlite)
     generated = _find_generated(applied, new, tree)
-    omitted = generated - {entry.path for entry in new}
-    guarded = {path: path for path in omitted if tree.has(path)} | guarded
+    paths = {entry.path for entry in new}
+    omitted = set(filter(tree.has, generated - paths))
+    guarded = {path: path for path in omitted} | guarded
     applied = replace(applied, generated=tuple(sorted(generated)))
     new, *before = (tuple(e for e in index if e.path not in guarded) for index in (new, applied.index, *applied.begun))
     changed = find_changed(before, new)
@@ -96,13 +97,14 @@ def sync_folder(volume: Path, target: SyncState, read: ReadContent, mounted: Col
     _write(volume, replace(applied, begun=tuple(dict.fromkeys((*applied.begun, new)))))
     changed_concurrently = tree.apply_plan(plan, read, mounted)
     since_ms = max(target.since_ms, applied.since_ms)
-    _write(volume, SyncState(target.digest, since_ms, new, generated=tuple(sorted(generated - omitted))))
+    # An omitted file stays in the index, so that an edit from another checkout still applies.
+    index = (*new, *(entry for entry in applied.index if entry.path in omitted))
+    generated &= paths | omitted
+    _write(volume, SyncState(target.digest, since_ms, index, generated=tuple(sorted(generated))))
     return sorted({*plan.kept, *changed_concurrently, *guarded.values()})
 
 
 def _find_generated(applied: SyncState, new: Index, tree: VolumeTree) -> set[str]:
-    if not applied.digest:  # The files of an imported volume came from the folder.
-        return set()
     synced = {entry.path for index in (applied.index, *applied.begun) for entry in index}
     added = (entry.path for entry in new if entry.kind is EntryKind.FILE and entry.path not in synced)
     return {*applied.generated, *filter(tree.has, added)}

@@ -183,3 +183,17 @@ def test_only_a_version_that_was_wanted_later_is_due(volume):
     sync_folder(volume, SyncState("v2", 20, index_of({})), lambda entry: [])
     applied = read_sync_state(volume)
     assert [applied.needs_sync(*wish) for wish in (("v1", 10), ("v2", 30), ("v1", 30))] == [False, False, True]
+
+
+@pytest.mark.parametrize("is_imported", [False, True])
+def test_a_generated_file_survives_a_checkout_without_it_and_still_receives_edits(volume, is_imported):
+    if not is_imported:
+        bring(volume, {})
+    (volume / "d").mkdir()
+    (volume / "d/conf").write_text("generated")
+    for text in ("generated", "edited", "edited again"):
+        files = {"d": None, "d/conf": text}
+        assert (bring(volume, files), read(volume)) == ([], files)
+        for other in ({"a": "1"}, {}):
+            bring(volume, other)
+            assert read(volume) == files | other
