@@ -3,15 +3,18 @@
 With `rollout.overlapVolumes`, the leader assigns the new task while the old task is still running. The new task is
 blocked if either task starts a known database server, or if a writable mount contains a server's data. The leader then
 stops the old task (`core.orchestration.volumes.rollout_overlap`). SQLite files do not block a task, because their locks
-work across containers.
+work across containers. Data that is stored under the replica's host name does, because the new task can have that name
+only after the old task has stopped.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from pathlib import Path
 
 from cloudless.agent.state.database_file_detection import inspect_directory
+from cloudless.agent.state.hostname_detection import has_hostname_directory
 from cloudless.agent.state.volumes import data_path
 from cloudless.agent.tasks.volumes.locks import MAY_RUN, describe_wait
 from cloudless.core.model import TaskDesired, TaskState, Volume
@@ -70,12 +73,15 @@ class OverlapGuard:
             return ""
         if servers := identify_program(desired.spec, await self._find_image_command(desired)).servers:
             return f"the same {min(servers)} data"
+        hostname = "" if desired.hostname == desired.spec.container.hostname else desired.hostname
         for mount, directory in self._list_directories(desired, mounts):
             contents = await inspect_directory(directory, mount.sub_path)
             if kinds := [kind for kind in contents.databases if kind != SQLITE]:
                 return f"the {kinds[0]} data in {mount.mount_path}"
             if contents.is_restricted:
                 return f"the files in {mount.mount_path}, which the agent cannot check for a database"
+            if hostname and await asyncio.to_thread(has_hostname_directory, directory, mount.sub_path, hostname):
+                return f"the host name {hostname}, under which data is stored in {mount.mount_path}"
         return ""
 
     def _list_directories(self, desired: TaskDesired, mounts: list[Volume]) -> Iterator[tuple[Volume, Path]]:

@@ -165,11 +165,18 @@ class ReportWriter:
 
         A report is obsolete if its task belongs to another node, has terminated or already has a newer report.
         """
-        if task.desired.node_id != self._node_id or task.ended:
+        if task.desired.node_id != self._node_id or (task.ended and not self._adds_hostname(task, report)):
             return True
         return task.observed is not None and task.observed.sequence >= report.sequence
 
+    def _adds_hostname(self, task: Task, report: TaskObserved) -> bool:
+        """A task that has terminated below the feature level reports its host name afterward."""
+        is_missing = task.observed is not None and not task.observed.hostname and is_hostname(report.hostname)
+        return is_missing and has_reached(feature_level_of(self._replica.machine), feature_gates.STABLE_HOST_NAMES)
+
     def _build_change(self, task: Task, report: TaskObserved) -> Change:
+        if task.ended and task.observed is not None:
+            report = replace(task.observed, sequence=report.sequence, hostname=report.hostname)
         key = keys.task_observed(report.task_id)
         level = feature_level_of(self._replica.machine)
         if not has_reached(level, feature_gates.TASK_RETRIES):

@@ -14,7 +14,7 @@ from enum import Enum
 from cloudless.core.model.node_condition import NodeCondition
 from cloudless.core.model.resources import Resources
 from cloudless.core.model.service import NodeNetwork
-from cloudless.core.model.storage.volume import HeldVolume, TrashedVolume
+from cloudless.core.model.storage.volume import HeldVolume, TrashedHostnames, TrashedVolume
 from cloudless.core.model.taint import Taint
 from cloudless.core.model.unknown_fields import Record
 
@@ -79,6 +79,7 @@ class NodeSpec(Record):
     drain_since_ms: int = 0
     deleted_volumes: tuple[str, ...] = ()
     trashed_volumes: tuple[str, ...] = ()
+    trashed_hostnames: tuple[TrashedHostnames, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

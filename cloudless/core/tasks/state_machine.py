@@ -496,6 +496,11 @@ def _annotated(task: LocalTask, event: Annotated | FenceAcknowledged, now: Momen
     return task, (Report(),)
 
 
+def _report_hostname(task: LocalTask, event: Annotated, now: Moment) -> Outcome:
+    """A task that was not running during an upgrade must still pass its host name on to its replacement."""
+    return task, (Report(),) if task.hostname and task.listed else ()
+
+
 def _discovered(task: LocalTask, event: Discovered, now: Moment) -> Outcome:
     """Add newly discovered ports to the task. Existing ports keep their numbers."""
     ports = {**event.ports, **task.ports}
@@ -688,6 +693,7 @@ _TABLE: dict[tuple[TaskState, type[Any]], Handler] = {
     (_S.RUNNING, Probed): _probed,
     (_S.RUNNING, Discovered): _discovered,
     (_S.RUNNING, Annotated): _annotated,
+    **{(state, Annotated): _report_hostname for state in _S if state is _S.BACKOFF or is_final(state)},
     (_S.RUNNING, Adopted): _adopted_running,
     (_S.BACKOFF, Assigned): _assigned,
     (_S.BACKOFF, StopRequested): _stop_requested,

@@ -5,10 +5,12 @@ Agents never delete a volume directory that is not on these lists.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
 from cloudless.core import keys
+from cloudless.core.model import VolumeRecord
+from cloudless.core.model.storage.volume import TrashedHostnames
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View
 
@@ -33,12 +35,22 @@ def schedule_deletion(
         (to_trash if retain else to_purge).extend(
             id for id, owner_id in sorted(nodes_by_volume.items()) if owner_id == node_id
         )
+        earlier = (entry for entry in node.spec.trashed_hostnames if entry.volume_id in stored or not node.reachable)
+        hostnames = {entry.volume_id: entry for entry in (*earlier, *_list_hostnames(view, to_trash))}
         spec = replace(
             node.spec,
             deleted_volumes=tuple(dict.fromkeys(to_purge)),
             trashed_volumes=tuple(id for id in dict.fromkeys(to_trash) if id not in to_purge),
+            trashed_hostnames=tuple(entry for id, entry in hostnames.items() if id not in to_purge),
         )
         key = keys.node_spec(node_id)
         puts.append(PutRecord(key, spec))
         preconditions.append(Precondition(key, node.spec_revision))
     return replace(change, puts=tuple(puts), preconditions=tuple(preconditions))
+
+
+def _list_hostnames(view: View, volume_ids: Collection[str]) -> Iterator[TrashedHostnames]:
+    for (namespace, name), entry in sorted(view.entries_of(VolumeRecord).items()):
+        record = entry.record
+        if record.id in volume_ids and record.hostnames:
+            yield TrashedHostnames(volume_id=record.id, volume=f"{namespace}/{name}", hostnames=record.hostnames)

@@ -10,7 +10,8 @@ delete it again. The ID is derived from the request ID, which lets a retry resum
 from __future__ import annotations
 
 import hashlib
-from dataclasses import dataclass, replace
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
 
 from cloudless.core import feature_gates, keys
 from cloudless.core.model import HeldVolume, VolumeRecord
@@ -59,6 +60,7 @@ class Restore:
     agent_id: str
     source_id: str
     restored: HeldVolume
+    hostnames: Mapping[str, str] = field(default_factory=dict)
 
 
 def plan_restore(view: View, request: UndeleteRequest, now_ms: int) -> Restore:
@@ -68,7 +70,13 @@ def plan_restore(view: View, request: UndeleteRequest, now_ms: int) -> Restore:
     namespace, new_name = request.namespace, request.new_name
     for copy in find_copies(view, namespace, new_name):
         if copy.held.id == request.restored_id:
-            return Restore(copy.node_id, copy.agent_id, "", copy.held)
+            return Restore(
+                copy.node_id,
+                copy.agent_id,
+                "",
+                copy.held,
+                _find_hostnames(view, request, copy.node_id, request.volume_id),
+            )
     source = _select_source(view, request, now_ms)
     node = view.nodes[source.node_id]
     assert node.info is not None, "cannot undelete the volume: the node's agent has not reported its node information"
@@ -94,7 +102,9 @@ def plan_restore(view: View, request: UndeleteRequest, now_ms: int) -> Restore:
         # Must be newer than any backed-up record of the source.
         created_at_ms=max(created_at_ms, source.created_at_ms + 1),
     )
-    restore = Restore(node.id, node.info.agent_id, source.id, restored)
+    restore = Restore(
+        node.id, node.info.agent_id, source.id, restored, _find_hostnames(view, request, node.id, source.id)
+    )
     if conflict := _find_name_conflict(view, restore):
         raise AlreadyExists(
             f"cannot undelete volume {request.name}: {conflict}", hint=_explain_choices(request, source)
@@ -136,6 +146,7 @@ def record_restore(view: View, restore: Restore) -> Change | None:
         released_at_ms=0,
         move=None,
         restore=None,
+        hostnames=restore.hostnames,
     )
     key = keys.volume(restored.namespace, restored.name)
     return Change(
@@ -146,6 +157,14 @@ def record_restore(view: View, restore: Restore) -> Change | None:
         ),
         reason=f"undelete volume {restored.name} on {restore.node_id}",
     )
+
+
+def _find_hostnames(view: View, request: UndeleteRequest, node_id: str, source_id: str) -> Mapping[str, str]:
+    """If a repeated request has no `source_id`, it refers to the last volume that was deleted with its name."""
+    for entry in reversed(view.nodes[node_id].spec.trashed_hostnames):
+        if entry.volume == f"{request.namespace}/{request.name}" and entry.volume_id.startswith(source_id):
+            return entry.hostnames
+    return {}
 
 
 def _explain_choices(request: UndeleteRequest, source: VolumeStatus) -> str:

@@ -1301,6 +1301,7 @@ class NodeSpec(_message.Message):
     DELETED_VOLUMES_FIELD_NUMBER: _builtins.int
     TRASHED_VOLUMES_FIELD_NUMBER: _builtins.int
     DRAIN_SINCE_MS_FIELD_NUMBER: _builtins.int
+    TRASHED_HOSTNAMES_FIELD_NUMBER: _builtins.int
     cordoned: _builtins.bool
     draining: _builtins.bool
     drain_until_ms: _builtins.int
@@ -1319,6 +1320,10 @@ class NodeSpec(_message.Message):
     def trashed_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The IDs of persistent volumes that the node's agent must move or has moved to its trash. Since 0.4."""
 
+    @_builtins.property
+    def trashed_hostnames(self) -> _containers.RepeatedCompositeFieldContainer[Global___TrashedHostnames]:
+        """The host names that belong to the volumes in the trash. Since 0.13."""
+
     def __init__(
         self,
         *,
@@ -1330,10 +1335,11 @@ class NodeSpec(_message.Message):
         deleted_volumes: _abc.Iterable[_builtins.str] | None = ...,
         trashed_volumes: _abc.Iterable[_builtins.str] | None = ...,
         drain_since_ms: _builtins.int = ...,
+        trashed_hostnames: _abc.Iterable[Global___TrashedHostnames] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cordoned", b"cordoned", "deleted_volumes", b"deleted_volumes", "drain_since_ms", b"drain_since_ms", "drain_until_ms", b"drain_until_ms", "draining", b"draining", "labels", b"labels", "taints", b"taints", "trashed_volumes", b"trashed_volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cordoned", b"cordoned", "deleted_volumes", b"deleted_volumes", "drain_since_ms", b"drain_since_ms", "drain_until_ms", b"drain_until_ms", "draining", b"draining", "labels", b"labels", "taints", b"taints", "trashed_hostnames", b"trashed_hostnames", "trashed_volumes", b"trashed_volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -8248,3 +8254,52 @@ class PreviewRecord(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___PreviewRecord: _TypeAlias = PreviewRecord  # noqa: Y015
+
+@_typing.final
+class TrashedHostnames(_message.Message):
+    """The `hostnames` of a deleted volume, which an undelete restores."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class HostnamesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    VOLUME_ID_FIELD_NUMBER: _builtins.int
+    VOLUME_FIELD_NUMBER: _builtins.int
+    HOSTNAMES_FIELD_NUMBER: _builtins.int
+    volume_id: _builtins.str
+    volume: _builtins.str
+    """The deleted volume, as `NAMESPACE/NAME`."""
+    @_builtins.property
+    def hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        volume_id: _builtins.str = ...,
+        volume: _builtins.str = ...,
+        hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hostnames", b"hostnames", "volume", b"volume", "volume_id", b"volume_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TrashedHostnames: _TypeAlias = TrashedHostnames  # noqa: Y015

@@ -61,6 +61,14 @@ def test_a_database_server_is_blocked_before_it_has_written_a_file(tmp_path, mou
     assert blocker.code == ("waiting-for-writer/old" if is_blocked else "")
 
 
+@pytest.mark.parametrize(("directory", "code"), [("queues/broker@a1b2", "waiting-for-writer/old"), ("queues/all", "")])
+def test_data_that_is_stored_under_the_host_name_blocks_the_new_task(tmp_path, directory, code):
+    (data_path(tmp_path, "v1", CLAIM) / directory).mkdir(parents=True)
+    tasks = build_overlap(CLAIM)
+    tasks["new"] = replace(tasks["new"], desired=replace(tasks["new"].desired, hostname="a1b2"))
+    assert find_blocker(tasks, tmp_path).code == code
+
+
 def test_the_lock_admits_only_the_replacement_and_then_blocks_a_third_task():
     tasks = build_overlap(PER_REPLICA)
     locks, third = VolumeLocks(tasks), replace(tasks["old"].desired, id="third")

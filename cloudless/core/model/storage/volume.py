@@ -213,6 +213,15 @@ class HeldVolume(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class TrashedHostnames(Evolving):
+    """The `hostnames` of a deleted volume, which an undelete restores. `volume` has the form `NAMESPACE/NAME`."""
+
+    volume_id: str
+    volume: str
+    hostnames: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class TrashedVolume(Evolving):
     """A deleted volume that an agent retains, so that the deletion can be undone. The times are from the node's clock.
 

@@ -13,6 +13,7 @@ from cloudless.coordinator.agents.task_status_writer import RETRY_DELAY_S, Repor
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, TaskState
 from cloudless.core.model.task import CrashHistory
+from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.ports import Delete, Txn
 from tests.harness.faulty_store import ANSWER_LOST, REFUSED, REQUEST_LOST, Fault, always, script
 from tests.harness.virtual_time import eventually, virtually
@@ -114,6 +115,24 @@ async def test_a_task_removed_while_its_report_is_on_the_way_ends_the_report() -
         await cluster.memory.txn(Txn(then=(Delete(keys.task_desired("t1")),)), timeout_s=1)
         await eventually(lambda: done == [("t1", 1)])
         assert not written(cluster), "a report must not bring back what the leader has forgotten"
+
+
+@virtually
+async def test_a_task_that_stopped_before_an_upgrade_adds_only_its_host_name() -> None:
+    async with reporting() as (cluster, writer, done):
+        for sequence, level, state, stored in ((1, "0.12", TaskState.STOPPED, ""), (2, "0.13", TaskState.FAILED, "a1")):
+            record = ClusterRecord(id="c", feature_level=level)
+            unchanged = Precondition(keys.CLUSTER, cluster.replica.machine.mod_revision(keys.CLUSTER))
+            await cluster.committer.commit(
+                Change(puts=(PutRecord(keys.CLUSTER, record),), preconditions=(unchanged,)), timeout_s=5
+            )
+            await cluster.replica.linearize(timeout_s=5)
+            done.clear()
+            writer.enqueue(replace(report("t1", sequence), state=state, hostname="a1"))
+            await eventually(lambda: done)
+            await cluster.replica.linearize(timeout_s=5)
+            observed = cluster.replica.machine.tasks["t1"].observed
+            assert (observed.state, observed.hostname) == (TaskState.STOPPED, stored)
 
 
 @virtually

@@ -59,6 +59,18 @@ class Case:
         return restore
 
 
+@pytest.mark.parametrize("is_repeated", [False, True])
+def test_an_undeleted_volume_has_its_host_names(is_repeated):
+    case = Case("0.13")
+    case.put(keys.volume(*PLACE), replace(case.volume, hostnames={"web/0": "a1"}))
+    case.delete()
+    case.report_trashed()
+    if is_repeated:
+        case.report(volumes=(replace(case.held, id=REQUEST.restored_id),), trash=())
+    case.undelete()
+    assert case.stage.volume().hostnames == {"web/0": "a1"}
+
+
 def deleted_case():
     case = Case()
     case.delete()
