@@ -149,7 +149,7 @@ class Components:
         self.stack.callback(self.journal.close)
         self.disk_space = DiskMonitor(data_dir, self.settings.disk_reserve_mb, self.clock, self._on_changed)
         self.stack.callback(self.disk_space.close)
-        self.memory = MemoryMonitor(self.clock, self._on_changed)
+        self.memory = MemoryMonitor(self.clock, self._on_changed, on_usage_change=self._on_changed)
         self.pulled_images = PulledImageLedger(data_dir / "pulled-images.json", self.clock)
         self.devices = DeviceMonitor(self._on_changed)
         self.drives = DriveMonitor([data_dir], self._on_changed)

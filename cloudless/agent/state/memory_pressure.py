@@ -39,14 +39,19 @@ _FIX = (
 
 
 class MemoryMonitor:
-    """Monitors the host's available memory. `on_change` is called when the condition or `usage` changes."""
+    """Monitors the host's available memory. `on_change` is called when the condition starts or clears."""
 
     def __init__(
-        self, clock: Clock, on_change: Callable[[], None], measure: Callable[[], HostMemory | None] = measure_memory
+        self,
+        clock: Clock,
+        on_change: Callable[[], None],
+        measure: Callable[[], HostMemory | None] = measure_memory,
+        on_usage_change: Callable[[], None] = lambda: None,
     ) -> None:
         self.usage = MemoryUsage()
         self._clock = clock
         self._on_change = on_change
+        self._on_usage_change = on_usage_change
         self._measure = measure
         self._condition: NodeCondition | None = None
         self._changing_since_s: float | None = None
@@ -62,7 +67,7 @@ class MemoryMonitor:
             await self._clock.sleep(POLL_PERIOD_S)
             self.check()
             if self._previous is not None and self.usage.update(self._previous, self._clock.monotonic_s()):
-                self._on_change()
+                self._on_usage_change()
 
     def check(self) -> None:
         """Measure the memory and update the condition.

@@ -472,6 +472,19 @@ async def test_finishing_an_upgrade_does_not_store_the_outdated_hello_of_a_stand
             assert cluster.replica.machine.nodes["n1"].info.zone == "newer"
 
 
+@pytest.mark.parametrize(("level", "stored_percent"), [("0.12", 0), ("0.13", 40)])
+@virtually
+async def test_the_memory_use_is_stored_only_at_its_feature_level(level, stored_percent):
+    async with serving() as (cluster, sessions), running(sessions.run(), sessions.maps.run()):
+        await cluster.put(keys.CLUSTER, ClusterRecord(id="c1", feature_level=level))
+        await cluster.replica.linearize(timeout_s=1)
+        agent, info = Agent(sessions), to_message(build_node("n1", memory_used_percent=40), objects_pb2.NodeInfo)
+        agent.said_first(agent_pb2.AgentMessage(hello={"info": info}))
+        async with running(agent.run()):
+            await asyncio.sleep(10)
+            assert cluster.replica.machine.nodes["n1"].info.memory_used_percent == stored_percent
+
+
 @pytest.mark.parametrize(("incarnation", "zone"), [(7, "stored"), (8, "hello")])
 @virtually
 async def test_a_hello_replaces_the_node_information_only_after_an_agent_restart(incarnation, zone):
