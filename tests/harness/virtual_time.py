@@ -106,7 +106,7 @@ def skip_time(seconds: float) -> None:
     """Advance the clock of a real event loop, so that a long timeout expires at a chosen step of the test."""
     loop = asyncio.get_running_loop()
     read_time = loop.time
-    loop.time = lambda: read_time() + seconds
+    loop.time = lambda: read_time() + seconds  # type: ignore[method-assign]
 
 
 async def eventually(condition: Callable[[], bool], *, within_s: float = 30.0) -> float:

@@ -1,7 +1,7 @@
 """Separate the cluster's ports from the ports of services in the firewall commands that an agent reports.
 
 Agents of all releases report one list, which must never be shown as it is: a command that opens a service's port can
-put a database on the internet. The only ports that an agent itself needs open to everyone are those of the proxy.
+put a database on the internet. An agent itself needs only the proxy's ports open to everyone.
 """
 
 from __future__ import annotations

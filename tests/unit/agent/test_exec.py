@@ -32,7 +32,7 @@ from cloudless.coordinator.api.state_access import WriteDecision, WriteResult
 from cloudless.coordinator.api.task_streams.exec import ExecHandlers
 from cloudless.coordinator.api.task_streams.port_forward import PortForwardHandlers
 from cloudless.core import keys
-from cloudless.core.model import EventRecord, TaskDesired, TaskState
+from cloudless.core.model import EventRecord, RestartCondition, RestartPolicy, TaskDesired, TaskState
 from cloudless.core.plan import PutRecord
 from cloudless.errors import AgentUnreachable, CloudlessError, Conflict, InvalidSpec, NotFound, Unavailable
 from cloudless.rpc.call_cancellation import preserve_status
@@ -158,9 +158,10 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
 
 
 def add_task(world: World, task_id: str, **fields: Any) -> None:
+    never = RestartPolicy(condition=RestartCondition.NEVER)
     desired = TaskDesired(
         id=task_id, namespace="default", workload="web", workload_uid="u", task_generation=1, slot=0, node_id="n1",
-        spec=build_task_template(command=("run",), **fields),
+        spec=build_task_template(command=("run",), restart_policy=never, **fields),
     )  # fmt: skip
     world.access.cluster.put(keys.task_desired(task_id), desired)
     world.runner.assign(desired)

@@ -276,17 +276,20 @@ async def test_follow_continues_the_history_without_a_gap_or_a_duplicate(world, 
 async def test_follow_retries_an_agent_that_is_still_starting(world):
     await world.n1.run("web-a")
     world.n1.write("web-a", "one\n")
-    stream = world.open(follow=True)
-    assert await read_data(stream, 1) == "one\n"
+    read_logs = world.n1.executor.read_logs
 
     def reject_once(task_id, query):
+        if not query.follow:
+            return read_logs(task_id, query)
         del world.n1.executor.read_logs
         raise Unavailable("this agent has not loaded the list of authorized coordinators yet")
 
     world.n1.executor.read_logs = reject_once
+    stream = world.open(follow=True)
+    assert await read_data(stream, 1) == "one\n"
+    await until(lambda: "read_logs" not in vars(world.n1.executor))
     world.n1.write("web-a", "two\n")
     assert await read_data(stream, 1) == "two\n"
-    assert "read_logs" not in vars(world.n1.executor)
     await stream.aclose()
 
 

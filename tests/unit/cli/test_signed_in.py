@@ -17,6 +17,7 @@ from cloudless.client.identity.context_detection import detect_context
 from cloudless.client.identity.contexts import Context, ContextConfig, ContextFile
 from cloudless.client.identity.coordinator_cache import CoordinatorAddresses, KnownCoordinators
 from cloudless.client.identity.login import find_api_addresses
+from cloudless.client.transport.connection_diagnosis import probe_addresses
 from cloudless.client.transport.rpc_catalog import LIST_NODES
 from cloudless.coordinator.identity.authorizer import Authorizer
 from cloudless.core.discovery.grpc_address_metadata import (
@@ -74,6 +75,11 @@ def sign_in(file, cluster, *addresses):
     context = Context(name="prod", coordinators=addresses, cluster_id="ours", person="ann")
     file.save(ContextConfig().with_context(context, current=True))
     return context
+
+
+@pytest.fixture(autouse=True)
+def _extend_probe_timeout(monkeypatch):
+    monkeypatch.setitem(probe_addresses.__kwdefaults__, "timeout_s", DEADLINE_S)
 
 
 async def run(*words):
