@@ -121,7 +121,7 @@ class ZoneContents:
         steps = [self._replace(name, "CNAME", (), 0)] if adopts and self.get(name, "CNAME").values else []
         for kind in _list_types(name):
             old = self.get(name, kind)
-            values = (value for value in owned | foreign if _get_type(name, value) == kind)
+            values = (value for value in sorted(owned | foreign) if _get_type(name, value) == kind)
             steps.append(self._replace(name, kind, values, old.ttl_s if foreign & set(old.values) else ttl_s))
         lines = self._build_owner_record(owned) if wanted else ()
         steps.append(self._replace(_to_owner_name(name), "TXT", lines, ttl_s))
