@@ -287,9 +287,10 @@ async def test_follow_retries_an_agent_that_is_still_starting(world):
     world.n1.executor.read_logs = reject_once
     stream = world.open(follow=True)
     assert await read_data(stream, 1) == "one\n"
+    reading = asyncio.create_task(read_data(stream, 1))
     await until(lambda: "read_logs" not in vars(world.n1.executor))
     world.n1.write("web-a", "two\n")
-    assert await read_data(stream, 1) == "two\n"
+    assert await reading == "two\n"
     await stream.aclose()
 
 
