@@ -158,7 +158,8 @@ class NodeHandlers:
         silence_s = self._seconds_since_heartbeat(node_id)
         return pb.Node(
             id=node_id,
-            spec=codec.to_message(node.spec, objects_pb2.NodeSpec),
+            # These entries name the volumes of all namespaces, and no client needs them.
+            spec=codec.to_message(replace(node.spec, trashed_hostnames=()), objects_pb2.NodeSpec),
             info=codec.to_message(_select_visible_info(node.info), objects_pb2.NodeInfo) if node.info else None,
             status=codec.to_message(node.status, objects_pb2.NodeStatus) if node.status else None,
             phase=summary.phase.value,
