@@ -68,6 +68,10 @@ KEY_OF: dict[type[Any], Callable[[Any], Key]] = {
     model.ArtifactRecord: lambda r: Key(Kind.ARTIFACT, (r.namespace, r.kind.value, r.name.replace("/", "+"))),
     model.ComposeProjectRecord: lambda r: Key(Kind.PROJECT, (r.namespace,)),
     model.ReleaseRecord: lambda r: Key(Kind.RELEASE, (r.namespace, str(r.number))),
+    model.PreviewRecord: lambda r: Key(Kind.PREVIEW, (r.namespace,)),
+    model.PreviewSettings: lambda r: Key(Kind.PREVIEW_SETTINGS, (r.project,)),
+    model.DnsZone: lambda r: Key(Kind.DNS_ZONE, (r.name,)),
+    model.DnsZoneStatus: lambda r: Key(Kind.DNS_ZONE_STATUS, (r.name,)),
     model.ReplacementRecord: lambda r: Key(Kind.REPLACEMENT, (r.id,)),
 }
 """The keys under which earlier releases stored their records, independently of today's declarations."""
