@@ -84,15 +84,23 @@ def newest_bundle(newest):
     return bundle
 
 
+@pytest.fixture(scope="module")
+def oldest(newest_bundle, tmp_path_factory):
+    server = Server(tmp_path_factory.mktemp("oldest") / "server", OLDEST)
+    assert server.install(newest_bundle) == (0, [])
+    return server
+
+
 def test_the_oldest_client_installs_the_tested_libraries_on_the_newest_server(newest):
     assert newest.list_untested_libraries() == set()
 
 
-def test_the_newest_client_installs_the_oldest_server_and_upgrades_it_offline(newest_bundle, tmp_path, offline):
-    server = Server(tmp_path / "server", OLDEST)
-    assert server.install(newest_bundle) == (0, [])
-    assert server.install(newest_bundle, offline, build="2") == (0, [])
-    assert server.list_untested_libraries() == set()
+def test_the_newest_client_installs_the_tested_libraries_on_the_oldest_server(oldest):
+    assert oldest.list_untested_libraries() == set()
+
+
+def test_an_upgrade_with_unchanged_libraries_needs_no_index(oldest, newest_bundle, offline):
+    assert oldest.install(newest_bundle, offline, build="2") == (0, [])
 
 
 def test_a_server_that_needs_an_index_names_the_connection_error(newest_bundle, tmp_path, offline):
