@@ -56,6 +56,15 @@ def test_only_a_new_host_is_labeled(rig, tmp_path, monkeypatch, ssh_addresses, i
     assert (machine.error, node.spec.labels.get(PUBLIC_ADDRESS_LABEL)) == (None, expected)
 
 
+def test_below_the_feature_level_the_command_is_only_printed(monkeypatch, capsys):
+    monkeypatch.setattr(public_addresses, "has_feature_level", lambda client, level: level != "0.13")
+    monkeypatch.setattr(public_addresses, "list_nodes", lambda client: [Node(id="h1")])
+    monkeypatch.setattr(public_addresses, "label_node", label_node := MagicMock())
+    public_addresses.store_public_address(MagicMock(), Machine(Ssh("a", (), None), id="h1"), PUBLIC)
+    label_node.assert_not_called()
+    assert f"`cloudless node label h1 {PUBLIC_ADDRESS_LABEL}={PUBLIC}`" in capsys.readouterr().err
+
+
 def test_the_route_check_suggests_the_public_address(monkeypatch):
     monkeypatch.setattr(route_probe, "resolve_host", lambda host: [] if host == "app.test" else [host])
     response = ExplainRouteResponse(host="app.test", routes=[{}], proxies=[{"hosts": ["10.0.0.1", PUBLIC]}])
