@@ -99,6 +99,7 @@ def test_the_newest_client_installs_the_tested_libraries_on_the_oldest_server(ol
     assert oldest.list_untested_libraries() == set()
 
 
+@pytest.mark.slow
 def test_an_upgrade_with_unchanged_libraries_needs_no_index(oldest, newest_bundle, offline):
     assert oldest.install(newest_bundle, offline, build="2") == (0, [])
 
