@@ -30,7 +30,7 @@ class Progress:
             with self._recording_failure(application):
                 action(application)
 
-        with ThreadPoolExecutor() as pool:
+        with ThreadPoolExecutor(len(self.outcomes)) as pool:
             list(pool.map(run, list(self.remaining)))
 
     @contextmanager

@@ -49,7 +49,7 @@ it, and its queue must then survive `protect` and `power-cut`.
 def save_outcomes(path: Path, row: Row, outcomes: Outcomes, environment: dict[str, Any]) -> None:
     result = {"outcomes": outcomes, "date": datetime.datetime.now(datetime.UTC).date().isoformat(), **environment}
     with lock_directory(path.parent):
-        path.write_text(json.dumps(read_scores(path) | {row.name: result}, indent=1) + "\n")
+        path.write_text(json.dumps(read_scores(path) | dict.fromkeys(row.name.split("+"), result), indent=1) + "\n")
 
 
 def render_section(results: dict[str, Any]) -> str:
@@ -57,7 +57,10 @@ def render_section(results: dict[str, Any]) -> str:
     for row in ROWS:
         outcomes = results.get(row.name, {}).get("outcomes", {})
         for name in row.examples:
-            lines.append(f"| `{row.name}` | {name} | {row.host_count} | {_summarize(row, outcomes.get(name, {}))} |\n")
+            summary = _summarize(row, outcomes.get(name, {}))
+            if len(outcomes) > len(row.examples):
+                summary += f", with {len(outcomes)} applications in the cluster (`--together`)"
+            lines.append(f"| `{row.name}` | {name} | {row.host_count} | {summary} |\n")
     return _SECTION.format(table="".join(lines))
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 STEPS = ("up", "protect", "crash", "release", "power-cut", "restore", "total-loss")
 _GROUPS = {
@@ -31,3 +31,18 @@ ROWS = (
     *(Row(f"{name}-{count}", examples, count) for count in (3, 1) for name, examples in _GROUPS.items()),
     Row("upgrade", ("rabbitmq",), 3, ("up", "upgrade", "protect", "power-cut"), installed_release="0.12.0"),
 )
+
+
+def merge_rows(rows: list[Row]) -> list[Row]:
+    """Merge the rows that can share a cluster. Their names are joined with "+"."""
+    groups: dict[tuple, list[Row]] = {}
+    for row in rows:
+        groups.setdefault((row.host_count, row.steps, row.installed_release), []).append(row)
+    return [
+        replace(
+            group[0],
+            name="+".join(row.name for row in group),
+            examples=tuple(name for row in group for name in row.examples),
+        )
+        for group in groups.values()
+    ]

@@ -17,7 +17,7 @@ from tests.bench.machine import machine_facts, versions
 from tests.faults.apps import image_cache, report
 from tests.faults.apps.progress import Progress
 from tests.faults.apps.project import Project
-from tests.faults.apps.rows import ROWS, Row
+from tests.faults.apps.rows import ROWS, Row, merge_rows
 from tests.faults.apps.steps import Steps
 from tests.faults.apps.tcp_applications import MongoDb, Mosquitto, RabbitMq
 from tests.faults.apps.web_applications import Django, Gitea, NodeRed, Synapse, WordPress
@@ -47,7 +47,10 @@ def main() -> int:
     options = _parse_options()
     if not sandbox.is_inside():
         _restart_in_sandbox()
-    passed = [_run_row(row, options) for row in ROWS if row.name in options.rows or not options.rows]
+    rows = [row for row in ROWS if row.name in options.rows or not options.rows]
+    if options.together:
+        rows = merge_rows(rows)
+    passed = [_run_row(row, options) for row in rows]
     print(f"{sum(passed)} of {len(passed)} rows passed.")
     return int(not all(passed))
 
@@ -61,6 +64,7 @@ def _parse_options() -> argparse.Namespace:
     )
     parser.add_argument("rows", nargs="*", metavar="ROW", help="the rows to run; default: all")
     parser.add_argument("--json", type=Path, help="merge the results into this JSON file after each step")
+    parser.add_argument("--together", action="store_true", help="let rows share a cluster: faster, but more load")
     parser.add_argument("--keep", action="store_true", help="also keep the logs of rows that pass")
     options = parser.parse_args()
     if unknown := set(options.rows) - {row.name for row in ROWS}:

@@ -10,7 +10,7 @@ from tests.faults.apps import report
 from tests.faults.apps.application import Application
 from tests.faults.apps.image_cache import STAGES
 from tests.faults.apps.progress import Progress
-from tests.faults.apps.rows import ROWS, STEPS
+from tests.faults.apps.rows import ROWS, STEPS, merge_rows
 from tests.faults.scorecard.report import read_scores
 
 COMPOSE_FILES = sorted(ROOT.glob("examples/*/compose.yaml"))
@@ -64,6 +64,15 @@ def test_the_reference_reports_only_complete_runs_as_passed(tmp_path):
     assert "| mongodb | 3 | **interrupted at `protect`** |" in page
     assert "| mosquitto | 3 | **failed at `up`** |" in page
     assert "| rabbitmq | 1 | **not measured** |" in page
+
+
+def test_the_reference_states_that_rows_shared_a_cluster(tmp_path):
+    _, one_host, upgrade = merge_rows(list(ROWS))
+    assert upgrade == ROWS[-1]
+    outcomes = {name: dict.fromkeys(STEPS, "ok") for name in one_host.examples}
+    report.save_outcomes(tmp_path / "apps.json", one_host, outcomes, {})
+    page = report.render_section(read_scores(tmp_path / "apps.json"))
+    assert "| `sites-1` | gitea | 1 | passed all 7 steps, with 8 applications in the cluster" in page
 
 
 @pytest.mark.parametrize("path", COMPOSE_FILES, ids=lambda path: path.parent.name)
