@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import shutil
 import ssl
+import subprocess
 from typing import Any
 
 import requests
@@ -56,6 +57,11 @@ class Project:
             response = session.request(method, f"https://{self.address}{path}", **options)
         response.raise_for_status()
         return response
+
+    def pull_base_image(self, image: str) -> None:
+        """BuildKit in Docker 20.10 does not pull from the testbed's registry, which has no TLS."""
+        command = ["docker", "--host", self._testbed.docker_host, "pull", f"{self._testbed.images.registry}/{image}"]
+        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
 
     def change_all_services(self) -> None:
         services = {name: {"environment": {"RELEASE": "2"}} for name in self.list_services()}

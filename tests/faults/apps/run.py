@@ -90,6 +90,8 @@ def _run_row(row: Row, options: argparse.Namespace) -> bool:
     try:
         testbed = Testbed(trial, row.installed_release, row.host_count, _HOST_SIZE)
         testbed.cluster.set_cli_variable("DOCKER_HOST", testbed.docker_host)
+        # Prefer Debian's Docker CLI, because another one in PATH may lack the buildx plugin.
+        testbed.cluster.set_cli_variable("PATH", f"/usr/bin:{os.environ['PATH']}")
         with sftp_server(trial.root / "sftp", host=GATEWAY) as server:
             backup_url = f"sftp://{urlsplit(server.location).netloc}{trial.root}/sftp/repository"
             has_passed = _run_steps(row, testbed, backup_url, options.json)

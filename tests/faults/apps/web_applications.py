@@ -157,6 +157,10 @@ class NodeRed(Application):
 class Django(Application):
     """A record is a note that the Celery worker has processed."""
 
+    def install(self) -> None:
+        self.project.pull_base_image("python:3.11-slim")
+        super().install()
+
     def write(self, record: str) -> None:
         self.project.request("POST", "/", data={"text": record})
 
