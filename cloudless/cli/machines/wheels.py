@@ -13,6 +13,7 @@ import hashlib
 import re
 import zipfile
 from collections.abc import Iterator
+from fnmatch import fnmatch
 from glob import glob
 from importlib.metadata import Distribution, PackageNotFoundError, distribution
 from pathlib import Path
@@ -117,6 +118,8 @@ def _source_files(own: Distribution) -> Files:
     root, files = Path(cloudless.__file__).parents[1], {}
     # glob follows the symlinks to the folders examples/ and etcd/.
     for name in sorted(glob(f"{OWN}/**", root_dir=root, recursive=True)):
+        if fnmatch(name, f"{OWN}/examples/*/*"):
+            continue  # A Compose example that was deployed from the checkout can contain generated keys.
         if (root / name).is_file() and "__pycache__" not in name:
             files[name] = (root / name).read_bytes()
     info = f"{OWN}-{__version__}.dist-info"
