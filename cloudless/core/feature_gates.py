@@ -121,6 +121,8 @@ WRITER_STOPS = "0.12"
 
 CONTAINER_RESTARTS = "0.13"
 """An older agent would read the wrong attempt from the labels of a container that was started again."""
+GENERATED_FILES = "0.13"
+"""The sync state of a folder lists the files that its volume had first."""
 PROJECT_SPREADING = "0.13"
 PUBLIC_ADDRESSES = "0.13"
 STABLE_HOST_NAMES = "0.13"

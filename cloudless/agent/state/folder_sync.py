@@ -71,11 +71,13 @@ def read_sync_state(volume: Path) -> SyncState:
         return SyncState()
 
 
-def sync_folder(volume: Path, target: SyncState, read: ReadContent, mounted: Collection[str] = ()) -> list[str]:
+def sync_folder(
+    volume: Path, target: SyncState, read: ReadContent, mounted: Collection[str] = (), *, marks_generated: bool = True
+) -> list[str]:
     """Copy a version of an uploaded folder into a persistent volume. Return the paths that were not updated. Raises
     OSError.
 
-    `mounted` lists the files that tasks may have mounted individually.
+    `mounted` lists the files that tasks may have mounted individually. `marks_generated` needs `GENERATED_FILES`.
     """
     applied, new = read_sync_state(volume), adjust_permissions(target.index)
     if not applied.index and not os.listdir(volume):  # a new claim, whose mode and owner are still the defaults
@@ -86,7 +88,7 @@ def sync_folder(volume: Path, target: SyncState, read: ReadContent, mounted: Col
         applied = replace(applied, index=(top,))
     tree = VolumeTree(volume)
     guarded = find_protected_paths(applied.index, applied.begun, new, tree.has, tree.is_sqlite)
-    generated = _find_generated(applied, new, tree)
+    generated = _find_generated(applied, new, tree) if marks_generated else set(applied.generated)
     paths = {entry.path for entry in new}
     omitted = set(filter(tree.has, generated - paths))
     guarded = {path: path for path in omitted} | guarded
@@ -111,7 +113,10 @@ def _find_generated(applied: SyncState, new: Index, tree: VolumeTree) -> set[str
 
 
 def _write(volume: Path, applied: SyncState) -> None:
-    write_durably(volume.with_name(STATE_FILE), json.dumps(asdict(applied), default=lambda kind: kind.value))
+    document = asdict(applied)
+    if not applied.generated:
+        del document["generated"]
+    write_durably(volume.with_name(STATE_FILE), json.dumps(document, default=lambda kind: kind.value))
 
 
 def _read_index(entries: list[dict[str, Any]]) -> Index:

@@ -80,7 +80,9 @@ class OverlapGuard:
                 return f"the {kinds[0]} data in {mount.mount_path}"
             if contents.is_restricted:
                 return f"the files in {mount.mount_path}, which the agent cannot check for a database"
-            if hostname and await asyncio.to_thread(has_hostname_directory, directory, mount.sub_path, hostname):
+            if not hostname:
+                continue
+            if await asyncio.to_thread(has_hostname_directory, directory, mount.sub_path, hostname):
                 return f"the host name {hostname}, under which data is stored in {mount.mount_path}"
         return ""
 

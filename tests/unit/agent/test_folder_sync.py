@@ -53,6 +53,15 @@ V1 = {"a": "1", "d": None, "d/x": "1", "gone": None, "gone/y": "1", "kind": "1",
 V2 = {"a": "2", "d": "2", "kind": None, "kind/z": "2", "link": "->d", "new": "2", "one": "22"}
 
 
+def test_generated_files_are_not_recorded_below_their_feature_level(tmp_path):
+    volume = tmp_path / "data"
+    volume.mkdir()
+    (volume / "key").write_text("x")
+    target = SyncState("v1", 1, index_of({"key": "x"}))
+    sync_folder(volume, target, lambda entry: [b"x"], marks_generated=False)
+    assert "generated" not in (tmp_path / "folder.json").read_text()
+
+
 def test_an_untouched_volume_is_each_version_of_its_folder(volume):
     for files in (V1, V2, V1, {"a": "1"}, {}):
         assert (bring(volume, files), read(volume)) == ([], files)

@@ -27,6 +27,7 @@ def test_the_wheel_of_this_very_cloudless_has_all_its_files(tmp_path):
     } <= names
     assert any(name.startswith("cloudless/console_files/") for name in names)
     assert "cloudless/examples/hello.yaml" in names
+    assert "cloudless/examples/synapse/compose.yaml" not in names
     assert {name.partition("/")[0] for name in names} == {"cloudless", info}
     assert not any("__pycache__" in name for name in names)
     assert f"Version: {__version__}\n" in metadata
