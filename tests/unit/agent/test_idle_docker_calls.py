@@ -28,7 +28,9 @@ from cloudless.core.network.dns.docker_networks import NODE
 from tests.harness.virtual_time import VirtualClock, virtually
 
 HOST = "unix:///nonexistent/docker.sock"
-SETTINGS = mock.Mock(docker="true", docker_host=HOST, container_range="10.219.0.0/16", data_dir=Path("/nonexistent"))
+SETTINGS = mock.Mock(
+    docker="true", docker_host=HOST, container_range="10.219.0.0/16", data_dir=Path("/nonexistent"), disk_reserve_mb=0
+)
 
 
 @dataclass
@@ -48,7 +50,7 @@ class Node:
     def info(self):
         return {}
 
-    def containers(self):
+    def containers(self, all=False):
         return [{"NetworkSettings": {"Networks": {"one": {"NetworkID": "n1"}}}}] if self.has_container else []
 
     def networks(self):

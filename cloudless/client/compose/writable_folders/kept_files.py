@@ -72,8 +72,8 @@ def _suggest_overwrite(deployment: Deployment, folder: Folder, path: str) -> str
     selection = format_selection(deployment.project.name, preview.project if preview else deployment.namespace)
     if preview:
         selection += f" --preview {preview.name}"
-    command = f"cloudless compose {selection} run --no-deps --entrypoint tee {shlex.join(target)}"
-    return f"{command} < {shlex.quote(str(local))} > /dev/null"
+    arguments = shlex.join(("run", "--no-deps", "--entrypoint", "tee", *target))
+    return f"cloudless compose {selection} {arguments} < {shlex.quote(str(local))} > /dev/null"
 
 
 def _list_targets(deployment: Deployment, folder: Folder, path: PurePosixPath) -> Iterator[tuple[str, str]]:
