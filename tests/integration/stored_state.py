@@ -35,7 +35,7 @@ _VOLATILE = re.compile(
     # Cluster problems are never stored, and depend on which nodes are online.
     r"|clusterProblems"
     # The progress of the upload of images and folders to a backup target, which continues in the background.
-    r"|targetWarning|targetUploading"
+    r"|targetWarning"
 )
 """Fields that change without any write by a user."""
 _UNPLACED = re.compile(r"(\d+) tasks? ha(?:s|ve) (?:no node|not been scheduled)")
@@ -46,8 +46,8 @@ _DEPENDS_ON_ONLINE_NODES = {
     "task list": {"state"},
     "volume list": {"state"},
     "ingress list": {"readyTasks"},
-    "image list": {"nodeIds", "replicated"},
-    "folder list": {"nodeIds", "replicated"},
+    "image list": {"nodeIds", "requiredNodeIds", "replicated"},
+    "folder list": {"nodeIds", "requiredNodeIds", "replicated"},
 }
 
 
