@@ -29,6 +29,7 @@ def test_the_wheel_holds_the_examples_and_every_other_file_of_the_packages():
     there = [path for package in ("cloudless", "etcd") for path in (ROOT / package).rglob("*")]
     there += [ROOT / "cloudless/examples" / path.name for path in (ROOT / "examples").iterdir()]
     wanted = {path for path in there if path.is_file() and path.suffix not in (".py", ".pyc")}
+    wanted.remove(ROOT / "cloudless/examples/README.md")  # It lists the Compose projects, which are not packaged.
     assert {str(path.relative_to(ROOT)) for path in wanted} - packed == set()
     assert examples.EXAMPLES_DIRECTORY.resolve() == ROOT / "examples"
 
