@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import re
+import sys
 from collections.abc import Iterator
 from typing import Any
 
@@ -161,7 +162,8 @@ def describe_commands(group: click.Group, words: str = "") -> dict[str, Any]:
     """Return the parameters of every command there is, by every word that people may type for it."""
     found = {words: describe_parameters(group)}
     context = click.Context(group)
-    for word in dict.fromkeys([*group.list_commands(context), *getattr(group, "_aliases", ())]):
+    shared_aliases = getattr(sys.modules.get("cloudless.cli.lazy_commands"), "ALIASES", ())  # Since 0.12.
+    for word in dict.fromkeys([*group.list_commands(context), *getattr(group, "_aliases", ()), *shared_aliases]):
         command = group.get_command(context, word)
         path = f"{words} {word}".strip()
         if isinstance(command, click.Group):
