@@ -128,7 +128,7 @@ async def test_after_a_pause_of_the_whole_host_a_task_is_killed_without_a_grace_
         process.suspend()
     frozen_s = time.monotonic()
     await until(lambda: time.monotonic() - frozen_s > 1.5 + 1.0 + 0.5)
-    for process in machine:
+    for process in reversed(machine):  # The watchdog kills the task as soon as it runs.
         process.resume()
     await until(lambda: not psutil.pid_exists(report.pid))
 
