@@ -734,13 +734,13 @@ async def test_who_is_cancelled_in_a_command_ends_though_the_engine_is_frozen(ag
 async def test_a_start_that_happens_after_it_was_given_up_is_undone(
     agent: Agent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    create = agent.executor._create
+    create = agent.executor._starter._create
 
     async def create_and_freeze(*arguments: Any) -> None:
         await create(*arguments)
         await agent.freeze()
 
-    monkeypatch.setattr(agent.executor, "_create", create_and_freeze)
+    monkeypatch.setattr(agent.executor._starter, "_create", create_and_freeze)
     with pytest.raises(ExecutorUnavailable):
         await agent.start()
     agent.thaw()

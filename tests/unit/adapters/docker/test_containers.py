@@ -16,7 +16,7 @@ import docker  # noqa: F401 - so that no call's time goes into loading it
 import pytest
 
 from cloudless.adapters.docker import DockerExecutor, Engine, EngineLimits
-from cloudless.adapters.docker.executor import OOM_POLL_DELAYS_S, UNLIMITED_OOM_POLLS
+from cloudless.adapters.docker.lifecycle.monitor import OOM_POLL_DELAYS_S, UNLIMITED_OOM_POLLS
 from cloudless.core.model import Limits, TaskSpec
 from cloudless.errors import PermanentError
 from cloudless.ports import StartRequest
@@ -196,7 +196,7 @@ async def test_out_of_memory_is_reported_even_if_the_engine_detects_it_after_the
     container = scripted.containers[name]
     container["HostConfig"] = {"Memory": 16 << 20}
     container["State"]["ExitCode"] = 137
-    monkeypatch.setattr("cloudless.adapters.docker.executor.OOM_POLL_DELAYS_S", (0.05,) * 10_000)
+    monkeypatch.setattr("cloudless.adapters.docker.lifecycle.monitor.OOM_POLL_DELAYS_S", (0.05,) * 10_000)
     waiting = asyncio.create_task(agent.executor.wait("t1", 1))
     await until(lambda: looks_at(scripted, name) >= 2)
     container["State"]["OOMKilled"] = True
