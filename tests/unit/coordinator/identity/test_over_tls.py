@@ -18,8 +18,9 @@ from cloudless.adapters.clock_and_ids import RandomIds, SystemClock
 from cloudless.adapters.grpc.error_status import to_status
 from cloudless.adapters.grpc.identity_client import call_identity_service
 from cloudless.adapters.pki.cluster_key_store import KeyMaterial, generate_key_material
-from cloudless.adapters.pki.coordinator_credentials import ensure_coordinator_credentials
-from cloudless.adapters.pki.credentials import Credentials
+from cloudless.adapters.pki.coordinator_credentials import CLUSTER, ensure_coordinator_credentials
+from cloudless.adapters.pki.credentials import Credentials, build_credentials
+from cloudless.adapters.pki.csr import read_key
 from cloudless.adapters.pki.enrollment import CertificateRenewer, enroll
 from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.coordinator.api.ci_credentials import CiCredentialHandlers
@@ -43,6 +44,7 @@ from tests.harness.virtual_time import running
 from tests.waiting import DEADLINE_S, until
 
 CLUSTER_ID = "feedbeef"
+LIFETIME_S = 36_000
 METHODS = pb.DESCRIPTOR.services_by_name["IdentityService"].methods_by_name
 
 
@@ -75,9 +77,11 @@ class Service(grpc.GenericRpcHandler):
 class Coordinator:
     """One coordinator with two listeners: `address` requires certificates and `join_address` does not."""
 
-    def __init__(self, folder: Path, store: MemoryStore, lifetime_s: int) -> None:
+    def __init__(self, folder: Path, store: MemoryStore) -> None:
         now_ms = int(time.time() * 1000)
-        self.holdings: KeyMaterial = generate_key_material(CLUSTER_ID, now_ms, leaf_lifetime_s=lifetime_s)
+        self.holdings: KeyMaterial = generate_key_material(
+            CLUSTER_ID, now_ms - 2 * LIFETIME_S * 1000, leaf_lifetime_s=LIFETIME_S
+        )
         self._folder = folder
         self._store = store
         self._clock = SystemClock()
@@ -139,14 +143,8 @@ class Coordinator:
 
 
 @pytest.fixture
-def lifetime_s() -> int:
-    """The lifetime of certificates. Tests that wait for one to expire override it."""
-    return 3600
-
-
-@pytest.fixture
-async def coordinator(tmp_path: Path, lifetime_s: int) -> AsyncIterator[Coordinator]:
-    made = Coordinator(tmp_path, MemoryStore(time.monotonic), lifetime_s)
+async def coordinator(tmp_path: Path) -> AsyncIterator[Coordinator]:
+    made = Coordinator(tmp_path, MemoryStore(time.monotonic))
     async with made.serving():
         yield made
 
@@ -161,14 +159,15 @@ async def who_am_i(coordinator: Coordinator, own: Credentials | None, roots: byt
     return answer
 
 
-async def until_refused(coordinator: Coordinator, own: Credentials) -> None:
-    """TLS libraries validate in whole seconds of a coarse clock, which lags a few milliseconds behind ours."""
-    async with asyncio.timeout(DEADLINE_S):
-        while True:
-            try:
-                await who_am_i(coordinator, own)
-            except CloudlessError:
-                return
+def backdate(coordinator: Coordinator, directory: IdentityDir, lifetimes: float) -> Credentials:
+    """Replace a stored certificate with one that was issued earlier, so that no test waits for an expiry."""
+    current = directory.load()
+    issuer = coordinator.holdings.decrypt_issuing(CLUSTER)
+    issued_ms = int((time.time() - lifetimes * LIFETIME_S) * 1000)
+    certificate = issuer.sign_identity(current.identity, read_key(current.key_pem).public_key(), issued_ms)
+    older = build_credentials(issuer.chain_pem(certificate), current.key_pem, current.roots_pem)
+    directory.store(older)
+    return older
 
 
 async def test_a_token_becomes_an_identity_that_is_authorized(coordinator: Coordinator, tmp_path: Path) -> None:
@@ -197,34 +196,30 @@ async def test_a_token_of_another_cluster_is_never_sent(coordinator: Coordinator
     assert asked == []
 
 
-@pytest.mark.parametrize("lifetime_s", [8])
 async def test_certificates_are_renewed_on_both_sides_while_they_are_used(
     coordinator: Coordinator, tmp_path: Path
 ) -> None:
-    """A client calls continuously until its initial certificate has expired."""
-    directory = IdentityDir(tmp_path / "a1")
-    held = await join(coordinator, directory, await coordinator.token())
+    directory, server_directory = IdentityDir(tmp_path / "a1"), IdentityDir(tmp_path / "own")
+    await join(coordinator, directory, await coordinator.token())
+    old = backdate(coordinator, directory, 0.9)
+    old_server = backdate(coordinator, server_directory, 0.9)
     changes: list[Credentials] = []
-    keeper = CertificateRenewer(directory, held, lambda: [""], coordinator.ask, SystemClock(), changes.append)
-    calls = 0
+    keeper = CertificateRenewer(directory, old, lambda: [""], coordinator.ask, SystemClock(), changes.append)
     async with running(keeper.run()), asyncio.timeout(DEADLINE_S):
-        while held.days_left(int(time.time() * 1000)) > 0 or not changes:
+        while not changes:
             assert (await who_am_i(coordinator, keeper.credentials)).name == "a1"
-            calls += 1
-    assert calls
     assert keeper.consecutive_failures == 0
-    await until_refused(coordinator, held)
+    assert (await who_am_i(coordinator, changes[0])).name == "a1"
+    assert changes[0].renew_at_ms > time.time() * 1000 > old.renew_at_ms
+    assert server_directory.load().renew_at_ms > time.time() * 1000 > old_server.renew_at_ms
 
 
-@pytest.mark.parametrize("lifetime_s", [4])
-async def test_who_was_away_too_long_comes_back_by_its_old_certificate(
-    coordinator: Coordinator, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_an_expired_certificate_is_refused_but_can_be_renewed(coordinator: Coordinator, tmp_path: Path) -> None:
     directory = IdentityDir(tmp_path / "a1")
-    held = await join(coordinator, directory, await coordinator.token())
-    # Only the first certificate is meant to expire.
-    monkeypatch.setattr("cloudless.adapters.pki.certificate_authority.find_lifetime_s", lambda *_: 3600)
-    await until_refused(coordinator, held)
+    await join(coordinator, directory, await coordinator.token())
+    held = backdate(coordinator, directory, 1.1)
+    with pytest.raises(CloudlessError):
+        await who_am_i(coordinator, held)
     keeper = CertificateRenewer(directory, held, lambda: [""], coordinator.ask, SystemClock(), lambda made: None)
     await keeper.step()
     assert keeper.credentials.key_hash == held.key_hash
