@@ -128,7 +128,7 @@ class MountConverter:
             elif basename(path) == "docker.sock":
                 mount["source"].mark_different(
                     "the Docker socket lists only the local node's containers, and their names differ from the "
-                    "Docker Compose names"
+                    "Docker Compose names. Unless you set `hostname`, this service's host name is its container ID"
                 )
             return {"hostPath": path}
         if self._binds and (host_path := self._binds.convert(draft, mount, path)):

@@ -56,9 +56,20 @@ def plan_hostname_records(view: View, record: WorkloadRecord) -> tuple[Change, .
         for stored in _list_volumes(view, task.desired):
             volume = updated.get(stored.record.name, stored).record
             hostnames = {**volume.hostnames, _build_key(task.desired): name}
+            if len(hostnames) > VOLUME_HOSTNAMES_MAX:
+                hostnames = _evict_unused_name(view, record.namespace, hostnames)
             if hostnames != volume.hostnames and len(hostnames) <= VOLUME_HOSTNAMES_MAX:
                 updated[volume.name] = replace(stored, record=replace(volume, hostnames=hostnames))
     return tuple(map(_write_hostnames, updated.values()))
+
+
+def _evict_unused_name(view: View, namespace: str, hostnames: dict[str, str]) -> dict[str, str]:
+    """Remove one name whose replica has no task. Names are otherwise kept, because `up` may follow `down`."""
+    for key in sorted(hostnames):
+        tasks = tasks_of(view, namespace, key.partition("/")[0])
+        if all(_build_key(task.desired) != key for task in tasks):
+            return {other: name for other, name in hostnames.items() if other != key}
+    return hostnames
 
 
 def _is_managed(view: View, record: WorkloadRecord, task: TaskDesired) -> bool:

@@ -152,3 +152,12 @@ def test_other_containers_can_resolve_a_recorded_name():
     entry = derive_service(stage.view, "default", "web")
     assert list(entry.service.names.containers) == stage.names()
     assert list_affected_keys(stage.view, keys.volume("default", NAME)) == (entry.key,)
+
+
+def test_the_names_of_removed_services_make_room_for_a_running_replica():
+    stage = ContainerStage.deploy()
+    volume = replace(stage.volume(), hostnames={f"removed/{slot}": f"old{slot}" for slot in range(16)})
+    stage.cluster.put(keys.volume(volume.namespace, volume.name), volume)
+    stage.go_on()
+    recorded = stage.volume().hostnames
+    assert ([recorded["web/0"]], len(recorded)) == (stage.names(), 16)
