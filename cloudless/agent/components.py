@@ -326,7 +326,6 @@ class Components:
         self.pool.set_feature_level(level)
         self.network.set_feature_level(level)
         self.runner.set_feature_level(level)
-        self.mounts.folders.set_feature_level(level)
         self.usage.feature_level = level
         self.service_faults.feature_level = level
 

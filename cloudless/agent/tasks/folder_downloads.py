@@ -23,12 +23,10 @@ from cloudless.adapters.host.artifact_files import materialize_index, staging_di
 from cloudless.adapters.host.safe_paths import open_beneath
 from cloudless.agent.state.folder_sync import SyncState, read_sync_state, sync_folder
 from cloudless.agent.state.volumes import STAGING_PREFIX, data_path
-from cloudless.core import feature_gates
 from cloudless.core.artifacts.file_index import Entry
 from cloudless.core.artifacts.index_encoding import Blob
 from cloudless.core.legacy_messages import KEPT_FILES_MARKER
 from cloudless.core.model import TaskDesired, Volume
-from cloudless.core.versions import has_reached
 from cloudless.errors import PermanentError, TemporaryError
 from cloudless.ports import ArtifactProvider
 
@@ -49,10 +47,6 @@ class TaskFolders:
         self._artifacts = artifacts
         self._list_tasks = list_tasks
         self._locks: WeakValueDictionary[Path, asyncio.Lock] = WeakValueDictionary()
-        self._marks_generated = False
-
-    def set_feature_level(self, level: str) -> None:
-        self._marks_generated = has_reached(level, feature_gates.GENERATED_FILES)
 
     def path_of(self, desired: TaskDesired, volume: Volume) -> Path:
         """Return the host directory of a volume whose content comes from an uploaded folder."""
@@ -129,7 +123,7 @@ class TaskFolders:
         try:
             mounted = await asyncio.to_thread(_resolve, path, sub_paths)
             return await asyncio.to_thread(
-                sync_folder, path, target, self._read, mounted, marks_generated=self._marks_generated
+                sync_folder, path, target, self._read, mounted, marks_generated=desired.marks_generated_files
             )
         except OSError as error:
             reason = error.strerror or error

@@ -33,6 +33,7 @@ class TaskMounts:
         self.folders = folders
         self.images = images
         self.warnings: dict[str, str] = {}
+        self._copy_warnings: dict[str, str] = {}
         self._pins = data_dir.absolute() / PINS
 
     async def load(self) -> None:
@@ -67,17 +68,19 @@ class TaskMounts:
 
     def add_warning(self, task_id: str, text: str) -> None:
         """Add a warning about a task's files to all future reports of the task."""
-        self.warnings[task_id] = text
+        self._copy_warnings[task_id] = text
 
     def annotate(self, report: TaskObserved) -> TaskObserved:
         """Add any mount warnings to a task report, and return the new report."""
-        if warning := self.warnings.get(report.task_id):
+        warnings = (self._copy_warnings.get(report.task_id), self.warnings.get(report.task_id))
+        if warning := "; ".join(filter(None, warnings)):
             report = replace(report, message="; ".join(filter(None, (report.message, warning))), folder_warning=warning)
         return self.images.state.annotate(report) if self.images is not None else report
 
     async def forget(self, desired: TaskDesired) -> None:
         """Release the bind mounts of a finished task, and discard its mount warnings. Raises OSError."""
         self.warnings.pop(desired.id, None)
+        self._copy_warnings.pop(desired.id, None)
         for volume in (volume for volume in desired.spec.volumes if volume.sub_path):
             await asyncio.to_thread(bind_mounts.remove, self._pin_path(desired, volume))
         if self.images is not None:

@@ -75,6 +75,9 @@ def _to_assignment(view: View, task: Task) -> TaskDesired:
         desired = replace(desired, spec=inline_digest(desired.spec))
     if is_drill(view):
         desired = replace(desired, spec=isolate_task(desired.spec))
+    if any(volume.folder and volume.persistent for volume in desired.spec.volumes):
+        is_enabled = has_reached(feature_level_of(view), feature_gates.GENERATED_FILES)
+        desired = replace(desired, marks_generated_files=is_enabled)
     workload = view.workloads.get((desired.namespace, desired.workload))
     if workload is None or not keeps_image_volumes(workload.record):
         return desired

@@ -151,7 +151,8 @@ class TaskDesired(Record):
     - `hostname` is the host name that the replica keeps (`core.tasks.hostnames`), or "" for the default.
 
     `keeps_image_volumes` (`core.volumes.image_volumes`), `resumes` and `reuses_container`
-    (`core.tasks.writable_layer_reuse`) are set only in the assignment that an agent receives.
+    (`core.tasks.writable_layer_reuse`) and `marks_generated_files` (`agent.state.folder_sync`) are set only in the
+    assignment that an agent receives.
     """
 
     id: str
@@ -185,6 +186,7 @@ class TaskDesired(Record):
     fence: VolumeFence | None = None
     hostname: str = ""
     reuses_container: bool = False
+    marks_generated_files: bool = False
 
     def give_up(self, reason: str, now_ms: int) -> TaskDesired:
         """Stop the task without waiting for its node. This replaces the reason of an earlier stop."""

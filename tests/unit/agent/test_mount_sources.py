@@ -1,0 +1,28 @@
+"""The warnings and the feature gate that accompany a task's mounts."""
+
+from dataclasses import replace
+
+import pytest
+
+from cloudless.agent.tasks.mount_sources import TaskMounts
+from cloudless.coordinator.agents.assignments import _to_assignment
+from tests.unit.core.volumes.restores import DATA
+from tests.unit.core.volumes.test_replica_hostnames import ContainerStage
+
+
+def test_a_skipped_copy_does_not_hide_a_folder_warning(tmp_path):
+    mounts = TaskMounts(tmp_path, None)
+    mounts.warnings["t1"] = "a file was kept"
+    mounts.add_warning("t1", "an earlier copy was skipped")
+    mounts.add_warning("t1", "the copy was skipped")
+    report = mounts.annotate(replace(ContainerStage.deploy().only().observed, task_id="t1", message=""))
+    assert report.message == "the copy was skipped; a file was kept"
+
+
+@pytest.mark.parametrize(("level", "expected"), [("0.12", False), ("0.13", True)])
+def test_the_assignment_enables_the_marking_of_generated_files(level, expected):
+    stage = ContainerStage.deploy(level=level)
+    task = stage.only()
+    spec = replace(task.desired.spec, volumes=(replace(DATA, folder="data"),))
+    task = task._replace(desired=replace(task.desired, spec=spec))
+    assert _to_assignment(stage.view, task).marks_generated_files is expected
