@@ -77,10 +77,10 @@ class Service(grpc.GenericRpcHandler):
 class Coordinator:
     """One coordinator with two listeners: `address` requires certificates and `join_address` does not."""
 
-    def __init__(self, folder: Path, store: MemoryStore) -> None:
+    def __init__(self, folder: Path, store: MemoryStore, lifetime_s: int = LIFETIME_S) -> None:
         now_ms = int(time.time() * 1000)
         self.holdings: KeyMaterial = generate_key_material(
-            CLUSTER_ID, now_ms - 2 * LIFETIME_S * 1000, leaf_lifetime_s=LIFETIME_S
+            CLUSTER_ID, now_ms - 2 * LIFETIME_S * 1000, leaf_lifetime_s=lifetime_s
         )
         self._folder = folder
         self._store = store
