@@ -27,6 +27,8 @@ from cloudless.errors import DataDirLocked, MemberFailed, NotFound
 
 _POLL_S = 0.02
 _EXEC_S = 2.0
+_LOG_LINES = 15
+_LOG_BYTES = 16 * 1024
 _REAP_S = 1.0
 
 
@@ -105,6 +107,22 @@ class ProcessTable:
             return "exited"
         return f"killed by {signal.Signals(-code).name}" if code < 0 else f"exit code {code}"
 
+    def build_startup_error(self, name: str, pid: int) -> MemberFailed:
+        return MemberFailed(
+            f"process {name} exited during startup ({self.describe_exit(pid)}):\n{self.read_log_tail(name)}",
+            hint=f"see the full log in {self.layout.log_file(name)}, fix the cause and try again",
+        )
+
+    def read_log_tail(self, name: str) -> str:
+        path = self.layout.log_file(name)
+        try:
+            with path.open("rb") as file:
+                file.seek(max(0, path.stat().st_size - _LOG_BYTES))
+                lines = file.read().decode(errors="replace").splitlines()[-_LOG_LINES:]
+        except OSError:
+            lines = []
+        return "\n".join(f"  | {line}" for line in lines or ["(its log is empty)"])
+
     def _spawn(self, name: str) -> ProcessIdentity:
         log_file = self.layout.log_file(name)
         log_file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -128,7 +146,7 @@ class ProcessTable:
         self._children[child.pid] = child
         process = _identify_started(child)
         if process is None:
-            raise MemberFailed(f"{name} exited immediately ({self.describe_exit(child.pid)})", hint=f"see {log_file}")
+            raise self.build_startup_error(name, child.pid)
         return process
 
     def reap(self) -> None:

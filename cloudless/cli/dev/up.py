@@ -13,7 +13,6 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from pathlib import Path
 
 from cloudless.cli.dev.foreground_monitor import defer_signals
 from cloudless.cli.dev.preflight import require_ready, save_port_offset
@@ -33,13 +32,11 @@ from cloudless.client.operations.nodes import list_nodes
 from cloudless.client.operations.workloads.queries import get_workload
 from cloudless.client.transport.rpc_catalog import APPLY_WORKLOAD
 from cloudless.client.transport.sync_client import Client
-from cloudless.errors import CloudlessError, MemberFailed, WaitTimeout
+from cloudless.errors import CloudlessError, WaitTimeout
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest
 
 _HEARTBEAT_AGE_S_MAX = 3.0
 _POLL_S = 0.1
-_LOG_LINES = 15
-_LOG_BYTES = 16 * 1024
 
 ReadinessCheck = Callable[[], str]
 """A readiness check. It returns a description of what is still pending, or "" when ready."""
@@ -140,19 +137,11 @@ class Starter:
         running = self._table.list_running()
         for name, process in self._table.identities().items():
             if name not in running:
-                raise MemberFailed(
-                    f"process {name} exited during startup ({self._table.describe_exit(process.pid)}):\n"
-                    f"{self._tail(name)}",
-                    hint=f"see the full log in {self._table.layout.log_file(name)}, fix the cause and try again",
-                )
+                raise self._table.build_startup_error(name, process.pid)
 
     def _tail_relevant_log(self, missing: str) -> str:
         suspect = next((name for name in self._table.layout.names if name in missing), "coordinator-1")
-        return f"end of {suspect}'s log:\n{self._tail(suspect)}"
-
-    def _tail(self, name: str) -> str:
-        lines = _last_lines(self._table.layout.log_file(name)) or ["(its log is empty)"]
-        return "\n".join(f"  | {line}" for line in lines)
+        return f"end of {suspect}'s log:\n{self._table.read_log_tail(suspect)}"
 
     # --- readiness checks: each returns what is still pending ---
 
@@ -202,12 +191,3 @@ class Starter:
         summary = get_workload(self._client, namespace, name).workload.summary
         done = summary.running == summary.desired == summary.updated
         return "" if done else f"{name}: {summary.running} of {summary.desired} running"
-
-
-def _last_lines(path: Path) -> list[str]:
-    try:
-        with path.open("rb") as file:
-            file.seek(max(0, path.stat().st_size - _LOG_BYTES))
-            return file.read().decode(errors="replace").splitlines()[-_LOG_LINES:]
-    except OSError:
-        return []

@@ -29,7 +29,7 @@ from cloudless.cli.dev.up import Starter, StartOptions
 from cloudless.cli.main import cli
 from cloudless.cli.output.progress import Progress
 from cloudless.client.identity.contexts import Context, ContextConfig, ContextFile
-from cloudless.errors import DataDirLocked, NotFound, PortInUse, StartupError
+from cloudless.errors import DataDirLocked, MemberFailed, NotFound, PortInUse, StartupError
 from cloudless.etcd.binary_lookup import EtcdBinary, SearchOptions
 from cloudless.etcd.version_policy import Version, assess_version
 from cloudless.settings import DETECT, read_agent_settings, read_coordinator_settings
@@ -365,6 +365,16 @@ def test_a_start_that_fails_shows_the_log_and_leaves_nothing(tmp_path: Path, off
     assert "etcd says no" in done.stderr
     assert "hint:" in done.stderr
     assert not (state_dir / "state.json").exists()
+
+
+def test_a_process_that_exits_before_it_is_identified_shows_its_log(table, monkeypatch):
+    def wait_until_exited(child):
+        child.wait()
+
+    monkeypatch.setattr(Layout, "argv", lambda self, name: ["sh", "-c", "echo no such file; exit 3"])
+    monkeypatch.setattr("cloudless.cli.dev.processes._identify_started", wait_until_exited)
+    with pytest.raises(MemberFailed, match=r"exited during startup \(exit code 3\):\n  \| no such file"):
+        table.start("coordinator-1")
 
 
 def test_a_slow_download_of_etcd_takes_no_time_from_the_start(
