@@ -55,7 +55,7 @@ class EngineFeatures:
             raise PermanentError(
                 f"the Docker engine on this node cannot enforce {' and '.join(unsupported)} limits",
                 hint="enable the cgroup controller (on a Raspberry Pi, add `cgroup_enable=memory` to "
-                f"cmdline.txt), or remove `resources.limits.{unsupported[0]}`",
+                f"cmdline.txt), or remove `resources.limits.{unsupported[0]}`; a preview always needs these limits",
             )
 
     async def describe(self) -> EngineInfo:

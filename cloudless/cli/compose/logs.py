@@ -6,6 +6,8 @@ import sys
 from collections.abc import Callable, Mapping
 from contextlib import closing
 
+import click
+
 from cloudless.cli.interaction.logs import format_line
 from cloudless.client.compose.logs import read_service_logs
 from cloudless.client.transport.sync_client import Client
@@ -22,11 +24,15 @@ def print_service_logs(connect: Callable[[], Client], requests: Mapping[str, Rea
     """
     client = connect()
     width, terminal = max(map(len, requests), default=0) + _NUMBER_WIDTH, sys.stdout.isatty()
+    has_output = False
     with closing(read_service_logs(client, requests, with_slots=marked)) as outputs:
         for service, slot, lines in outputs:
+            has_output = has_output or bool(lines)
             name = service if slot is None else f"{service}-{slot + 1}"
             prefix, timed = f"{name:<{width}} | ".encode() if marked else b"", requests[service].timestamps
             formatted = (format_line(line, marked=False, timed=timed, terminal=terminal) for line in lines)
             sys.stdout.buffer.write(b"".join(prefix + line for line in formatted))
             sys.stdout.buffer.flush()
     client.close()
+    if not has_output and any(request.previous for request in requests.values()):
+        click.echo("no output from before a crash; for replaced containers, use `--since 1h` instead", err=True)

@@ -433,8 +433,9 @@ _NETWORK = (
     FindingTemplate("ports-fixed", _N,
         "fixed host ports are open to everyone on the nodes that run their tasks ({count} in total)",
         "to make a port private, replace `hostPort` with `port` in the manifest"),
-    FindingTemplate("ports-published", _N, "published ports are open to everyone on every node ({count} in total)",
-        "to make a port private, remove its `publish` field from the manifest"),
+    FindingTemplate("ports-published", _N,
+        "published ports are open to everyone on every node, unless a firewall blocks them ({count} in total)",
+        "to make a port private, remove it from `ports` in the Compose file, or remove `publish` in the manifest"),
 )
 # fmt: on
 

@@ -156,7 +156,8 @@ class MountConverter:
                 "the file is writable, so it is stored on one node and the service is pinned to that node; add :ro "
                 "to let the service run on any node"
             )
-        mount["source"].mark_different(COPIED_NOTE)
+        if self._facts.preview is None:  # A preview always uses copies.
+            mount["source"].mark_different(COPIED_NOTE)
         return fields | ({"persistent": True, "claim": source.folder.name} if source.is_persistent else {})
 
     def _check_local_path(self, mount: ComposeSetting, path: str, folder: Folder) -> str:

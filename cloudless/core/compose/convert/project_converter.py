@@ -125,7 +125,7 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
         *project.warnings,
         *routers.warnings,
         *placement_warnings,
-        *list_warnings(drafts, report.list_unused_ignores()),
+        *list_warnings(drafts, report.list_unused_ignores(), is_preview=facts.preview is not None),
     )
     return Conversion(
         namespace=namespace,

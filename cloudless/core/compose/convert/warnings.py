@@ -18,7 +18,9 @@ _COPY_ADVICE = (
 _TASKS = re.compile(r"(?<![\w.])tasks\.([\w-]+)")
 
 
-def list_warnings(drafts: Mapping[str, ManifestDraft], unused_ignores: Sequence[str]) -> Iterator[str]:
+def list_warnings(
+    drafts: Mapping[str, ManifestDraft], unused_ignores: Sequence[str], *, is_preview: bool
+) -> Iterator[str]:
     awaited = {str(job.get("workload")) for draft in drafts.values() for job in _list_awaited_jobs(draft)}
     never_restarted = [
         service
@@ -45,7 +47,8 @@ def list_warnings(drafts: Mapping[str, ManifestDraft], unused_ignores: Sequence[
             f"other services must use the name {', '.join(renamed)}, because names with dots require "
             f"feature level {feature_gates.COMPOSE_NETWORK_FEATURES}"
         )
-    if copied := [service for service, draft in drafts.items() if writes_to_folder(draft)]:
+    copied = [service for service, draft in drafts.items() if writes_to_folder(draft)]
+    if copied and not is_preview:
         yield f"the bind-mounted files of {', '.join(copied)} are copied one way, to the cluster; {_COPY_ADVICE}"
     yield from _list_task_lookups(drafts)
     yield from _list_dropped_mounts(drafts)

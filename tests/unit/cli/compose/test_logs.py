@@ -38,3 +38,12 @@ def test_compose_merges_the_services_in_time_order(coordinator, options):
     coordinator.answer(rpc_catalog.READ_LOGS, lambda request: [START, *parts[request.workload], END])
     result = run(coordinator, "compose", "-p", "shop", "logs", "--since", "24h", *options)
     assert result.stdout.splitlines() == ["web-2 | one", "db-1  | two", "db-1  | three", "web-1 | four"]
+
+
+def test_previous_without_output_names_the_option_for_replaced_containers(coordinator):
+    hold(coordinator, service("web"))
+    coordinator.answer(rpc_catalog.LIST_TASKS, workload_pb2.ListTasksResponse())
+    coordinator.answer(rpc_catalog.READ_LOGS, [])
+    result = run(coordinator, "compose", "-p", "shop", "logs", "--previous")
+    assert (result.exit_code, result.stdout) == (0, "")
+    assert "use `--since 1h`" in result.stderr

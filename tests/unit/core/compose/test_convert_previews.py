@@ -68,3 +68,9 @@ def test_a_forbidden_setting_is_rejected_at_its_line(tmp_path, line):
     (rejected,) = convert(tmp_path, text).conversion.rejected
     assert rejected.place.line == (6 if "shared" in line else 4)
     assert "a preview cannot use" in rejected.message
+
+
+@pytest.mark.parametrize("preview", [None, PREVIEW])
+def test_bind_mounts_are_not_suggested_for_a_preview(tmp_path, preview):
+    converted = Converted(tmp_path, "services: {web: {image: x, volumes: ['./in:/in']}}", ["in/a"], preview=preview)
+    assert ("--bind-mounts" in repr(converted.conversion)) is (preview is None)
