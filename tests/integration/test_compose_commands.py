@@ -218,9 +218,11 @@ def test_notes_that_a_service_has_changed_are_kept_and_named(shell):
         r"keeps its own version of these files instead of the version in the pushed folder \S+: f\b", output
     )
     assert shell.compose("exec", "app", "cat", "/data/f").stdout == "theirs\n"
-    assert "keeps its own" not in shell.compose("up", "-d").stderr
+    assert "Your edits were not applied" in shell.compose("up", "-d").stderr
     shell.paste(re.search(r"cloudless compose .* tee .*", output)[0])
     assert shell.compose("exec", "app", "cat", "/data/f").stdout == "mine\n"
+    shell.compose("restart", "app")
+    assert "keeps its own" not in shell.compose("up", "-d").stderr
 
 
 def test_generated_files_are_downloaded_and_their_edits_are_deployed(shell):

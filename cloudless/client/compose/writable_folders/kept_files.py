@@ -23,14 +23,19 @@ def report_kept_files(deployment: Deployment) -> Iterator[None]:
     """Warn about the kept files that tasks report during the `with` block.
 
     Only the first task that mounts a new folder version reports these files. That task may have exited since then, or
-    may have failed because of those files.
+    may have failed because of those files. An earlier warning about an edit is repeated while its task runs.
     """
-    existing = _find_warnings(deployment)
+    existing = _find_warned_tasks(deployment)
 
     def report_warnings() -> None:
-        messages = (message for task_id, message in _find_warnings(deployment).items() if task_id not in existing)
+        messages = []
+        for task_id, task in _find_warned_tasks(deployment).items():
+            message = describe_kept_files(deployment, read_folder_warning(task))
+            is_unapplied = task.state == "RUNNING" and _list_overwrites(deployment, read_folder_warning(task))
+            if task_id not in existing or is_unapplied:
+                messages.append(message)
         for message in dict.fromkeys(messages):
-            warn(describe_kept_files(deployment, message))
+            warn(message)
 
     try:
         yield
@@ -47,19 +52,25 @@ def read_folder_warning(task: Task) -> str:
 
 def describe_kept_files(deployment: Deployment, message: str) -> str:
     """Add the local paths and the remedy to a task's folder warning."""
+    commands = _list_overwrites(deployment, message)
+    for name, folder in deployment.conversion.prerequisites.folders.items():
+        message = message.replace(f"pushed folder {name}:", f"pushed folder {folder.path}:")
+    if not commands:
+        return message
+    remedy = "Your edits were not applied. To overwrite the service's changes, run this and restart the service:"
+    return "\n".join((message, remedy, *(f"  {command}" for command in commands)))
+
+
+def _list_overwrites(deployment: Deployment, message: str) -> list[str]:
     commands = []
     for name, folder in deployment.conversion.prerequisites.folders.items():
         commands += [_suggest_overwrite(deployment, folder, path) for path in parse_kept_paths(message, name)]
-        message = message.replace(f"pushed folder {name}:", f"pushed folder {folder.path}:")
-    if not any(commands):
-        return message
-    remedy = "Your edits were not applied. To overwrite the service's changes, run this and restart the service:"
-    return "\n".join((message, remedy, *(f"  {command}" for command in commands if command)))
+    return list(filter(None, commands))
 
 
-def _find_warnings(deployment: Deployment) -> dict[str, str]:
+def _find_warned_tasks(deployment: Deployment) -> dict[str, Task]:
     tasks = list_tasks(deployment.client, deployment.namespace) if deployment.conversion.prerequisites.folders else ()
-    return {task.desired.id: warning for task in tasks if (warning := read_folder_warning(task))}
+    return {task.desired.id: task for task in tasks if read_folder_warning(task)}
 
 
 def _suggest_overwrite(deployment: Deployment, folder: Folder, path: str) -> str:
