@@ -42,6 +42,8 @@ class Application(ABC):
         """The records that must survive."""
         self.reverted: set[str] = set()
         """The records that a restore must have removed."""
+        self.unflushed: set[str] = set()
+        """The records that were written just before a power cut. They may be lost, but must not damage others."""
         self._numbers = itertools.count(1)
 
     def install(self) -> None:

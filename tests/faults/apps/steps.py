@@ -60,7 +60,7 @@ class Steps:
             self._for_each(lambda application: self._wait_for_replication(application.project))
         else:
             self._victim.run("sync --file-system /var/lib")  # The kernel does this after about 30 seconds.
-        self._for_each(Application.add_record)  # This record may be lost, but must not damage the others.
+        self._for_each(lambda application: application.unflushed.add(application.add_record()))
         self._victim.run(f"echo lost >{_UNFLUSHED_FILE}")
         self._victim.cut_power(drop_unflushed_writes=True)
         if self._survivors:

@@ -124,6 +124,8 @@ class Synapse(Application):
     def read(self) -> set[str]:
         events = self._call("GET", f"client/v3/rooms/{self._room}/messages?dir=b&limit=100")["chunk"]
         files = (event["content"] for event in events if "url" in event["content"])
+        # Synapse does not flush uploads, and never completes the download of a file that a power cut has truncated.
+        files = (file for file in files if file["body"] not in self.unflushed)
         paths = {file["body"]: file["url"].replace("mxc://", "/_matrix/client/v1/media/download/") for file in files}
         return {record for record, path in paths.items() if _has_attachment(self.project, record, path, self._token)}
 
