@@ -41,6 +41,9 @@ replicated record must be available while it is off. A single host boots again, 
 | `restore` | `backup restore` restores every volume. A record from after the backup must be gone. |
 | `total-loss` | All hosts and the client's credentials are erased, and `cluster create --restore` runs on new hosts. |
 
+A file that an application has not flushed can be empty after the power cut. Synapse never completes the download of
+such an upload, so the client skips that record.
+
 The row `upgrade` deploys RabbitMQ without `hostname` on cloudless 0.12. The upgrade and the next `up` must not restart
 it, and its queue must then survive `protect` and `power-cut`.
 """
