@@ -89,6 +89,9 @@ async def _read(process: Process, stream: asyncio.StreamReader) -> bytes:
         if len(output) > OUTPUT_BYTES_MAX:
             _kill_process_group(process)
             break
+    # `Process.wait` also waits for the pipes to close, which asyncio does not detect while its read buffer is full.
+    while await stream.read(OUTPUT_BYTES_MAX):
+        pass
     return output
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
+import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -94,6 +95,12 @@ async def test_a_helper_of_the_node_is_asked_for_the_login_of_now(helpers: Path)
         ("printf '%030000d' 0 | tr 0 '['", "output must be a JSON object"),
         ("exec yes tiger", "the helper's output exceeds the limit of 65536 bytes"),
         ("exec yes tiger >&2", "the helper's output exceeds the limit of 65536 bytes"),
+        pytest.param(
+            f"exec '{sys.executable}' -c 'import fcntl, os; "
+            "fcntl.fcntl(1, fcntl.F_SETPIPE_SZ, 1 << 19); os.write(1, bytes(1 << 22))'",
+            "the helper's output exceeds the limit of 65536 bytes",
+            id="output-fills-the-read-buffer",
+        ),
     ],
 )
 async def test_a_helper_that_fails_is_tried_again(helpers: Path, lines: str, words: str) -> None:
