@@ -129,6 +129,8 @@ async def _run_tar(*arguments: str, takes_input: bool) -> AsyncIterator[asyncio.
     finally:
         with suppress(ProcessLookupError):
             process.kill()
+        if process.stdout is not None:
+            await process.stdout.read()  # With a full read buffer, `wait` would never return.
         await process.wait()
         stderr_task.cancel()
 

@@ -1,5 +1,6 @@
 """What a directory is after it went through an archive: the same."""
 
+import asyncio
 import os
 import subprocess
 from contextlib import suppress
@@ -8,6 +9,7 @@ import pytest
 
 from cloudless.adapters.host.tar_stream import check_copy_support, pack, unpack
 from cloudless.errors import TemporaryError
+from tests.waiting import DEADLINE_S, until
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(check_copy_support()), reason=check_copy_support())]
 
@@ -82,3 +84,18 @@ async def test_what_is_cut_off_or_missing_is_no_copy(tmp_path):
         async for _ in pack(tmp_path / "none"):
             pass
     assert not subprocess.run(["pgrep", "-P", str(os.getpid()), "-x", "tar"], capture_output=True, check=False).stdout
+
+
+async def test_an_archive_can_be_abandoned_while_its_read_buffer_is_full(tmp_path, monkeypatch):
+    async def read_when_full(stream):
+        await until(lambda: stream._paused)
+        return b"chunk"
+
+    monkeypatch.setattr("cloudless.adapters.host.tar_stream.sync_filesystem", lambda path: None)
+    monkeypatch.setattr("cloudless.adapters.host.tar_stream._read_chunk", read_when_full)
+    (tmp_path / "large").write_bytes(b"x" * (8 << 20))
+    archive = pack(tmp_path)
+    await anext(archive)
+    closing = asyncio.ensure_future(archive.aclose())
+    assert await asyncio.wait([closing], timeout=DEADLINE_S) == ({closing}, set())
+    closing.result()
