@@ -35,4 +35,4 @@ def print_service_logs(connect: Callable[[], Client], requests: Mapping[str, Rea
             sys.stdout.buffer.flush()
     client.close()
     if not has_output and any(request.previous for request in requests.values()):
-        click.echo("no output from before a crash; for replaced containers, use `--since 1h` instead", err=True)
+        click.echo("no previous run has any output; to include replaced containers, use `--since 1h` instead", err=True)
