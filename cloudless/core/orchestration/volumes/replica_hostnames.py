@@ -64,10 +64,10 @@ def plan_hostname_records(view: View, record: WorkloadRecord) -> tuple[Change, .
 
 
 def _evict_unused_name(view: View, namespace: str, hostnames: dict[str, str]) -> dict[str, str]:
-    """Remove one name whose replica has no task. Names are otherwise kept, because `up` may follow `down`."""
+    """Remove one name of a deleted workload. Names are otherwise kept, because `up` may follow `down`."""
     for key in sorted(hostnames):
-        tasks = tasks_of(view, namespace, key.partition("/")[0])
-        if all(_build_key(task.desired) != key for task in tasks):
+        workload = key.partition("/")[0]
+        if (namespace, workload) not in view.workloads:
             return {other: name for other, name in hostnames.items() if other != key}
     return hostnames
 

@@ -161,3 +161,12 @@ def test_the_names_of_removed_services_make_room_for_a_running_replica():
     stage.go_on()
     recorded = stage.volume().hostnames
     assert ([recorded["web/0"]], len(recorded)) == (stage.names(), 16)
+
+
+def test_a_full_list_keeps_the_names_of_stopped_replicas():
+    stage = ContainerStage.deploy()
+    stopped = {f"web/{slot}": f"old{slot}" for slot in range(1, 16)}
+    volume = replace(stage.volume(), hostnames={**stopped, "worker/0": "deleted"})
+    stage.cluster.put(keys.volume(volume.namespace, volume.name), volume)
+    stage.go_on()
+    assert stage.volume().hostnames == {**stopped, "web/0": stage.names()[0]}
