@@ -102,6 +102,22 @@ class ServiceChange(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ReleaseSource(Evolving):
+    """What a release was deployed from. It contains the names of variables, but never their values.
+
+    `ancestors` are abbreviated commit IDs, by which a checkout that has not fetched `commit` detects that it is older.
+    `empty_inputs` are the variables that were unset or empty, and the services' env files that were missing or empty.
+    """
+
+    commit: str = ""
+    is_modified: bool = False
+    ancestors: tuple[str, ...] = ()
+    files: tuple[str, ...] = ()
+    set_variables: tuple[str, ...] = ()
+    empty_inputs: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ReleaseSummary(Evolving):
     """One entry in the history of a project.
 
@@ -122,6 +138,7 @@ class ReleaseSummary(Evolving):
     image_volume_users: tuple[str, ...] = ()
     auto_rollback: AutoRollback | None = None
     failed_workload: str | None = None
+    source: ReleaseSource | None = None
 
     @property
     def is_monitored(self) -> bool:

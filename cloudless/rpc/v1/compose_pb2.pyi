@@ -115,6 +115,7 @@ class PlanComposeResponse(_message.Message):
     REQUIREMENTS_FIELD_NUMBER: _builtins.int
     NOTES_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    RISKS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
@@ -134,6 +135,12 @@ class PlanComposeResponse(_message.Message):
 
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def risks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The changes that are probably mistakes. With `confirmRisks` in the project's `x-cloudless`, DeployCompose also lists
+        them in `confirmations`. Since 0.13.
+        """
+
     def __init__(
         self,
         *,
@@ -144,10 +151,11 @@ class PlanComposeResponse(_message.Message):
         requirements: _abc.Iterable[Global___ComposeRequirement] | None = ...,
         notes: _abc.Iterable[_builtins.str] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        risks: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "namespace", b"namespace", "notes", b"notes", "problems", b"problems", "requirements", b"requirements", "services", b"services", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "namespace", b"namespace", "notes", b"notes", "problems", b"problems", "requirements", b"requirements", "risks", b"risks", "services", b"services", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

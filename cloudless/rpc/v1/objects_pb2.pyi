@@ -4640,6 +4640,7 @@ class ReleaseSummary(_message.Message):
     IMAGE_VOLUME_USERS_FIELD_NUMBER: _builtins.int
     AUTO_ROLLBACK_FIELD_NUMBER: _builtins.int
     FAILED_WORKLOAD_FIELD_NUMBER: _builtins.int
+    SOURCE_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     kind: Global___ReleaseKind.ValueType
     created_at_ms: _builtins.int
@@ -4661,6 +4662,10 @@ class ReleaseSummary(_message.Message):
     def auto_rollback(self) -> Global___AutoRollback:
         """Set if the leader monitors or has monitored the release, and on the rollback that the leader created. Since 0.12."""
 
+    @_builtins.property
+    def source(self) -> Global___ReleaseSource:
+        """Absent if the client did not report it. A rollback has the source of the release that it restored. Since 0.13."""
+
     def __init__(
         self,
         *,
@@ -4675,10 +4680,11 @@ class ReleaseSummary(_message.Message):
         image_volume_users: _abc.Iterable[_builtins.str] | None = ...,
         auto_rollback: Global___AutoRollback | None = ...,
         failed_workload: _builtins.str | None = ...,
+        source: Global___ReleaseSource | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_failed_workload", b"_failed_workload", "auto_rollback", b"auto_rollback", "failed_workload", b"failed_workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_failed_workload", b"_failed_workload", "auto_rollback", b"auto_rollback", "failed_workload", b"failed_workload", "source", b"source"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failed_workload", b"_failed_workload", "auto_rollback", b"auto_rollback", "changes", b"changes", "created_at_ms", b"created_at_ms", "created_by", b"created_by", "failed_workload", b"failed_workload", "image_volume_users", b"image_volume_users", "kind", b"kind", "number", b"number", "reason", b"reason", "restored_number", b"restored_number", "status", b"status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failed_workload", b"_failed_workload", "auto_rollback", b"auto_rollback", "changes", b"changes", "created_at_ms", b"created_at_ms", "created_by", b"created_by", "failed_workload", b"failed_workload", "image_volume_users", b"image_volume_users", "kind", b"kind", "number", b"number", "reason", b"reason", "restored_number", b"restored_number", "source", b"source", "status", b"status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__failed_workload: _TypeAlias = _typing.Literal["failed_workload"]  # noqa: Y015
     _WhichOneofArgType__failed_workload: _TypeAlias = _typing.Literal["_failed_workload", b"_failed_workload"]  # noqa: Y015
@@ -8307,3 +8313,53 @@ class TrashedHostnames(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___TrashedHostnames: _TypeAlias = TrashedHostnames  # noqa: Y015
+
+@_typing.final
+class ReleaseSource(_message.Message):
+    """What a release was deployed from. It contains the names of variables, but never their values."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    COMMIT_FIELD_NUMBER: _builtins.int
+    IS_MODIFIED_FIELD_NUMBER: _builtins.int
+    ANCESTORS_FIELD_NUMBER: _builtins.int
+    FILES_FIELD_NUMBER: _builtins.int
+    SET_VARIABLES_FIELD_NUMBER: _builtins.int
+    EMPTY_INPUTS_FIELD_NUMBER: _builtins.int
+    commit: _builtins.str
+    """The Git commit of the checkout. Empty if it is unknown."""
+    is_modified: _builtins.bool
+    """Whether tracked files differed from the commit."""
+    @_builtins.property
+    def ancestors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The abbreviated IDs of the commit's nearest ancestors."""
+
+    @_builtins.property
+    def files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The Compose files, relative to the project directory."""
+
+    @_builtins.property
+    def set_variables(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The variables that had a value."""
+
+    @_builtins.property
+    def empty_inputs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The variables that were unset or empty, and the services' env files that were missing or empty."""
+
+    def __init__(
+        self,
+        *,
+        commit: _builtins.str = ...,
+        is_modified: _builtins.bool = ...,
+        ancestors: _abc.Iterable[_builtins.str] | None = ...,
+        files: _abc.Iterable[_builtins.str] | None = ...,
+        set_variables: _abc.Iterable[_builtins.str] | None = ...,
+        empty_inputs: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "commit", b"commit", "empty_inputs", b"empty_inputs", "files", b"files", "is_modified", b"is_modified", "set_variables", b"set_variables"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReleaseSource: _TypeAlias = ReleaseSource  # noqa: Y015

@@ -26,8 +26,11 @@ class ListReleasesRequest(_message.Message):
 
     READ_FIELD_NUMBER: _builtins.int
     NAMESPACE_FIELD_NUMBER: _builtins.int
+    WITH_REMOVED_SERVICES_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     """Default: "default"."""
+    with_removed_services: _builtins.bool
+    """Also return `removed_services`. Since 0.13."""
     @_builtins.property
     def read(self) -> _common_pb2.ReadOptions: ...
     def __init__(
@@ -35,10 +38,11 @@ class ListReleasesRequest(_message.Message):
         *,
         read: _common_pb2.ReadOptions | None = ...,
         namespace: _builtins.str = ...,
+        with_removed_services: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["read", b"read"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["namespace", b"namespace", "read", b"read"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["namespace", b"namespace", "read", b"read", "with_removed_services", b"with_removed_services"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -52,6 +56,7 @@ class ListReleasesResponse(_message.Message):
     PROJECT_FIELD_NUMBER: _builtins.int
     RELEASES_FIELD_NUMBER: _builtins.int
     SAFE_RELEASES_FIELD_NUMBER: _builtins.int
+    REMOVED_SERVICES_FIELD_NUMBER: _builtins.int
     project: _builtins.str
     """The project's name. Empty if there are no releases."""
     safe_releases: _builtins.bool
@@ -62,6 +67,10 @@ class ListReleasesResponse(_message.Message):
     def releases(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.ReleaseSummary]:
         """Newest first."""
 
+    @_builtins.property
+    def removed_services(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.WorkloadRecord]:
+        """The services of the newest release that are no longer deployed, as after `compose down`. Since 0.13."""
+
     def __init__(
         self,
         *,
@@ -69,10 +78,11 @@ class ListReleasesResponse(_message.Message):
         project: _builtins.str = ...,
         releases: _abc.Iterable[_objects_pb2.ReleaseSummary] | None = ...,
         safe_releases: _builtins.bool = ...,
+        removed_services: _abc.Iterable[_objects_pb2.WorkloadRecord] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "project", b"project", "releases", b"releases", "safe_releases", b"safe_releases"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "project", b"project", "releases", b"releases", "removed_services", b"removed_services", "safe_releases", b"safe_releases"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -244,6 +244,8 @@ class ApplyWorkloadRequest(_message.Message):
     PLANNED_REVISIONS_FIELD_NUMBER: _builtins.int
     RECORD_EDITS_FIELD_NUMBER: _builtins.int
     IMAGES_FIELD_NUMBER: _builtins.int
+    SOURCE_FIELD_NUMBER: _builtins.int
+    IF_NEWEST_RELEASE_FIELD_NUMBER: _builtins.int
     manifest: _builtins.str
     """One or more YAML or JSON documents, up to 1 MiB in total."""
     dry_run: _builtins.bool
@@ -254,6 +256,10 @@ class ApplyWorkloadRequest(_message.Message):
     """
     record_edits: _builtins.bool
     """Record the changes to Compose services as console edits. See `PlannedWorkload.overwritten_edits`."""
+    if_newest_release: _builtins.int
+    """The newest release that the caller has read, or 0 for none. The request fails with a conflict if the Compose
+    project has a later release, other than an automatic rollback. Since 0.13.
+    """
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     @_builtins.property
@@ -270,6 +276,10 @@ class ApplyWorkloadRequest(_message.Message):
     def images(self) -> Global___ResolvedImages:
         """The result of ResolveImages. If it is absent, the coordinator tries to resolve the tags itself. Since 0.12."""
 
+    @_builtins.property
+    def source(self) -> _objects_pb2.ReleaseSource:
+        """Recorded in the release of a Compose project. Since 0.13."""
+
     def __init__(
         self,
         *,
@@ -281,12 +291,16 @@ class ApplyWorkloadRequest(_message.Message):
         planned_revisions: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         record_edits: _builtins.bool = ...,
         images: Global___ResolvedImages | None = ...,
+        source: _objects_pb2.ReleaseSource | None = ...,
+        if_newest_release: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["compose", b"compose", "images", b"images", "options", b"options"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_if_newest_release", b"_if_newest_release", "compose", b"compose", "if_newest_release", b"if_newest_release", "images", b"images", "options", b"options", "source", b"source"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose", b"compose", "dry_run", b"dry_run", "images", b"images", "manifest", b"manifest", "new_defaults", b"new_defaults", "options", b"options", "planned_revisions", b"planned_revisions", "record_edits", b"record_edits"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_if_newest_release", b"_if_newest_release", "compose", b"compose", "dry_run", b"dry_run", "if_newest_release", b"if_newest_release", "images", b"images", "manifest", b"manifest", "new_defaults", b"new_defaults", "options", b"options", "planned_revisions", b"planned_revisions", "record_edits", b"record_edits", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__if_newest_release: _TypeAlias = _typing.Literal["if_newest_release"]  # noqa: Y015
+    _WhichOneofArgType__if_newest_release: _TypeAlias = _typing.Literal["_if_newest_release", b"_if_newest_release"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__if_newest_release) -> _WhichOneofReturnType__if_newest_release | None: ...
 
 Global___ApplyWorkloadRequest: _TypeAlias = ApplyWorkloadRequest  # noqa: Y015
 
