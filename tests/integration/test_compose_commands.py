@@ -88,14 +88,18 @@ class Shell:
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory, binary, _docker_daemon):
-    root = tmp_path_factory.mktemp("compose")
+    yield from run_cluster(tmp_path_factory.mktemp("compose"), binary, _docker_daemon, {})
+
+
+def run_cluster(root, binary, docker_daemon, first_agent_settings):
     made = LocalCluster(root, binary.path, trust=Trusted(root))
     try:
         made.add_coordinators(["coordinator-1"])
         made.found_together()
         for name in ("agent-1", "agent-2"):
             made.add_agent(name)
-            made.processes[name].settings |= {"DOCKER_ENABLED": "true", "DOCKER_HOST": _docker_daemon.host}
+            made.processes[name].settings |= {"DOCKER_ENABLED": "true", "DOCKER_HOST": docker_daemon.host}
+        made.processes["agent-1"].settings |= first_agent_settings
         made.start("coordinator-1")
         made.trust.begin(made.coordinators)
         made.start("agent-1", "agent-2")

@@ -23,9 +23,11 @@ from cloudless.agent.tasks.actions.task_stopper import Stopper, StopTimeouts
 from cloudless.agent.tasks.background_work import BackgroundWork
 from cloudless.agent.tasks.duplicate_database_check import WriterGuard
 from cloudless.agent.tasks.executor_registry import Executors
+from cloudless.agent.tasks.executor_request_builder import get_probe_address
 from cloudless.agent.tasks.file_injection import TaskFiles
 from cloudless.agent.tasks.freeze_gate import FreezeGate
 from cloudless.agent.tasks.gpu_allocator import GpuAllocator
+from cloudless.agent.tasks.home_pages import BaselineProber
 from cloudless.agent.tasks.images.prefetcher import ImagePrefetcher
 from cloudless.agent.tasks.journal_writer import JournalWriter
 from cloudless.agent.tasks.lifecycle_hooks import TaskHooks
@@ -153,6 +155,9 @@ class TaskComponents:
         )
 
     def _build_probes(self) -> None:
+        self._baselines = BaselineProber(
+            get_probe_address(self._settings), self._background.spawn, lambda task_id: self.runner.report_again(task_id)
+        )
         self._discovery = PortDiscovery(
             self._clock,
             self._tasks,
@@ -227,12 +232,19 @@ class TaskComponents:
             stopper=self._build_stopper(),
             remover=self._build_remover(),
             reporter=TaskReporter(
-                self._settings, self._reports, self._mounts, self._gpus, self._prefetcher, lambda: self.runner.fences
+                self._settings,
+                self._reports,
+                self._mounts,
+                self._gpus,
+                self._prefetcher,
+                self._baselines,
+                lambda: self.runner.fences,
             ),
             hooks=self._hooks,
             logs=self._logs,
             sidecars=self._sidecars,
             prefetcher=self._prefetcher,
             probes=self._probes,
+            baselines=self._baselines,
             discovery=self._discovery,
         )

@@ -26,8 +26,9 @@ from loguru import logger
 
 from cloudless.adapters.http.probes import probe_http, probe_tcp
 from cloudless.agent.tasks.actions.start_limiter import StartLimiter
+from cloudless.agent.tasks.home_pages import NEW_VERSION_TIMEOUT_S, PageFailure, check_required_pages
 from cloudless.agent.tasks.port_checks import PortFailure, check_port
-from cloudless.core.model import ExecutorKind, Probe, ProbeKind
+from cloudless.core.model import ExecutorKind, Probe, ProbeKind, Route
 from cloudless.core.tasks.probes import (
     ProbeAnswer,
     ProbeCounts,
@@ -54,11 +55,12 @@ IMAGE_RETRY_S = 1.0
 
 
 class CheckResult(NamedTuple):
-    """The result of one check. `port_failure` is set if the check failed only because of a required port."""
+    """The result of one check. The last two fields are set if only a required port or page has failed."""
 
     answer: ProbeAnswer
     message: str = ""
     port_failure: PortFailure | None = None
+    page_failure: PageFailure | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +82,7 @@ class _Loops:
     attempt: int
     is_ready: bool
     tasks: list[asyncio.Task[None]] = field(default_factory=list)
+    required_pages: tuple[Route, ...] = ()
     suspensions: int = 0
     is_passing: bool = False
     """The latest readiness verdict. `is_ready` follows it only after it has been journaled."""
@@ -117,14 +120,16 @@ class Prober:
     def update(self, task: LocalTask) -> None:
         """Start or stop the probes of a task, depending on its current state."""
         probes = [] if self._closed else list(probes_of(task))
+        pages = () if task.down_since_ms else task.desired.required_pages  # Only the first start is checked.
         loops = self._loops.get(task.id)
         if loops is not None and probes and loops.attempt == task.attempt:
             loops.is_ready = task.ready
+            loops.required_pages = pages
             return
         self.forget(task.id)
         if probes:
             tasks = [self._spawn(self._probe(task, purpose, probe)) for purpose, probe in probes]
-            self._loops[task.id] = _Loops(task.attempt, task.ready, tasks)
+            self._loops[task.id] = _Loops(task.attempt, task.ready, tasks, pages)
 
     def forget(self, task_id: str) -> None:
         """Stop probing a task."""
@@ -172,7 +177,8 @@ class Prober:
             is_counted, failure = self._counts_as_failure(task, result), ""
             if is_counted:
                 # The planned times are used, so that a stalled agent does not shorten the budget.
-                duration_s = min(self._clock.monotonic_s() - started_s, probe.timeout_s)
+                timeout_s = NEW_VERSION_TIMEOUT_S if result.page_failure else probe.timeout_s
+                duration_s = min(self._clock.monotonic_s() - started_s, timeout_s)
                 elapsed_s = wait_s + duration_s if was_counted and loops.suspensions == suspensions else 0.0
                 failure = _record_failure(budget, result, elapsed_s, duration_s)
             passed, was_counted = evaluate_probe(probe, counts), is_counted
@@ -213,7 +219,7 @@ class Prober:
             suspensions = loops.suspensions
             result = await self._check(task, probe, target)
             if result.answer is ProbeAnswer.SUCCESS and not (loops.is_ready or loops.is_passing):
-                result = await _check_required_ports(task, probe, target)
+                result = await _check_requirements(task, probe, target, loops.required_pages)
             if loops.suspensions == suspensions:
                 return result
         return CheckResult(ProbeAnswer.UNKNOWN, "the task was frozen for a backup")
@@ -282,14 +288,21 @@ class Prober:
         return CheckResult(ProbeAnswer.FAILURE, message)
 
 
-async def _check_required_ports(task: LocalTask, probe: Probe, target: ProbeTarget) -> CheckResult:
+async def _check_requirements(
+    task: LocalTask, probe: Probe, target: ProbeTarget, pages: tuple[Route, ...]
+) -> CheckResult:
     for port in task.desired.spec.ports:
         if port.name in probe.required_ports and (failure := await check_port(target.host, task, port)):
             return CheckResult(ProbeAnswer.FAILURE, failure.message, failure)
+    # The leader cannot know whether the image has a HEALTHCHECK, which replaces the home page check.
+    if pages and is_port_check(probe) and (page := await check_required_pages(target.host, task, pages)):
+        return CheckResult(ProbeAnswer.FAILURE, page.message, page_failure=page)
     return CheckResult(ProbeAnswer.SUCCESS)
 
 
 def _record_failure(budget: ReadinessBudget, result: CheckResult, elapsed_s: float, duration_s: float) -> str:
+    if page := result.page_failure:
+        return budget.record_page_failure(page.message, elapsed_s, page.status)
     if port := result.port_failure:
         return budget.record_port_failure(port.message, elapsed_s, listens_elsewhere=port.listens_elsewhere)
     return budget.record_check_failure(result.message, elapsed_s, duration_s)

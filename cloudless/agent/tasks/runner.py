@@ -34,6 +34,7 @@ from cloudless.agent.tasks.executor_registry import Executors
 from cloudless.agent.tasks.file_injection import TaskFiles
 from cloudless.agent.tasks.freeze_gate import FreezeGate
 from cloudless.agent.tasks.gpu_allocator import GpuAllocator
+from cloudless.agent.tasks.home_pages import BaselineProber
 from cloudless.agent.tasks.images.prefetcher import ImagePrefetcher
 from cloudless.agent.tasks.journal_writer import JournalWriter
 from cloudless.agent.tasks.lifecycle_hooks import FenceHooks, TaskHooks
@@ -109,6 +110,7 @@ class TaskRunner:
     logs: LogHooks
     sidecars: Sidecars
     prefetcher: ImagePrefetcher
+    baselines: BaselineProber
     probes: Prober
     discovery: PortDiscovery
 
@@ -191,7 +193,7 @@ class TaskRunner:
         self.post_event(task_id, StatusMessageChanged(attempt, note, reason_code))
 
     def report_again(self, task_id: str) -> None:
-        """Send a new report for a running task after its mount details or its prefetch status have changed."""
+        """Send a new report for a running task after its mount details, prefetch status or baseline have changed."""
         self.post_event(task_id, Annotated())
 
     def set_feature_level(self, level: str) -> None:
@@ -343,6 +345,7 @@ class TaskRunner:
         self.sidecars.after_step(after)
         self.fences.after_step(before, after)
         self.prefetcher.update(after)
+        self.baselines.update(after)
         for action in actions:
             self._execute_action(after, action)
         if self.find_executor(task_id) is not None:

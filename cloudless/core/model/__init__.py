@@ -136,8 +136,10 @@ from cloudless.core.model.storage.volume_backup import (
 )
 from cloudless.core.model.taint import Taint, TaintEffect, Toleration, TolerationOperator
 from cloudless.core.model.task import (
+    BaselineRequest,
     Desired,
     Instance,
+    PageBaseline,
     PrefetchRequest,
     PrefetchStatus,
     TaskDesired,
@@ -188,6 +190,7 @@ __all__ = [
     "BackupSettings",
     "BackupStatus",
     "BackupTargetRecord",
+    "BaselineRequest",
     "CertificateChain",
     "CertificateIssuer",
     "CertificateOrder",
@@ -241,6 +244,7 @@ __all__ = [
     "OidcProvider",
     "OverlapPolicy",
     "OwnCertificate",
+    "PageBaseline",
     "Placement",
     "Port",
     "PortProtocol",

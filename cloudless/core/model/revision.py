@@ -60,6 +60,7 @@ class RolloutRecord(Record):
     - `rest_from_ms` is the time at which the last batch finished, or 0 if it has not finished.
     - `promoted` means that the template of the first new tasks is approved for all tasks.
     - `awaits_others` means that no task is replaced yet, because another workload comes first (`WorkloadSpec.after`).
+    - `awaits_baseline` means that the home pages of the old tasks are being probed. `working_pages` is the result.
 
     The timestamps come from the wall clock of the leader of `term`, which does not jump during that term. `at_ms` is
     the time at which the record was written. The next leader carries over the time that had elapsed by then and
@@ -89,3 +90,5 @@ class RolloutRecord(Record):
     term: int = 0
     at_ms: int = 0
     awaits_others: bool = False
+    awaits_baseline: bool = False
+    working_pages: tuple[str, ...] = ()

@@ -62,6 +62,7 @@ class Rollout(Evolving):
     prefer_start_first: bool = False
     rollback_release: bool = False
     require_snapshot: bool | None = None
+    skip_home_page_check: bool = False
 
     def surge_of(self, replicas: int) -> int:
         """Return the number of tasks that may exist in addition to `replicas` during a rollout.

@@ -87,6 +87,11 @@ class Route(Evolving):
     compress: bool = False
 
     @property
+    def home_page(self) -> str:
+        """The first host and path, which identify the route even after hosts or paths are appended."""
+        return "".join((*self.hosts[:1], *self.paths[:1]))
+
+    @property
     def is_private(self) -> bool:
         return bool(self.basic_auth or self.allow_from or self.forward_auth)
 

@@ -20,6 +20,7 @@ from cloudless.core.model.probe import Probe
 from cloudless.core.model.resources import Limits, Resources
 from cloudless.core.model.secret import ConfigFile, SecretUse
 from cloudless.core.model.security import SecurityContext
+from cloudless.core.model.service import Route
 from cloudless.core.model.storage.standby import VolumeFence
 from cloudless.core.model.storage.volume import Volume
 from cloudless.core.model.unknown_fields import Evolving, Record
@@ -122,6 +123,22 @@ class PrefetchStatus(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class BaselineRequest(Evolving):
+    """The leader's request to probe the home pages of a task that the rollout `rollout` is about to replace."""
+
+    rollout: int = 0
+    routes: tuple[Route, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PageBaseline(Evolving):
+    """The agent's report on the `BaselineRequest` with the same `rollout`."""
+
+    rollout: int = 0
+    working_pages: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class TaskDesired(Record):
     """The desired state and node assignment of a task, as decided by the leader.
 
@@ -149,6 +166,7 @@ class TaskDesired(Record):
     - `protected_volume_ids` lists the directories that belong in the node's Btrfs pool.
     - `fence` is set if the task mounts a volume with automatic failover.
     - `hostname` is the host name that the replica keeps (`core.tasks.hostnames`), or "" for the default.
+    - `required_pages` lists the routes whose home page must work before the task first becomes ready.
 
     `keeps_image_volumes` (`core.volumes.image_volumes`), `resumes` and `reuses_container`
     (`core.tasks.writable_layer_reuse`) and `marks_generated_files` (`agent.state.folder_sync`) are set only in the
@@ -187,6 +205,8 @@ class TaskDesired(Record):
     hostname: str = ""
     reuses_container: bool = False
     marks_generated_files: bool = False
+    baseline_request: BaselineRequest | None = None
+    required_pages: tuple[Route, ...] = ()
 
     def give_up(self, reason: str, now_ms: int) -> TaskDesired:
         """Stop the task without waiting for its node. This replaces the reason of an earlier stop."""
@@ -268,6 +288,7 @@ class TaskObserved(Record):
     crash_history: CrashHistory | None = None
     down_since_ms: int = 0
     hostname: str = ""
+    baseline: PageBaseline | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

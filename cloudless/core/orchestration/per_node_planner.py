@@ -29,6 +29,7 @@ from cloudless.core.orchestration.node_downtime import REMOVED_S
 from cloudless.core.orchestration.pressure_rules import describe_full_disk_of
 from cloudless.core.orchestration.slot_reconciler import SlotReconciler
 from cloudless.core.orchestration.slot_selection import choose_slots, task_rank
+from cloudless.core.orchestration.start_first.home_page_check import list_required_pages
 from cloudless.core.orchestration.task_inventory import Occupant, Slot, TaskInventory
 from cloudless.core.orchestration.task_start_requests import OutgoingTask, StartRequest, request_for_vacant_slot
 from cloudless.core.orchestration.task_transactions import create_task, stop_task
@@ -259,7 +260,17 @@ class PerNodeReconciler(SlotReconciler):
         outcome = place_on(request, node_id, self.capacity)
         if isinstance(outcome, Placed):
             template, task_id = self._template(start_request.slot.target), outcome.request.seed
-            start = create_task(self.workload, template, task_id, number, node_id, self.stamp, start_request.reason)
+            pages = list_required_pages(self.view, self.workload.record, template.generation)
+            start = create_task(
+                self.workload,
+                template,
+                task_id,
+                number,
+                node_id,
+                self.stamp,
+                start_request.reason,
+                required_pages=pages,
+            )
             self.changes.append(assign_hostname(self.view, self.workload.record, start))
         else:
             self.unplaced.append((number, outcome.diagnosis))

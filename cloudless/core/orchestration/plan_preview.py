@@ -108,7 +108,12 @@ class _OverlayView:
         """Apply a plan's rollout updates to the simulated cluster state of a dry run. Return whether the plan contained
         any such updates.
         """
-        puts = [put for change in plan.plan.changes for put in change.puts if isinstance(put.record, RolloutRecord)]
+        puts = [
+            PutRecord(put.key, replace(put.record, awaits_baseline=False))  # No agent reports in a dry run.
+            for change in plan.plan.changes
+            for put in change.puts
+            if isinstance(put.record, RolloutRecord)
+        ]
         self._apply_puts(puts)
         return bool(puts)
 
@@ -126,7 +131,7 @@ class _OverlayView:
 
 
 def _build_preview(plan: WorkloadPlan) -> Preview:
-    written = [record for change in plan.changes for record in _tasks_in(change)]
+    written = [record for change in plan.changes if not change.routine for record in _tasks_in(change)]
     return Preview(
         tuple(task for task in written if task.desired is Desired.RUNNING),
         tuple(task for task in written if task.desired is Desired.STOPPED),

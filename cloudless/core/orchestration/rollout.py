@@ -46,6 +46,11 @@ from cloudless.core.orchestration.rollout_limits import (
 )
 from cloudless.core.orchestration.runs.status import record_failed_step
 from cloudless.core.orchestration.slot_selection import is_blocked_by_replica
+from cloudless.core.orchestration.start_first.home_page_check import (
+    BASELINE_TIMEOUT_S,
+    build_baseline_requests,
+    find_working_pages,
+)
 from cloudless.core.orchestration.start_order.conditions import UnmetDependency
 from cloudless.core.orchestration.task_inventory import Slot, TaskInventory
 from cloudless.core.orchestration.task_transactions import DecisionStamp
@@ -67,6 +72,7 @@ UNDONE_BY_USER = "undone by a user"
 _REPLACING = "tasks are being replaced"
 _AWAITING_DEPENDENCIES = "waits for other workloads"
 _AWAITING_PRE_DEPLOY = "waits for the pre-deploy steps"
+_AWAITING_BASELINE = "checking whether the old version serves its home page"
 _DEPENDENCY_FAILED = "a required workload has failed"
 
 
@@ -83,6 +89,7 @@ class RolloutStep:
     waiting: tuple[str, ...] = ()
     deadline_s: float | None = None
     overdue: bool = False
+    awaits_baseline: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,6 +129,7 @@ def plan_rollout(
     stored = find_rollout(view, record)
     if stored is None or stored.record.rollout != record.rollout_generation:
         status = _build_initial_status(record, inventory, stored, counts, stamp)
+        status = replace(status, awaits_baseline=bool(build_baseline_requests(view, record)))
         if awaited:
             status = replace(status, awaits_others=True, reason=_describe_wait(awaited))
         return RolloutStep(
@@ -140,6 +148,8 @@ def plan_rollout(
                 "adjust the rollout's timestamps because a new coordinator has become the leader",
             )
         )
+    if status.awaits_baseline:
+        return _await_baseline(view, workload, status, inventory, stamp)
     if awaited and not counts.complete:
         reason = _DEPENDENCY_FAILED if any(dependency.failed for dependency in awaited) else _describe_wait(awaited)
         after = (
@@ -171,6 +181,19 @@ def plan_rollout(
         build_rollout_limits(record, status, replicas), stalled=stalled, failed=status.phase is _Phase.FAILED
     )
     return RolloutStep(None, limits, waiting, _next_check_s(record, status, counts, stamp.now_ms))
+
+
+def _await_baseline(
+    view: View, workload: Workload, status: RolloutRecord, inventory: TaskInventory, stamp: DecisionStamp
+) -> RolloutStep:
+    """Keep the old tasks until their home pages have been probed. The progress deadline starts afterward."""
+    remaining_s = BASELINE_TIMEOUT_S - (stamp.now_ms - status.progress_at_ms) / 1000
+    pages = find_working_pages(view, workload.record, is_overdue=remaining_s <= 0)
+    if pages is None:
+        limits = RolloutLimits(0, _find_fallback(workload.record, status, inventory), awaits_dependencies=True)
+        return RolloutStep(None, limits, (_AWAITING_BASELINE,), remaining_s, awaits_baseline=True)
+    measured = replace(status, awaits_baseline=False, working_pages=pages, progress_at_ms=stamp.now_ms)
+    return RolloutStep(_write_status(view, workload, measured, stamp, f"working home pages: {len(pages)}"))
 
 
 def _describe_wait(awaited: Sequence[UnmetDependency]) -> str:

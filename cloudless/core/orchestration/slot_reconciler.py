@@ -68,6 +68,7 @@ from cloudless.core.orchestration.restart_backoff import describe_exit
 from cloudless.core.orchestration.rollout_limits import is_exclusive, may_overlap, without_surge
 from cloudless.core.orchestration.sidecars.owner_binding import choose_owner, find_lost_owner, pin_to_owner
 from cloudless.core.orchestration.slot_selection import are_reconciled, choose_slots, format_slot_numbers, vacant_slots
+from cloudless.core.orchestration.start_first.home_page_check import list_required_pages
 from cloudless.core.orchestration.start_first.update_order import (
     NO_CAPACITY,
     chooses_order,
@@ -489,6 +490,7 @@ class SlotReconciler(StopPlanner):
                     start_request.reason,
                     owner_task_id=self._owners[number].id if number in self._owners else "",
                     overlapped_task_id=start_request.overlapped_task_id,
+                    required_pages=list_required_pages(self.view, self.workload.record, template.generation),
                 )
                 times_ms = find_folder_times(
                     self.view, self.workload.record, template.generation, template.spec.volumes

@@ -16,7 +16,7 @@ import hashlib
 from dataclasses import dataclass, replace
 
 from cloudless.core import keys
-from cloudless.core.model import Desired, TaskDesired, TaskSpec
+from cloudless.core.model import Desired, Route, TaskDesired, TaskSpec
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import Task, View, Workload
 
@@ -82,6 +82,7 @@ def create_task(
     *,
     owner_task_id: str = "",
     overlapped_task_id: str = "",
+    required_pages: tuple[Route, ...] = (),
 ) -> Change:
     """Return the change that starts a task."""
     record = workload.record
@@ -99,6 +100,7 @@ def create_task(
         created_at_ms=stamp.now_ms,
         owner_task_id=owner_task_id,
         overlapped_task_id=overlapped_task_id,
+        required_pages=required_pages,
     )
     key = keys.task_desired(task_id)
     return Change(

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core import keys
-from cloudless.core.model import RolloutPhase, VolumeStandby, WorkloadMode, WorkloadSpec
+from cloudless.core.model import RolloutPhase, TaskDesired, VolumeStandby, WorkloadMode, WorkloadSpec
 from cloudless.core.orchestration.condition_evictions import describe_condition
 from cloudless.core.orchestration.groups.group_placement import evict_separated_tasks
 from cloudless.core.orchestration.node_downtime import REMOVED_S, describe_downtime, node_downtime_s
@@ -37,6 +37,7 @@ from cloudless.core.orchestration.runs.status import (
 )
 from cloudless.core.orchestration.slot_reconciler import SlotReconciler
 from cloudless.core.orchestration.slot_selection import choose_slots, vacant_slots
+from cloudless.core.orchestration.start_first.home_page_check import plan_page_checks
 from cloudless.core.orchestration.start_order.conditions import UnmetDependency, find_unmet_dependencies
 from cloudless.core.orchestration.task_inventory import Slot, TaskInventory, build_task_inventory, tasks_of
 from cloudless.core.orchestration.task_transactions import DecisionStamp, delete_task, delete_workload, stop_task
@@ -191,7 +192,10 @@ def plan_workload(
     if changes := plan_image_volume_records(view, workload.record, now_ms):
         return WorkloadPlan(namespace, name, changes)
     plan = _plan_active_workload(view, workload, stamp, unreachable_s, capacity)
-    return plan if plan.changes else replace(plan, changes=plan_hostname_records(view, workload.record))
+    changes = plan.changes or plan_hostname_records(view, workload.record)
+    if not any(isinstance(put.record, TaskDesired) for change in changes for put in change.puts):
+        changes = (*changes, *plan_page_checks(view, workload.record, term))
+    return replace(plan, changes=changes)
 
 
 def _plan_active_workload(
@@ -219,6 +223,8 @@ def _plan_active_workload(
         return _plan_replicas(view, workload, inventory, kept, node_slots, step, awaited, stamp, capacity)
 
     planner = RunPlanner(view, workload, inventory, stamp, capacity)
+    if step.awaits_baseline:  # A pre-deploy step may stop or break the old tasks.
+        dependencies = (*dependencies, *map(UnmetDependency, step.waiting))
     runs = planner.plan(dependencies)
     if runs.holds_replicas:
         waiting = tuple(dependency.text for dependency in awaited)

@@ -40,6 +40,7 @@ from cloudless.core.problems.volume_backup_problems import find_volume_backup_pr
 from cloudless.core.problems.workload_problems import Blockers, WorkloadAnalysis
 from cloudless.core.problems.workload_scan import Ref, scan_workloads
 from cloudless.core.problems.workloads.causes import link_workload_causes
+from cloudless.core.problems.workloads.recent_releases import name_recent_releases
 from cloudless.core.scheduling import FreeCapacity
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.volume_lookup import uses_standbys
@@ -173,6 +174,7 @@ def list_problems(
     ]
     problems = guard.run(link_workload_causes, view, problems) or problems
     problems += guard.run(find_route_problems, view, problems, now_ms, may_see, observed.self_reported)
+    problems = guard.run(name_recent_releases, view, problems) or problems
     if view.entries_of(PublishedConsole) and not restricted:
         problems += guard.run(find_console_problems, view, now_ms)
     if uses_standbys(view):

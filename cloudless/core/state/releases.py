@@ -73,6 +73,11 @@ def get_failed_workload(release: ReleaseSummary) -> str:
     return (release.auto_rollback.failed_workload if release.auto_rollback else "") or release.failed_workload or ""
 
 
+def is_rollback(view: View, record: WorkloadRecord) -> bool:
+    project = find_project(view, record.namespace) if is_compose_service(record) else None
+    return bool(record.rollback_of or (project and project.releases[-1].restored_number))
+
+
 def is_rolled_back_with_release(view: View, record: WorkloadRecord) -> bool:
     """Return whether a workload's rollout belongs to a release, and must therefore not be rolled back separately."""
     project = find_project(view, record.namespace) if record.spec.rollout.rollback_release else None

@@ -13,7 +13,11 @@ from cloudless.core.model import Probe
 WRONG_PORT_S = 60.0
 """How long a task may listen only on other ports or addresses than a required port."""
 CLOSED_PORT_S = 300.0
-"""How long a task may listen on no port at all."""
+"""How long a task may listen on no port at all, or report that it is still starting."""
+PAGE_ERROR_S = 60.0
+"""How long a required page may return an application error."""
+_STARTING_STATUSES = (0, 502, 503, 504)
+"""A web server in the container returns 502 or 504 while the application behind it starts. 0 is no response."""
 
 
 @dataclass(slots=True)
@@ -30,6 +34,7 @@ class ReadinessBudget:
     _starting_s: float = 0.0
     _closed_s: float = 0.0
     _elsewhere_s: float = 0.0
+    _page_error_s: float = 0.0
 
     def record_success(self, *, has_passed: bool) -> None:
         self.has_passed = self.has_passed or has_passed
@@ -44,6 +49,12 @@ class ReadinessBudget:
         allowed_s = probe.start_period_s + probe.failure_threshold * (probe.period_s + duration_s)
         is_exhausted = self._failures >= probe.failure_threshold and (self.has_passed or self._starting_s >= allowed_s)
         return f"the health check keeps failing: {message}" if is_exhausted else ""
+
+    def record_page_failure(self, message: str, elapsed_s: float, status: int) -> str:
+        self._starting_s += elapsed_s
+        self._page_error_s = 0.0 if status in _STARTING_STATUSES else self._page_error_s + elapsed_s
+        is_exhausted = self._starting_s >= CLOSED_PORT_S or self._page_error_s >= PAGE_ERROR_S
+        return message if is_exhausted and self._starting_s >= self.probe.start_period_s else ""
 
     def record_port_failure(self, message: str, elapsed_s: float, *, listens_elsewhere: bool) -> str:
         self._starting_s += elapsed_s

@@ -3364,6 +3364,7 @@ class Rollout(_message.Message):
     PREFER_START_FIRST_FIELD_NUMBER: _builtins.int
     ROLLBACK_RELEASE_FIELD_NUMBER: _builtins.int
     REQUIRE_SNAPSHOT_FIELD_NUMBER: _builtins.int
+    SKIP_HOME_PAGE_CHECK_FIELD_NUMBER: _builtins.int
     strategy: Global___RolloutStrategy.ValueType
     max_surge: _builtins.int
     max_unavailable: _builtins.int
@@ -3392,6 +3393,8 @@ class Rollout(_message.Message):
     rollback_release: _builtins.bool
     """Whether a failure rolls back the whole release of the Compose project instead of this workload. Since 0.12."""
     require_snapshot: _builtins.bool
+    skip_home_page_check: _builtins.bool
+    """Whether a release may proceed although its home page fails. Since 0.13."""
     def __init__(
         self,
         *,
@@ -3413,10 +3416,11 @@ class Rollout(_message.Message):
         prefer_start_first: _builtins.bool = ...,
         rollback_release: _builtins.bool = ...,
         require_snapshot: _builtins.bool | None = ...,
+        skip_home_page_check: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_auto_rollback", b"_auto_rollback", "_min_available", b"_min_available", "_progress_deadline_s", b"_progress_deadline_s", "_require_snapshot", b"_require_snapshot", "auto_rollback", b"auto_rollback", "min_available", b"min_available", "progress_deadline_s", b"progress_deadline_s", "require_snapshot", b"require_snapshot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_auto_rollback", b"_auto_rollback", "_min_available", b"_min_available", "_progress_deadline_s", b"_progress_deadline_s", "_require_snapshot", b"_require_snapshot", "auto_promote", b"auto_promote", "auto_rollback", b"auto_rollback", "batch_size", b"batch_size", "canary", b"canary", "max_surge", b"max_surge", "max_surge_percent", b"max_surge_percent", "max_unavailable", b"max_unavailable", "max_unavailable_percent", b"max_unavailable_percent", "min_available", b"min_available", "min_available_percent", b"min_available_percent", "min_ready_s", b"min_ready_s", "overlap_volumes", b"overlap_volumes", "pause_s", b"pause_s", "prefer_start_first", b"prefer_start_first", "progress_deadline_s", b"progress_deadline_s", "require_snapshot", b"require_snapshot", "rollback_release", b"rollback_release", "strategy", b"strategy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_auto_rollback", b"_auto_rollback", "_min_available", b"_min_available", "_progress_deadline_s", b"_progress_deadline_s", "_require_snapshot", b"_require_snapshot", "auto_promote", b"auto_promote", "auto_rollback", b"auto_rollback", "batch_size", b"batch_size", "canary", b"canary", "max_surge", b"max_surge", "max_surge_percent", b"max_surge_percent", "max_unavailable", b"max_unavailable", "max_unavailable_percent", b"max_unavailable_percent", "min_available", b"min_available", "min_available_percent", b"min_available_percent", "min_ready_s", b"min_ready_s", "overlap_volumes", b"overlap_volumes", "pause_s", b"pause_s", "prefer_start_first", b"prefer_start_first", "progress_deadline_s", b"progress_deadline_s", "require_snapshot", b"require_snapshot", "rollback_release", b"rollback_release", "skip_home_page_check", b"skip_home_page_check", "strategy", b"strategy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__auto_rollback: _TypeAlias = _typing.Literal["auto_rollback"]  # noqa: Y015
     _WhichOneofArgType__auto_rollback: _TypeAlias = _typing.Literal["_auto_rollback", b"_auto_rollback"]  # noqa: Y015
@@ -4896,6 +4900,8 @@ class RolloutRecord(_message.Message):
     AT_MS_FIELD_NUMBER: _builtins.int
     CAUSE_FIELD_NUMBER: _builtins.int
     AWAITS_OTHERS_FIELD_NUMBER: _builtins.int
+    AWAITS_BASELINE_FIELD_NUMBER: _builtins.int
+    WORKING_PAGES_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     workload: _builtins.str
     workload_uid: _builtins.str
@@ -4917,6 +4923,12 @@ class RolloutRecord(_message.Message):
     cause: _builtins.str
     awaits_others: _builtins.bool
     """Whether the rollout is waiting for another workload before it replaces any tasks."""
+    awaits_baseline: _builtins.bool
+    """Whether the rollout is waiting for the home page probes of the old tasks. Since 0.13."""
+    @_builtins.property
+    def working_pages(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The home pages that worked before the rollout, and that its new tasks must serve. Since 0.13."""
+
     def __init__(
         self,
         *,
@@ -4940,10 +4952,12 @@ class RolloutRecord(_message.Message):
         at_ms: _builtins.int = ...,
         cause: _builtins.str = ...,
         awaits_others: _builtins.bool = ...,
+        awaits_baseline: _builtins.bool = ...,
+        working_pages: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed", b"allowed", "at_ms", b"at_ms", "awaits_others", b"awaits_others", "cause", b"cause", "generation", b"generation", "namespace", b"namespace", "phase", b"phase", "progress", b"progress", "progress_at_ms", b"progress_at_ms", "promoted", b"promoted", "reason", b"reason", "rest_from_ms", b"rest_from_ms", "rollback_of", b"rollback_of", "rollout", b"rollout", "since_ms", b"since_ms", "stable_generation", b"stable_generation", "started_at_ms", b"started_at_ms", "term", b"term", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed", b"allowed", "at_ms", b"at_ms", "awaits_baseline", b"awaits_baseline", "awaits_others", b"awaits_others", "cause", b"cause", "generation", b"generation", "namespace", b"namespace", "phase", b"phase", "progress", b"progress", "progress_at_ms", b"progress_at_ms", "promoted", b"promoted", "reason", b"reason", "rest_from_ms", b"rest_from_ms", "rollback_of", b"rollback_of", "rollout", b"rollout", "since_ms", b"since_ms", "stable_generation", b"stable_generation", "started_at_ms", b"started_at_ms", "term", b"term", "working_pages", b"working_pages", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5161,6 +5175,8 @@ class TaskDesired(_message.Message):
     HOSTNAME_FIELD_NUMBER: _builtins.int
     REUSES_CONTAINER_FIELD_NUMBER: _builtins.int
     MARKS_GENERATED_FILES_FIELD_NUMBER: _builtins.int
+    BASELINE_REQUEST_FIELD_NUMBER: _builtins.int
+    REQUIRED_PAGES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     namespace: _builtins.str
     workload: _builtins.str
@@ -5227,6 +5243,14 @@ class TaskDesired(_message.Message):
     def fence(self) -> Global___VolumeFence:
         """Set if the task mounts a volume with automatic failover."""
 
+    @_builtins.property
+    def baseline_request(self) -> Global___BaselineRequest:
+        """Set on an old task at the start of a release. Since 0.13."""
+
+    @_builtins.property
+    def required_pages(self) -> _containers.RepeatedCompositeFieldContainer[Global___Route]:
+        """The routes whose home page must work before the task first becomes ready. Since 0.13."""
+
     def __init__(
         self,
         *,
@@ -5262,14 +5286,68 @@ class TaskDesired(_message.Message):
         hostname: _builtins.str = ...,
         reuses_container: _builtins.bool = ...,
         marks_generated_files: _builtins.bool = ...,
+        baseline_request: Global___BaselineRequest | None = ...,
+        required_pages: _abc.Iterable[Global___Route] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["fence", b"fence", "prefetch", b"prefetch", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["baseline_request", b"baseline_request", "fence", b"fence", "prefetch", b"prefetch", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "desired", b"desired", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "hostname", b"hostname", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "marks_generated_files", b"marks_generated_files", "namespace", b"namespace", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "reuses_container", b"reuses_container", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "baseline_request", b"baseline_request", "created_at_ms", b"created_at_ms", "desired", b"desired", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "hostname", b"hostname", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "marks_generated_files", b"marks_generated_files", "namespace", b"namespace", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "required_pages", b"required_pages", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "reuses_container", b"reuses_container", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___TaskDesired: _TypeAlias = TaskDesired  # noqa: Y015
+
+@_typing.final
+class BaselineRequest(_message.Message):
+    """Asks an agent which home pages a task serves before a rollout replaces it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ROLLOUT_FIELD_NUMBER: _builtins.int
+    ROUTES_FIELD_NUMBER: _builtins.int
+    rollout: _builtins.int
+    @_builtins.property
+    def routes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Route]: ...
+    def __init__(
+        self,
+        *,
+        rollout: _builtins.int = ...,
+        routes: _abc.Iterable[Global___Route] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["rollout", b"rollout", "routes", b"routes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BaselineRequest: _TypeAlias = BaselineRequest  # noqa: Y015
+
+@_typing.final
+class PageBaseline(_message.Message):
+    """The result of the BaselineRequest with the same `rollout`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ROLLOUT_FIELD_NUMBER: _builtins.int
+    WORKING_PAGES_FIELD_NUMBER: _builtins.int
+    rollout: _builtins.int
+    @_builtins.property
+    def working_pages(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The first host and path of each route that returned a status below 500."""
+
+    def __init__(
+        self,
+        *,
+        rollout: _builtins.int = ...,
+        working_pages: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["rollout", b"rollout", "working_pages", b"working_pages"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PageBaseline: _TypeAlias = PageBaseline  # noqa: Y015
 
 @_typing.final
 class PrefetchRequest(_message.Message):
@@ -5397,6 +5475,7 @@ class TaskObserved(_message.Message):
     CRASH_HISTORY_FIELD_NUMBER: _builtins.int
     DOWN_SINCE_MS_FIELD_NUMBER: _builtins.int
     HOSTNAME_FIELD_NUMBER: _builtins.int
+    BASELINE_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     sequence: _builtins.int
@@ -5454,6 +5533,10 @@ class TaskObserved(_message.Message):
     def crash_history(self) -> Global___CrashHistory:
         """Unset if the task has never crashed or failed to start. Since 0.12."""
 
+    @_builtins.property
+    def baseline(self) -> Global___PageBaseline:
+        """The result of `TaskDesired.baseline_request`. Since 0.13."""
+
     def __init__(
         self,
         *,
@@ -5486,10 +5569,11 @@ class TaskObserved(_message.Message):
         crash_history: Global___CrashHistory | None = ...,
         down_since_ms: _builtins.int = ...,
         hostname: _builtins.str = ...,
+        baseline: Global___PageBaseline | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "crash_history", b"crash_history", "fence", b"fence", "prefetch", b"prefetch", "ready", b"ready", "retries", b"retries"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "baseline", b"baseline", "crash_history", b"crash_history", "fence", b"fence", "prefetch", b"prefetch", "ready", b"ready", "retries", b"retries"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "attempt", b"attempt", "crash_history", b"crash_history", "declared_paths", b"declared_paths", "down_since_ms", b"down_since_ms", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "fence", b"fence", "finished_at_ms", b"finished_at_ms", "folder_warning", b"folder_warning", "gpus", b"gpus", "host", b"host", "hostname", b"hostname", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "prefetch", b"prefetch", "probe_failures", b"probe_failures", "readiness_failure", b"readiness_failure", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "reason_code", b"reason_code", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "attempt", b"attempt", "baseline", b"baseline", "crash_history", b"crash_history", "declared_paths", b"declared_paths", "down_since_ms", b"down_since_ms", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "fence", b"fence", "finished_at_ms", b"finished_at_ms", "folder_warning", b"folder_warning", "gpus", b"gpus", "host", b"host", "hostname", b"hostname", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "prefetch", b"prefetch", "probe_failures", b"probe_failures", "readiness_failure", b"readiness_failure", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "reason_code", b"reason_code", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ready: _TypeAlias = _typing.Literal["ready"]  # noqa: Y015
     _WhichOneofArgType__ready: _TypeAlias = _typing.Literal["_ready", b"_ready"]  # noqa: Y015

@@ -46,6 +46,11 @@ ROWS = (
         Release("unhealthy", cause=r"(health check|readiness probe).*fail|fail.*(health check|readiness probe)"),
         add_health_check,
     ),
+    Row(
+        "server-error",
+        "A release without a health check answers every request with 500",
+        Release("server-error", cause=r"home page.*status 500.*skipHomePageCheck"),
+    ),
     Row("wrong-port", "A release listens on the wrong port", Release("wrong-port", cause=r"listen.*\b9000\b")),
     Row("wrong-route", "The route label has the wrong port", Release(routed_port=9000, cause=r"listen.*\b8000\b")),
     Row(

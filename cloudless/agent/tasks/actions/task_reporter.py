@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from cloudless.agent.tasks.gpu_allocator import GpuAllocator
+from cloudless.agent.tasks.home_pages import BaselineProber
 from cloudless.agent.tasks.images.prefetcher import ImagePrefetcher
 from cloudless.agent.tasks.lifecycle_hooks import FenceHooks
 from cloudless.agent.tasks.mount_sources import TaskMounts
@@ -26,6 +27,7 @@ class TaskReporter:
     mounts: TaskMounts | None
     gpus: GpuAllocator
     prefetcher: ImagePrefetcher
+    baselines: BaselineProber
     get_fences: Callable[[], FenceHooks]
 
     def report(self, task: LocalTask) -> None:
@@ -35,6 +37,8 @@ class TaskReporter:
             report = self.mounts.annotate(report)
         if fence := self.get_fences().find_acknowledged(task.id):
             report = replace(report, fence=fence)
+        if baseline := self.baselines.find_result(task.id):
+            report = replace(report, baseline=baseline)
         self.reports.put(
             replace(report, gpus=self.gpus.get_allocated(task), prefetch=self.prefetcher.find_status(task.id))
         )

@@ -436,6 +436,13 @@ ROLLOUT = (
         since=(Since("0.12", feature=""),),
     ),
     Field(
+        "rollout.skipHomePageCheck",
+        "rollout.skip_home_page_check",
+        FLAG,
+        "Turns off the [home page check](releases.md#the-home-page-check) of a Compose service.",
+        since=(Since("0.13", feature=""),),
+    ),
+    Field(
         "rollout.requireSnapshot",
         "rollout.require_snapshot",
         Custom(lambda fields, name: None if fields.peek(name) is None else fields.flag(name, False), FLAG),

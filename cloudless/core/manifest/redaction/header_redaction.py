@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from cloudless.core.manifest.redaction.credential_redaction import redact_variable
-from cloudless.core.model import Route, WorkloadSpec
+from cloudless.core.model import Route, TaskDesired, WorkloadSpec
 from cloudless.core.redaction import REDACTED
 from cloudless.core.text.field_reader import to_camel
 from cloudless.errors import InvalidSpec, Problem
@@ -21,11 +21,21 @@ UNMATCHED_PLACEHOLDER_MESSAGE = (
 
 def redact_headers(spec: WorkloadSpec) -> WorkloadSpec:
     """Return `spec` with credentials in route headers redacted, or the same object if there are none."""
-    routes = tuple(
+    return _with_routes(spec, _redact_routes(spec.service.routes))
+
+
+def redact_task_headers(task: TaskDesired) -> TaskDesired:
+    """Redact the routes that a task has for the home page check."""
+    if request := task.baseline_request:
+        task = replace(task, baseline_request=replace(request, routes=_redact_routes(request.routes)))
+    return replace(task, required_pages=_redact_routes(task.required_pages)) if task.required_pages else task
+
+
+def _redact_routes(routes: tuple[Route, ...]) -> tuple[Route, ...]:
+    return tuple(
         replace(route, request_headers=_redact(route.request_headers), response_headers=_redact(route.response_headers))
-        for route in spec.service.routes
+        for route in routes
     )
-    return _with_routes(spec, routes)
 
 
 def restore_headers(spec: WorkloadSpec, existing: WorkloadSpec | None) -> WorkloadSpec:

@@ -10,12 +10,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import lru_cache
-from typing import TypeVar
+from typing import TypeVar, cast
 
 from cloudless.core.manifest.redaction.credential_redaction import redact_command, redact_variable
 from cloudless.core.manifest.redaction.header_redaction import (
     UNMATCHED_PLACEHOLDER_MESSAGE,
     redact_headers,
+    redact_task_headers,
     restore_headers,
 )
 from cloudless.core.model import (
@@ -43,6 +44,8 @@ def redact_record(record: R) -> R:
             redacted = redact_spec(record.spec)  # type: ignore[type-var]
             if redacted is not record.spec:
                 record = replace(record, spec=redacted)  # type: ignore[type-var,arg-type]
+    if isinstance(record, TaskDesired):
+        return cast("R", redact_task_headers(record))
     if isinstance(record, RunHistory):
         return replace(record, runs=tuple(replace(run, args=_redact_strings(run.args)) for run in record.runs))
     if isinstance(record, WorkloadRecord) and (annotations := redact_values(record.annotations)) != record.annotations:

@@ -42,7 +42,7 @@ REQUEST_LOG_CONFIG: Json = {
 
 def get_route_name(served: ServedRoute) -> str:
     """Return the route's first host and path, so that a route keeps its history when hosts or paths are appended."""
-    return "".join((*served.route.hosts[:1], *served.route.paths[:1]))
+    return served.route.home_page
 
 
 def get_route_id(served: ServedRoute) -> str:

@@ -10,7 +10,7 @@ from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.core.model import StartCondition, WorkloadRecord
 from cloudless.core.orchestration.runs.status import needs_pre_deploy
 from cloudless.core.state.cluster_view import View
-from cloudless.core.state.releases import find_project, is_compose_service
+from cloudless.core.state.releases import is_rollback
 from cloudless.core.volumes.claims import list_stored_volumes
 
 
@@ -21,7 +21,7 @@ def requires_snapshot(view: View, record: WorkloadRecord) -> bool:
         return False
     if record.deleted_at_ms or record.spec.schedule or ONE_OFF_ANNOTATION in record.annotations:
         return False
-    return not _is_rollback(view, record) and (rollout.require_snapshot or _is_migration(view, record))
+    return not is_rollback(view, record) and (rollout.require_snapshot or _is_migration(view, record))
 
 
 def describe_snapshot_failure(view: View, namespace: str) -> str:
@@ -32,11 +32,6 @@ def describe_snapshot_failure(view: View, namespace: str) -> str:
                 "fix the cause and deploy again, or set `rollout.requireSnapshot` to false to start without a snapshot"
             )
     return ""
-
-
-def _is_rollback(view: View, record: WorkloadRecord) -> bool:
-    project = find_project(view, record.namespace) if is_compose_service(record) else None
-    return bool(record.rollback_of or (project and project.releases[-1].restored_number))
 
 
 def _is_migration(view: View, record: WorkloadRecord) -> bool:

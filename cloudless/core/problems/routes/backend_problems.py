@@ -77,7 +77,7 @@ class BackendAnalysis:
 
     def _select_routes(self, faults: Iterable[ServiceFault]) -> list[HostPath]:
         names = {fault.route for fault in faults}
-        return [entry for entry in self._routes if "".join((*entry.route.hosts[:1], *entry.route.paths[:1])) in names]
+        return [entry for entry in self._routes if entry.route.home_page in names]
 
     def _find_unusable_task(self, reason: str) -> ClusterProblem | None:
         if not (reports := [report for report in self._task_reports if report.fault.reason == reason]):

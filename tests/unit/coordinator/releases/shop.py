@@ -2,7 +2,7 @@
 
 A task's behavior depends on its `MODE` variable: `crash` crashes repeatedly, `fail` exits with an error, `slow`
 never starts, `unhealthy` fails its health check, and `serve` becomes ready. Other tasks become ready, or complete if
-their restart policy is NEVER.
+their restart policy is NEVER. With `500` the home page fails, and with `silent` its baseline is never reported.
 """
 
 import json
@@ -29,6 +29,7 @@ from cloudless.core.model import (
     ArtifactRecord,
     ArtifactVersion,
     ClusterRecord,
+    PageBaseline,
     PrefetchStatus,
     RestartCondition,
     TaskObserved,
@@ -71,6 +72,7 @@ class Shop:
         self.releases = ReleaseHandlers(SimpleNamespace(access=access))
         self.access = access
         self.started = []
+        self.checked = []
 
     @property
     def view(self):
@@ -152,11 +154,21 @@ class Shop:
             for task in list(self.view.tasks.values()):
                 if not task.ended and (task.observed is None or not task.wanted):
                     await self.put(keys.task_observed(task.id), self._build_report(task))
+                elif task.active and task.desired.baseline_request:
+                    await self._report_baseline(task)
                 elif task.active and (request := task.desired.prefetch):
                     status = PrefetchStatus(revision=request.revision, done=True)
                     if task.observed.prefetch != status:
                         await self.put(keys.task_observed(task.id), replace(task.observed, prefetch=status))
             await CLOCK.sleep(0.5)
+
+    async def _report_baseline(self, task):
+        request, spec = task.desired.baseline_request, task.desired.spec
+        ports = [] if spec.env.get("MODE") == "500" else [port.name for port in spec.ports]
+        pages = tuple(route.home_page for route in request.routes if route.port in ports)
+        baseline = PageBaseline(rollout=request.rollout, working_pages=pages)
+        if spec.env.get("MODE") != "silent":
+            await self.put(keys.task_observed(task.id), replace(task.observed, baseline=baseline))
 
     def _build_report(self, task):
         spec, now_ms = task.desired.spec, CLOCK.wall_ms()
@@ -166,7 +178,11 @@ class Shop:
         if not task.wanted:
             return replace(report, sequence=2, state=TaskState.STOPPED)
         self.started.append(task.desired.workload)
+        if task.desired.required_pages:
+            self.checked.append(task.id)
         match spec.env.get("MODE"):
+            case "500" if task.desired.required_pages:
+                return replace(report, state=TaskState.RUNNING, ready=False, readiness_failure="status 500")
             case "crash":
                 return replace(report, state=TaskState.BACKOFF, restarts=2, retries=2, exit_code=1)
             case "fail":

@@ -112,6 +112,7 @@ FULL = WorkloadSpec(
         prefer_start_first=True,
         rollback_release=True,
         require_snapshot=False,
+        skip_home_page_check=True,
     ),
     stop_grace_s=9.0,
     lost_after_s=9.0,

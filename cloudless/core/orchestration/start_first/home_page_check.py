@@ -1,0 +1,135 @@
+"""Require the new tasks of a release to serve the home pages that the old tasks served just before it.
+
+::
+
+    the leader writes `TaskDesired.baseline_request` ─► the old tasks' agents report `TaskObserved.baseline`
+    ─► the leader stores `RolloutRecord.working_pages` ─► new tasks are created with `TaskDesired.required_pages`
+
+No task is replaced until the baseline is stored, so it survives a stop-first update and a leader change. A page without
+a result is not checked. The task template is not involved, so turning the check on or off restarts nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from cloudless.core import feature_gates, keys
+from cloudless.core.model import BaselineRequest, RolloutPhase, RolloutRecord, Route, ServiceSpec, WorkloadRecord
+from cloudless.core.model.service import RouteProtocol
+from cloudless.core.orchestration.revisions import find_revision, find_rollout
+from cloudless.core.orchestration.task_inventory import tasks_of
+from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.service_discovery.endpoints import is_serving
+from cloudless.core.state.cluster_view import Task, View, feature_level_of
+from cloudless.core.state.preview_catalog import find_preview
+from cloudless.core.state.releases import is_rollback, is_rolled_back_with_release
+from cloudless.core.tasks.node_features import field_feature_of
+from cloudless.core.tasks.port_matching import fit_service
+from cloudless.core.tasks.probes import is_port_check
+from cloudless.core.tasks.task_template import same_task_template
+from cloudless.core.versions import has_reached
+
+BASELINE_TIMEOUT_S = 20.0
+"""Allows for a probe that times out, and for the restart of an agent."""
+BASELINE_TASKS_MAX = 10
+PAGES_MAX = 8
+
+
+def build_baseline_requests(view: View, record: WorkloadRecord) -> dict[str, BaselineRequest]:
+    """Return the requests for the old tasks by task ID. There are none once the rollout has its baseline."""
+    status = _find_status(view, record)
+    if (status is not None and not status.awaits_baseline) or not _is_checked_release(view, record):
+        return {}
+    requests: dict[str, BaselineRequest] = {}
+    for task in _list_replicas(view, record):
+        if len(requests) < BASELINE_TASKS_MAX and (routes := _list_old_routes(view, record, task)):
+            requests[task.id] = BaselineRequest(rollout=record.rollout_generation, routes=routes)
+    return requests
+
+
+def find_working_pages(view: View, record: WorkloadRecord, *, is_overdue: bool) -> tuple[str, ...] | None:
+    """Return the pages that work on every old task that has reported, or None to wait for more reports."""
+    results = []
+    for task_id, request in build_baseline_requests(view, record).items():
+        observed = view.tasks[task_id].observed
+        if observed and observed.baseline and observed.baseline.rollout == request.rollout:
+            results.append(set(observed.baseline.working_pages))
+        elif not is_overdue:
+            return None
+    pages = [route.home_page for route in _select_routes(record.spec.service)] if results else []
+    return tuple(page for page in pages if all(page in result for result in results))
+
+
+def list_required_pages(view: View, record: WorkloadRecord, generation: int) -> tuple[Route, ...]:
+    """Return the routes whose home page a task of `generation` must serve before it becomes ready."""
+    if generation != record.task_generation or not _is_enabled(record):
+        return ()
+    status = _find_status(view, record)
+    if status is None or status.phase is RolloutPhase.COMPLETED:
+        return ()
+    return tuple(route for route in _select_routes(record.spec.service) if route.home_page in status.working_pages)
+
+
+def plan_page_checks(view: View, record: WorkloadRecord, term: int) -> Iterator[Change]:
+    """Yield the changes that add or remove the baseline requests and required pages of existing tasks."""
+    if not record.rollout_generation or record.spec.readiness_probe is None:
+        return
+    requests = build_baseline_requests(view, record)
+    for task in _list_replicas(view, record):
+        desired = task.desired
+        request = requests.get(task.id)
+        pages = desired.required_pages
+        # An outdated task keeps its pages, so that a rejected version gets no traffic during its rollback.
+        if pages and not requests and desired.task_generation == record.task_generation:
+            pages = list_required_pages(view, record, desired.task_generation)
+        if (request, pages) != (desired.baseline_request, desired.required_pages):
+            key = keys.task_desired(task.id)
+            yield Change(
+                puts=(PutRecord(key, replace(desired, baseline_request=request, required_pages=pages, term=term)),),
+                preconditions=(Precondition(key, task.desired_revision),),
+                reason=f"update the home page check of {task.id}",
+                routine=True,
+            )
+
+
+def _is_enabled(record: WorkloadRecord) -> bool:
+    rollout, probe = record.spec.rollout, record.spec.readiness_probe
+    return rollout.rollback_release and not rollout.skip_home_page_check and probe is not None and is_port_check(probe)
+
+
+def _is_checked_release(view: View, record: WorkloadRecord) -> bool:
+    return (
+        _is_enabled(record)
+        and has_reached(feature_level_of(view), feature_gates.HOME_PAGE_CHECK)
+        and is_rolled_back_with_release(view, record)
+        and not is_rollback(view, record)
+        and find_preview(view, record.namespace) is None
+    )
+
+
+def _find_status(view: View, record: WorkloadRecord) -> RolloutRecord | None:
+    stored = find_rollout(view, record)
+    return stored.record if stored and stored.record.rollout == record.rollout_generation else None
+
+
+def _list_replicas(view: View, record: WorkloadRecord) -> list[Task]:
+    tasks = sorted(tasks_of(view, record.namespace, record.name), key=lambda task: task.id)
+    return [task for task in tasks if task.active and task.desired.workload_uid == record.uid and not task.desired.run]
+
+
+def _list_old_routes(view: View, record: WorkloadRecord, task: Task) -> tuple[Route, ...]:
+    """Return the routes as they reach a ready task of another version, provided that its agent can probe them."""
+    node = view.nodes.get(task.desired.node_id)
+    capabilities = node.info.capabilities if node and node.info else ()
+    if not is_serving(task) or field_feature_of(feature_gates.HOME_PAGE_CHECK) not in capabilities:
+        return ()
+    revision = find_revision(view, record, task.desired.task_generation)
+    if revision is None or same_task_template(revision.spec, record.spec):
+        return ()
+    return _select_routes(fit_service(record.spec, revision.spec))
+
+
+def _select_routes(service: ServiceSpec) -> tuple[Route, ...]:
+    routes = [route for route in service.routes if not route.redirect and route.protocol is not RouteProtocol.GRPC]
+    return tuple(routes[:PAGES_MAX])

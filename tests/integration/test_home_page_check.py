@@ -1,0 +1,95 @@
+"""A release whose home page fails gets no request from a real proxy."""
+
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from http.client import HTTPConnection
+
+import pytest
+
+from tests.docker_engine import IMAGE
+from tests.free_ports import free_ports
+from tests.integration import test_compose_commands
+
+pytestmark = test_compose_commands.pytestmark
+shell = test_compose_commands.shell
+COMPOSE = rf"""
+    services:
+      web:
+        image: {IMAGE}
+        restart: always
+        init: true
+        deploy: {{replicas: 2}}
+        environment:
+          PAGE: "#!/bin/sh\nprintf 'Status: $STATUS Status\\r\\n\\r\\npage'"
+        command:
+          - sh
+          - -c
+          - mkdir /cgi-bin; echo "$$PAGE" >/cgi-bin/index.cgi; chmod +x /cgi-bin/*; exec httpd -f -p 8000 -h /
+        x-cloudless:
+          ingress: [{{host: shop.test, port: 8000, tls: none}}]
+          rollout: {{minReady: 0s, SETTING}}
+"""
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory, binary, _docker_daemon, caddy_binary):
+    http_port, https_port = free_ports(2)
+    proxy = {"CADDY_BIN": str(caddy_binary), "PROXY_HTTP_PORT": str(http_port), "PROXY_HTTPS_PORT": str(https_port)}
+    yield from test_compose_commands.run_cluster(tmp_path_factory.mktemp("home-page"), binary, _docker_daemon, proxy)
+
+
+def fetch_status(cluster):
+    agent = cluster.processes["agent-1"]
+    with closing(HTTPConnection(agent.host, int(agent.settings["PROXY_HTTP_PORT"]), timeout=60)) as connection:
+        try:
+            connection.request("GET", "/", headers={"Host": "shop.test"})
+            return connection.getresponse().status
+        except OSError as error:
+            return str(error)
+
+
+@contextmanager
+def record_statuses(cluster):
+    statuses, done = set(), threading.Event()
+
+    def visit():
+        while not done.wait(0.05):
+            statuses.add(fetch_status(cluster))
+
+    with ThreadPoolExecutor() as threads:
+        visitor = threads.submit(visit)
+        try:
+            yield statuses
+        finally:
+            done.set()
+        visitor.result()
+
+
+def prepare(shell, status, setting=""):
+    shell.environment["STATUS"] = str(status)
+    shell.write("compose.yaml", COMPOSE.replace("SETTING", setting))
+
+
+def test_broken_release_gets_no_visitors_until_the_check_is_turned_off(shell, cluster):
+    shell.paste("cloudless node label agent-1 edge=true && cloudless network set --proxy-labels edge=true")
+    prepare(shell, 200)
+    shell.compose("up", "-d")
+    cluster.until(lambda: fetch_status(cluster) == 200, "the site works")
+    old_tasks = shell.tasks()
+
+    prepare(shell, 500)
+    with record_statuses(cluster) as statuses:
+        output = shell.compose("up", "-d", code=10).stderr
+    assert statuses == {200}
+    assert "the home page of shop.test returns status 500" in output
+    assert "`x-cloudless: {rollout: {skipHomePageCheck: true}}`" in output
+    cluster.until(lambda: shell.tasks() == old_tasks, "only the old tasks remain")
+
+    prepare(shell, 500, "skipHomePageCheck: true")
+    shell.compose("up", "-d")
+    cluster.until(lambda: fetch_status(cluster) == 500, "the broken version gets visitors")
+
+    prepare(shell, 507)
+    shell.compose("up", "-d")
+    cluster.until(lambda: fetch_status(cluster) == 507, "a failing site accepts any release")
