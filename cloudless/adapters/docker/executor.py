@@ -56,6 +56,7 @@ from cloudless.adapters.docker.storage.image_volumes import AnonymousVolumes
 from cloudless.core.model import ImagePullPolicy, Instance, Probe, TaskSpec
 from cloudless.core.tasks.registry_digests import build_reference, get_pull_policy
 from cloudless.core.tasks.resource_usage import Usage
+from cloudless.core.volumes.image_layout import ImageLayout
 from cloudless.errors import ImageMissing, NotFound, TemporaryError
 from cloudless.ports import ArtifactProvider, ExecRequest, LogChunk, LogQuery, StartRequest
 
@@ -114,6 +115,9 @@ class DockerExecutor:
         """Return the engine's details of a task's running or paused containers. Raises ExecutorError."""
         documents = [await self._containers.inspect(row_name(row)) for row in await self._containers.list_rows(task_id)]
         return [document for document in documents if document and document["State"]["Running"]]
+
+    async def find_pushed_layout(self, digest: str) -> ImageLayout | None:
+        return await asyncio.to_thread(self._pushed.find_layout, digest) if self._pushed is not None else None
 
     async def prepare(self, request: StartRequest) -> None:
         """Wait for the Docker engine to become available, then fetch the task's image. The wait has a timeout. Raises

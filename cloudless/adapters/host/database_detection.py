@@ -8,12 +8,19 @@ from __future__ import annotations
 import os
 import stat
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path, PurePosixPath
 
-from cloudless.core.volumes.database_detection import MARKER_SIGNATURES, SERVER_MARKERS, SQLITE, SQLITE_HEADER
+from cloudless.core.volumes.database_detection import (
+    MARKER_SIGNATURES,
+    POSTGRESQL,
+    SERVER_MARKERS,
+    SQLITE,
+    SQLITE_HEADER,
+)
+from cloudless.core.volumes.image_layout import parse_major_version
 
 DEPTH_MAX = 4
 DIRECTORIES_MAX = 200
@@ -29,13 +36,21 @@ class Database:
     """A database that was found in a directory tree.
 
     `path` is relative to the searched directory. It is the data directory of a database server or an SQLite file.
+    `version` is the major version of PostgreSQL data, or "".
     """
 
     kind: str
     path: PurePosixPath
+    version: str = ""
 
 
-def find_databases(top: Path, on_error: Callable[[OSError], None] = lambda error: None) -> Iterator[Database]:
+def find_databases(
+    top: Path,
+    on_error: Callable[[OSError], None] = lambda error: None,
+    *,
+    markers: Mapping[str, str] = SERVER_MARKERS,
+    with_sqlite: bool = True,
+) -> Iterator[Database]:
     """Search the directory `top` for databases in breadth-first order. Unreadable directories are reported to
     `on_error`.
     """
@@ -45,7 +60,7 @@ def find_databases(top: Path, on_error: Callable[[OSError], None] = lambda error
             return
         path = pending.popleft()
         try:
-            databases, subdirectories = _inspect(top, path)
+            databases, subdirectories = _inspect(top, path, markers, with_sqlite)
         except OSError as error:
             on_error(error)
             continue
@@ -54,16 +69,19 @@ def find_databases(top: Path, on_error: Callable[[OSError], None] = lambda error
         yield from databases
 
 
-def _inspect(top: Path, path: PurePosixPath) -> tuple[list[Database], list[PurePosixPath]]:
+def _inspect(
+    top: Path, path: PurePosixPath, markers: Mapping[str, str], with_sqlite: bool
+) -> tuple[list[Database], list[PurePosixPath]]:
     """Scan one directory for database files. Return the databases and the subdirectories to scan next."""
     directory = _open_directory(top, path)
     try:
-        for marker, kind in SERVER_MARKERS.items():
+        for marker, kind in markers.items():
             if _has_marker(directory, marker):
-                return [Database(kind, path)], []
+                version = _read_version(directory, marker) if kind == POSTGRESQL else ""
+                return [Database(kind, path, version)], []
         with os.scandir(directory) as listing:
             entries = sorted(islice(listing, ENTRIES_MAX), key=lambda entry: entry.name)
-        files = [entry.name for entry in entries if entry.is_file(follow_symlinks=False)]
+        files = [entry.name for entry in entries if with_sqlite and entry.is_file(follow_symlinks=False)]
         databases = [Database(SQLITE, path / name) for name in files if _is_sqlite(directory, name)]
         return databases, [path / entry.name for entry in entries if entry.is_dir(follow_symlinks=False)]
     finally:
@@ -89,6 +107,11 @@ def _has_marker(directory: int, name: str) -> bool:
         return False
     start = _read_start(directory, name) if name in MARKER_SIGNATURES else None
     return start is None or MARKER_SIGNATURES[name] in start
+
+
+def _read_version(directory: int, name: str) -> str:
+    content = _read_start(directory, name) or b""
+    return parse_major_version(content.decode(errors="replace"))
 
 
 def _is_sqlite(directory: int, name: str) -> bool:

@@ -1,4 +1,4 @@
-"""Look up the digest of an image for a coordinator, either on this node or in the image's registry."""
+"""Look up the digest or layout of an image for a coordinator, either on this node or in the image's registry."""
 
 from __future__ import annotations
 
@@ -13,9 +13,12 @@ from cloudless.adapters.docker.running_container.inspection import read_creation
 from cloudless.agent.api.missing_task import build_missing_task_error
 from cloudless.agent.state.registry_logins import to_login
 from cloudless.agent.tasks.runner import TaskRunner
+from cloudless.core.volumes.image_layout import ImageLayout, parse_image_layout
 from cloudless.errors import Conflict, ExecutorError, ExecutorUnavailable, ImageMissing
 from cloudless.observability.secret_filter import redact_registered, register_secret
 from cloudless.ports import ImageLogin
+from cloudless.rpc import codec
+from cloudless.rpc.v1 import database_check_pb2
 from cloudless.rpc.v1.agent_pb2 import FindImageRequest, FindImageResponse
 
 
@@ -23,6 +26,9 @@ async def find_image(runner: TaskRunner, request: FindImageRequest) -> FindImage
     docker = next((executor for executor in runner.executors if isinstance(executor, DockerExecutor)), None)
     if docker is None:
         raise Conflict(f"cannot look up image {request.image}, because Docker is not available on this node")
+    if request.layout_only:
+        layout = await _find_layout(docker, request)
+        return FindImageResponse(layout=codec.to_message(layout, database_check_pb2.ImageLayout) if layout else None)
     if request.in_registry:
         return await _find_in_registry(docker, request)
     name = request.image
@@ -32,6 +38,14 @@ async def find_image(runner: TaskRunner, request: FindImageRequest) -> FindImage
         name = (await docker.engine.get(f"/containers/{container_name(task.id, task.attempt)}/json"))["Image"]
     document = await inspect_image(docker.engine, name)
     return await _describe_local(docker, request, document) if document is not None else FindImageResponse()
+
+
+async def _find_layout(docker: DockerExecutor, request: FindImageRequest) -> ImageLayout | None:
+    if request.pushed_digest:
+        return await docker.find_pushed_layout(request.pushed_digest)
+    if (document := await inspect_image(docker.engine, request.image)) is not None:
+        return parse_image_layout(document.get("Config"))
+    return await docker.images.look_up_layout(request.image, _read_login(request)) if request.in_registry else None
 
 
 async def _find_in_registry(docker: DockerExecutor, request: FindImageRequest) -> FindImageResponse:

@@ -21,6 +21,7 @@ from cloudless.adapters.host.disk_stats import measure_space
 from cloudless.adapters.host.durable_files import sync_filesystem
 from cloudless.adapters.host.tar_stream import measure, pack, unpack
 from cloudless.adapters.host.untrusted_archive import unpack_untrusted
+from cloudless.agent.api.databases import search_directory, search_host_path
 from cloudless.agent.api.volume_profiles import profile_volumes
 from cloudless.agent.state.volume_trash import VolumeTrash
 from cloudless.agent.state.volumes import CLAIM_DATA, VolumeStore, volume_path
@@ -33,6 +34,7 @@ from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem, Temporary
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
+from cloudless.rpc.v1.database_check_pb2 import FindDatabasesRequest, FindDatabasesResponse
 
 SERVICE = pb.DESCRIPTOR.services_by_name["AgentVolumeService"]
 SPACE_CHECK_BYTES = 32 << 20
@@ -101,6 +103,16 @@ class AgentVolumes:
         unmigrated = (await self._images.locate_unmigrated(volume_id)).values() if self._images is not None else ()
         visible = [directory for directory in unmigrated if directory and os.access(directory, os.R_OK)]
         return sum([await measure(directory) for directory in (path, *visible)])
+
+    async def FindDatabases(self, request: FindDatabasesRequest, context: Any) -> FindDatabasesResponse:
+        self._require_ready()
+        if request.host_path:
+            return await asyncio.to_thread(search_host_path, Path(request.host_path), with_sqlite=request.with_sqlite)
+        if not self._volumes.has(request.volume_id):
+            return FindDatabasesResponse(is_incomplete=True)
+        volume = self._volumes.get(request.volume_id)
+        directory = volume_path(self._data_dir, volume.id) / (CLAIM_DATA if is_claim(volume.name) else "")
+        return await asyncio.to_thread(search_directory, directory, with_sqlite=request.with_sqlite)
 
     async def RestoreVolume(self, request: pb.RestoreVolumeRequest, context: Any) -> pb.RestoreVolumeResponse:
         self._require_ready()

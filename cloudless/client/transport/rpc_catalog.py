@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from cloudless.rpc.v1 import cluster_pb2
     from cloudless.rpc.v1 import compose_pb2
     from cloudless.rpc.v1 import console_address_pb2
+    from cloudless.rpc.v1 import database_check_pb2
     from cloudless.rpc.v1 import edit_pb2
     from cloudless.rpc.v1 import event_pb2
     from cloudless.rpc.v1 import exec_pb2
@@ -85,6 +86,7 @@ TRANSFER_LEADER: Method[cluster_pb2.TransferLeaderRequest, cluster_pb2.TransferL
 FINISH_UPGRADE: Method[cluster_pb2.FinishUpgradeRequest, cluster_pb2.FinishUpgradeResponse] = Method("ClusterService/FinishUpgrade", "cluster", attempt_s=5.0)
 FREE_PORTS: Method[cluster_pb2.FreePortsRequest, cluster_pb2.FreePortsResponse] = Method("ClusterService/FreePorts", "cluster", attempt_s=25.0)
 PLAN_COMPOSE: Method[compose_pb2.PlanComposeRequest, compose_pb2.PlanComposeResponse] = Method("ComposeService/PlanCompose", "compose", attempt_s=20.0)
+CHECK_DATABASES: Method[database_check_pb2.CheckDatabasesRequest, database_check_pb2.CheckDatabasesResponse] = Method("ComposeService/CheckDatabases", "compose", attempt_s=25.0)
 DEPLOY_COMPOSE: Method[compose_pb2.DeployComposeRequest, compose_pb2.DeployComposeResponse] = Method("ComposeService/DeployCompose", "compose", attempt_s=20.0)
 GET_COMPOSE_SOURCE: Method[compose_pb2.GetComposeSourceRequest, compose_pb2.GetComposeSourceResponse] = Method("ComposeService/GetComposeSource", "compose")
 REMOVE_COMPOSE: Method[compose_pb2.RemoveComposeRequest, compose_pb2.RemoveComposeResponse] = Method("ComposeService/RemoveCompose", "compose")

@@ -27,6 +27,7 @@ from cloudless.coordinator.api.cluster import ClusterHandlers
 from cloudless.coordinator.api.cluster_key import ClusterKeyHandlers
 from cloudless.coordinator.api.compose_deploy.handler import ComposeDeployHandler
 from cloudless.coordinator.api.compose_deploy.removal import ComposeRemovalHandler
+from cloudless.coordinator.api.compose_plan.database_changes import DatabaseCheckHandler
 from cloudless.coordinator.api.compose_plan.handler import ComposePlanHandler
 from cloudless.coordinator.api.disaster_recovery.handlers import RecoveryHandlers
 from cloudless.coordinator.api.disaster_recovery.what_if import WhatIfHandler
@@ -207,6 +208,7 @@ class HandlerTable:
                 ComposePlanHandler(context, workloads),
                 ComposeDeployHandler(context, workloads),
                 ComposeRemovalHandler(context),
+                DatabaseCheckHandler(context),
             ),
             "configs": (ConfigHandlers(access),),
             "edits": (EditHandlers(context),),

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+POSTGRESQL = "PostgreSQL"
+
 SERVER_MARKERS: Mapping[str, str] = {
-    "PG_VERSION": "PostgreSQL",
+    "PG_VERSION": POSTGRESQL,
     "aria_log_control": "MariaDB",  # Must precede ibdata1, which MariaDB also creates.
     "ibdata1": "MySQL",
     "WiredTiger": "MongoDB",
@@ -18,6 +20,9 @@ SERVER_MARKERS: Mapping[str, str] = {
 }
 """Maps the name of a marker file to the database server whose data directory contains it."""
 
+DATA_MARKERS: Mapping[str, str] = {**SERVER_MARKERS, "dump.rdb": "Redis"}
+"""Adds the snapshots that a server loads when it starts, but does not keep open."""
+
 MARKER_SIGNATURES: Mapping[str, bytes] = {"CURRENT": b"MANIFEST-", "meta.properties": b".id="}
 """The signatures that confirm marker files with ambiguous names.
 
@@ -29,7 +34,7 @@ SQLITE_HEADER = b"SQLite format 3\0"
 """The first bytes of every SQLite database file."""
 
 SERVER_EXECUTABLES: Mapping[str, tuple[str, ...]] = {
-    "PostgreSQL": ("postgres", "postmaster"),
+    POSTGRESQL: ("postgres", "postmaster"),
     "MariaDB": ("mariadbd", "mariadbd-safe", "mysqld", "mysqld_safe"),
     "MySQL": ("mysqld", "mysqld_safe", "mariadbd", "mariadbd-safe"),
     "MongoDB": ("mongod",),

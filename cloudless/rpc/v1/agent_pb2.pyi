@@ -3,6 +3,7 @@
 isort:skip_file
 The protocol between agents and coordinators."""
 
+from cloudless.rpc.v1 import database_check_pb2 as _database_check_pb2
 from cloudless.rpc.v1 import objects_pb2 as _objects_pb2
 from cloudless.rpc.v1 import service_map_pb2 as _service_map_pb2
 from cloudless.rpc.v1 import usage_pb2 as _usage_pb2
@@ -1462,6 +1463,8 @@ class FindImageRequest(_message.Message):
     VERIFY_FIELD_NUMBER: _builtins.int
     LOGIN_FIELD_NUMBER: _builtins.int
     HEAD_ONLY_FIELD_NUMBER: _builtins.int
+    LAYOUT_ONLY_FIELD_NUMBER: _builtins.int
+    PUSHED_DIGEST_FIELD_NUMBER: _builtins.int
     image: _builtins.str
     in_registry: _builtins.bool
     """Query the registry instead of the node's images."""
@@ -1471,6 +1474,10 @@ class FindImageRequest(_message.Message):
     """Allow a query to the registry for a local image. See `FindImageResponse.needs_verification`."""
     head_only: _builtins.bool
     """With `in_registry`, send a HEAD request, which returns no platforms."""
+    layout_only: _builtins.bool
+    """Return only `layout`. With `in_registry`, the registry is queried if the node lacks the image. Since 0.13."""
+    pushed_digest: _builtins.str
+    """With `layout_only`, describe this version of a pushed image."""
     @_builtins.property
     def login(self) -> Global___RegistryCredentials.Login: ...
     def __init__(
@@ -1482,10 +1489,12 @@ class FindImageRequest(_message.Message):
         verify: _builtins.bool = ...,
         login: Global___RegistryCredentials.Login | None = ...,
         head_only: _builtins.bool = ...,
+        layout_only: _builtins.bool = ...,
+        pushed_digest: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["login", b"login"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["head_only", b"head_only", "image", b"image", "in_registry", b"in_registry", "login", b"login", "task_id", b"task_id", "verify", b"verify"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["head_only", b"head_only", "image", b"image", "in_registry", b"in_registry", "layout_only", b"layout_only", "login", b"login", "pushed_digest", b"pushed_digest", "task_id", b"task_id", "verify", b"verify"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1503,6 +1512,7 @@ class FindImageResponse(_message.Message):
     IMAGE_ID_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
     IS_INDEX_FIELD_NUMBER: _builtins.int
+    LAYOUT_FIELD_NUMBER: _builtins.int
     exists: _builtins.bool
     digest: _builtins.str
     """The digest of the index or manifest, or "" if the image is not known to come from the registry."""
@@ -1519,6 +1529,10 @@ class FindImageResponse(_message.Message):
     def platforms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Such as linux/amd64."""
 
+    @_builtins.property
+    def layout(self) -> _database_check_pb2.ImageLayout:
+        """Set only for `layout_only`, and only if the image was found."""
+
     def __init__(
         self,
         *,
@@ -1530,10 +1544,11 @@ class FindImageResponse(_message.Message):
         image_id: _builtins.str = ...,
         created_at_ms: _builtins.int = ...,
         is_index: _builtins.bool = ...,
+        layout: _database_check_pb2.ImageLayout | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["layout", b"layout"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "digest", b"digest", "error", b"error", "exists", b"exists", "image_id", b"image_id", "is_index", b"is_index", "needs_verification", b"needs_verification", "platforms", b"platforms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "digest", b"digest", "error", b"error", "exists", b"exists", "image_id", b"image_id", "is_index", b"is_index", "layout", b"layout", "needs_verification", b"needs_verification", "platforms", b"platforms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -5,6 +5,7 @@ import warnings
 
 from cloudless.rpc.v1 import agent_pb2 as cloudless_dot_rpc_dot_v1_dot_agent__pb2
 from cloudless.rpc.v1 import common_pb2 as cloudless_dot_rpc_dot_v1_dot_common__pb2
+from cloudless.rpc.v1 import database_check_pb2 as cloudless_dot_rpc_dot_v1_dot_database__check__pb2
 from cloudless.rpc.v1 import exec_pb2 as cloudless_dot_rpc_dot_v1_dot_exec__pb2
 
 GRPC_GENERATED_VERSION = '1.85.1'
@@ -709,6 +710,11 @@ class AgentVolumeServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.MeasureVolumesRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.MeasureVolumesResponse.FromString,
                 _registered_method=True)
+        self.FindDatabases = channel.unary_unary(
+                '/cloudless.rpc.v1.AgentVolumeService/FindDatabases',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.FindDatabasesRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.FindDatabasesResponse.FromString,
+                _registered_method=True)
         self.SendVolume = channel.unary_stream(
                 '/cloudless.rpc.v1.AgentVolumeService/SendVolume',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.SendVolumeRequest.SerializeToString,
@@ -733,6 +739,13 @@ class AgentVolumeServiceServicer:
 
     def MeasureVolumes(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def FindDatabases(self, request, context):
+        """Search a volume or a host directory for databases. Since 0.13.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -766,6 +779,11 @@ def add_AgentVolumeServiceServicer_to_server(servicer, server):
                     servicer.MeasureVolumes,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.MeasureVolumesRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.MeasureVolumesResponse.SerializeToString,
+            ),
+            'FindDatabases': grpc.unary_unary_rpc_method_handler(
+                    servicer.FindDatabases,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.FindDatabasesRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.FindDatabasesResponse.SerializeToString,
             ),
             'SendVolume': grpc.unary_stream_rpc_method_handler(
                     servicer.SendVolume,
@@ -812,6 +830,33 @@ class AgentVolumeService:
             '/cloudless.rpc.v1.AgentVolumeService/MeasureVolumes',
             cloudless_dot_rpc_dot_v1_dot_agent__pb2.MeasureVolumesRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_agent__pb2.MeasureVolumesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FindDatabases(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.AgentVolumeService/FindDatabases',
+            cloudless_dot_rpc_dot_v1_dot_database__check__pb2.FindDatabasesRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_database__check__pb2.FindDatabasesResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -23,10 +23,11 @@ _sym_db = _symbol_database.Default()
 
 
 from cloudless.rpc.v1 import common_pb2 as cloudless_dot_rpc_dot_v1_dot_common__pb2
+from cloudless.rpc.v1 import database_check_pb2 as cloudless_dot_rpc_dot_v1_dot_database__check__pb2
 from cloudless.rpc.v1 import workload_pb2 as cloudless_dot_rpc_dot_v1_dot_workload__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/rpc/v1/compose.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1f\x63loudless/rpc/v1/workload.proto\"\xe3\x02\n\x12PlanComposeRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x0f\n\x07project\x18\x02 \x01(\t\x12\x11\n\tnamespace\x18\x03 \x01(\t\x12\x14\n\x0c\x63ompose_file\x18\x04 \x01(\t\x12>\n\x05\x66iles\x18\x05 \x03(\x0b\x32/.cloudless.rpc.v1.PlanComposeRequest.FilesEntry\x12\x46\n\tvariables\x18\x06 \x03(\x0b\x32\x33.cloudless.rpc.v1.PlanComposeRequest.VariablesEntry\x1a,\n\nFilesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x30\n\x0eVariablesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xaf\x02\n\x13PlanComposeResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x32\n\x08problems\x18\x03 \x03(\x0b\x32 .cloudless.rpc.v1.ComposeProblem\x12\x32\n\x08services\x18\x04 \x03(\x0b\x32 .cloudless.rpc.v1.PlannedService\x12:\n\x0crequirements\x18\x05 \x03(\x0b\x32$.cloudless.rpc.v1.ComposeRequirement\x12\r\n\x05notes\x18\x06 \x03(\t\x12\x10\n\x08warnings\x18\x07 \x03(\t\x12\x0e\n\x05risks\x18\xc0\x0c \x03(\t\"k\n\x0e\x43omposeProblem\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\r\n\x05\x66ield\x18\x02 \x01(\t\x12\x0c\n\x04\x66ile\x18\x03 \x01(\t\x12\x0c\n\x04line\x18\x04 \x01(\x05\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x0c\n\x04hint\x18\x06 \x01(\t\"\xb2\x01\n\x0ePlannedService\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\x10\n\x08workload\x18\x02 \x01(\t\x12\x0e\n\x06\x61\x63tion\x18\x03 \x01(\t\x12\x16\n\x0erestart_reason\x18\x04 \x01(\t\x12\x12\n\nmay_change\x18\x05 \x01(\x08\x12\x10\n\x08manifest\x18\x06 \x01(\t\x12/\n\x04plan\x18\x07 \x01(\x0b\x32!.cloudless.rpc.v1.PlannedWorkload\"a\n\x12\x43omposeRequirement\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04path\x18\x03 \x01(\t\x12\x10\n\x08services\x18\x04 \x03(\t\x12\x0f\n\x07\x63\x65rtain\x18\x05 \x01(\x08\"\x82\x02\n\x14\x44\x65ployComposeRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x14\n\x0c\x63ompose_file\x18\x03 \x01(\t\x12\x10\n\x08\x65nv_file\x18\x04 \x01(\t\x12\x16\n\x0eremove_orphans\x18\x05 \x01(\x08\x12\x1b\n\x0esource_version\x18\x06 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x07 \x01(\x08\x12\x12\n\nplan_token\x18\x08 \x01(\t\x12\x11\n\tconfirmed\x18\t \x01(\x08\x42\x11\n\x0f_source_version\"\xa4\x02\n\x15\x44\x65ployComposeResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x33\n\x04plan\x18\x02 \x01(\x0b\x32%.cloudless.rpc.v1.PlanComposeResponse\x12\x12\n\nplan_token\x18\x03 \x01(\t\x12\x15\n\rconfirmations\x18\x04 \x03(\t\x12\x0f\n\x07release\x18\x05 \x01(\x03\x12\x19\n\x11release_too_large\x18\x06 \x01(\x08\x12\x35\n\tworkloads\x18\x07 \x03(\x0b\x32\".cloudless.rpc.v1.DeployedWorkload\x12\x16\n\x0esource_version\x18\x08 \x01(\x03\"E\n\x10\x44\x65ployedWorkload\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\ngeneration\x18\x02 \x01(\x03\x12\x0f\n\x07removed\x18\x03 \x01(\x08\"Y\n\x17GetComposeSourceRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\"\xec\x01\n\x18GetComposeSourceResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x0f\n\x07version\x18\x02 \x01(\x03\x12\x14\n\x0c\x63ompose_file\x18\x03 \x01(\t\x12\x10\n\x08\x65nv_file\x18\x04 \x01(\t\x12\x12\n\nupdated_by\x18\x05 \x01(\t\x12\x15\n\rupdated_at_ms\x18\x06 \x01(\x03\x12\x10\n\x08outdated\x18\x07 \x01(\x08\x12\x10\n\x08\x63heckout\x18\x08 \x01(\t\x12\x16\n\x0eproject_exists\x18\t \x01(\x08\"\x99\x01\n\x14RemoveComposeRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x03 \x01(\x08\x12\x15\n\rplan_revision\x18\x04 \x01(\x03\x12\x15\n\rdelete_source\x18\x05 \x01(\x08\"\x80\x02\n\x15RemoveComposeResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x11\n\tworkloads\x18\x02 \x03(\t\x12\x45\n\x07volumes\x18\x03 \x03(\x0b\x32\x34.cloudless.rpc.v1.RemoveComposeResponse.VolumesEntry\x12\x15\n\rother_volumes\x18\x04 \x03(\t\x12\x14\n\x0c\x63\x61n_continue\x18\x05 \x01(\x08\x1a.\n\x0cVolumesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x32\x9b\x03\n\x0e\x43omposeService\x12Z\n\x0bPlanCompose\x12$.cloudless.rpc.v1.PlanComposeRequest\x1a%.cloudless.rpc.v1.PlanComposeResponse\x12`\n\rDeployCompose\x12&.cloudless.rpc.v1.DeployComposeRequest\x1a\'.cloudless.rpc.v1.DeployComposeResponse\x12i\n\x10GetComposeSource\x12).cloudless.rpc.v1.GetComposeSourceRequest\x1a*.cloudless.rpc.v1.GetComposeSourceResponse\x12`\n\rRemoveCompose\x12&.cloudless.rpc.v1.RemoveComposeRequest\x1a\'.cloudless.rpc.v1.RemoveComposeResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/rpc/v1/compose.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a%cloudless/rpc/v1/database_check.proto\x1a\x1f\x63loudless/rpc/v1/workload.proto\"\xe3\x02\n\x12PlanComposeRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x0f\n\x07project\x18\x02 \x01(\t\x12\x11\n\tnamespace\x18\x03 \x01(\t\x12\x14\n\x0c\x63ompose_file\x18\x04 \x01(\t\x12>\n\x05\x66iles\x18\x05 \x03(\x0b\x32/.cloudless.rpc.v1.PlanComposeRequest.FilesEntry\x12\x46\n\tvariables\x18\x06 \x03(\x0b\x32\x33.cloudless.rpc.v1.PlanComposeRequest.VariablesEntry\x1a,\n\nFilesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x30\n\x0eVariablesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xaf\x02\n\x13PlanComposeResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x32\n\x08problems\x18\x03 \x03(\x0b\x32 .cloudless.rpc.v1.ComposeProblem\x12\x32\n\x08services\x18\x04 \x03(\x0b\x32 .cloudless.rpc.v1.PlannedService\x12:\n\x0crequirements\x18\x05 \x03(\x0b\x32$.cloudless.rpc.v1.ComposeRequirement\x12\r\n\x05notes\x18\x06 \x03(\t\x12\x10\n\x08warnings\x18\x07 \x03(\t\x12\x0e\n\x05risks\x18\xc0\x0c \x03(\t\"k\n\x0e\x43omposeProblem\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\r\n\x05\x66ield\x18\x02 \x01(\t\x12\x0c\n\x04\x66ile\x18\x03 \x01(\t\x12\x0c\n\x04line\x18\x04 \x01(\x05\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x0c\n\x04hint\x18\x06 \x01(\t\"\xb2\x01\n\x0ePlannedService\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\x10\n\x08workload\x18\x02 \x01(\t\x12\x0e\n\x06\x61\x63tion\x18\x03 \x01(\t\x12\x16\n\x0erestart_reason\x18\x04 \x01(\t\x12\x12\n\nmay_change\x18\x05 \x01(\x08\x12\x10\n\x08manifest\x18\x06 \x01(\t\x12/\n\x04plan\x18\x07 \x01(\x0b\x32!.cloudless.rpc.v1.PlannedWorkload\"a\n\x12\x43omposeRequirement\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04path\x18\x03 \x01(\t\x12\x10\n\x08services\x18\x04 \x03(\t\x12\x0f\n\x07\x63\x65rtain\x18\x05 \x01(\x08\"\x82\x02\n\x14\x44\x65ployComposeRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x14\n\x0c\x63ompose_file\x18\x03 \x01(\t\x12\x10\n\x08\x65nv_file\x18\x04 \x01(\t\x12\x16\n\x0eremove_orphans\x18\x05 \x01(\x08\x12\x1b\n\x0esource_version\x18\x06 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x07 \x01(\x08\x12\x12\n\nplan_token\x18\x08 \x01(\t\x12\x11\n\tconfirmed\x18\t \x01(\x08\x42\x11\n\x0f_source_version\"\xa4\x02\n\x15\x44\x65ployComposeResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x33\n\x04plan\x18\x02 \x01(\x0b\x32%.cloudless.rpc.v1.PlanComposeResponse\x12\x12\n\nplan_token\x18\x03 \x01(\t\x12\x15\n\rconfirmations\x18\x04 \x03(\t\x12\x0f\n\x07release\x18\x05 \x01(\x03\x12\x19\n\x11release_too_large\x18\x06 \x01(\x08\x12\x35\n\tworkloads\x18\x07 \x03(\x0b\x32\".cloudless.rpc.v1.DeployedWorkload\x12\x16\n\x0esource_version\x18\x08 \x01(\x03\"E\n\x10\x44\x65ployedWorkload\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\ngeneration\x18\x02 \x01(\x03\x12\x0f\n\x07removed\x18\x03 \x01(\x08\"Y\n\x17GetComposeSourceRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\"\xec\x01\n\x18GetComposeSourceResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x0f\n\x07version\x18\x02 \x01(\x03\x12\x14\n\x0c\x63ompose_file\x18\x03 \x01(\t\x12\x10\n\x08\x65nv_file\x18\x04 \x01(\t\x12\x12\n\nupdated_by\x18\x05 \x01(\t\x12\x15\n\rupdated_at_ms\x18\x06 \x01(\x03\x12\x10\n\x08outdated\x18\x07 \x01(\x08\x12\x10\n\x08\x63heckout\x18\x08 \x01(\t\x12\x16\n\x0eproject_exists\x18\t \x01(\x08\"\x99\x01\n\x14RemoveComposeRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x03 \x01(\x08\x12\x15\n\rplan_revision\x18\x04 \x01(\x03\x12\x15\n\rdelete_source\x18\x05 \x01(\x08\"\x80\x02\n\x15RemoveComposeResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x11\n\tworkloads\x18\x02 \x03(\t\x12\x45\n\x07volumes\x18\x03 \x03(\x0b\x32\x34.cloudless.rpc.v1.RemoveComposeResponse.VolumesEntry\x12\x15\n\rother_volumes\x18\x04 \x03(\t\x12\x14\n\x0c\x63\x61n_continue\x18\x05 \x01(\x08\x1a.\n\x0cVolumesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x32\x80\x04\n\x0e\x43omposeService\x12Z\n\x0bPlanCompose\x12$.cloudless.rpc.v1.PlanComposeRequest\x1a%.cloudless.rpc.v1.PlanComposeResponse\x12\x63\n\x0e\x43heckDatabases\x12\'.cloudless.rpc.v1.CheckDatabasesRequest\x1a(.cloudless.rpc.v1.CheckDatabasesResponse\x12`\n\rDeployCompose\x12&.cloudless.rpc.v1.DeployComposeRequest\x1a\'.cloudless.rpc.v1.DeployComposeResponse\x12i\n\x10GetComposeSource\x12).cloudless.rpc.v1.GetComposeSourceRequest\x1a*.cloudless.rpc.v1.GetComposeSourceResponse\x12`\n\rRemoveCompose\x12&.cloudless.rpc.v1.RemoveComposeRequest\x1a\'.cloudless.rpc.v1.RemoveComposeResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,36 +40,36 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_PLANCOMPOSEREQUEST_VARIABLESENTRY']._serialized_options = b'8\001'
   _globals['_REMOVECOMPOSERESPONSE_VOLUMESENTRY']._loaded_options = None
   _globals['_REMOVECOMPOSERESPONSE_VOLUMESENTRY']._serialized_options = b'8\001'
-  _globals['_PLANCOMPOSEREQUEST']._serialized_start=117
-  _globals['_PLANCOMPOSEREQUEST']._serialized_end=472
-  _globals['_PLANCOMPOSEREQUEST_FILESENTRY']._serialized_start=378
-  _globals['_PLANCOMPOSEREQUEST_FILESENTRY']._serialized_end=422
-  _globals['_PLANCOMPOSEREQUEST_VARIABLESENTRY']._serialized_start=424
-  _globals['_PLANCOMPOSEREQUEST_VARIABLESENTRY']._serialized_end=472
-  _globals['_PLANCOMPOSERESPONSE']._serialized_start=475
-  _globals['_PLANCOMPOSERESPONSE']._serialized_end=778
-  _globals['_COMPOSEPROBLEM']._serialized_start=780
-  _globals['_COMPOSEPROBLEM']._serialized_end=887
-  _globals['_PLANNEDSERVICE']._serialized_start=890
-  _globals['_PLANNEDSERVICE']._serialized_end=1068
-  _globals['_COMPOSEREQUIREMENT']._serialized_start=1070
-  _globals['_COMPOSEREQUIREMENT']._serialized_end=1167
-  _globals['_DEPLOYCOMPOSEREQUEST']._serialized_start=1170
-  _globals['_DEPLOYCOMPOSEREQUEST']._serialized_end=1428
-  _globals['_DEPLOYCOMPOSERESPONSE']._serialized_start=1431
-  _globals['_DEPLOYCOMPOSERESPONSE']._serialized_end=1723
-  _globals['_DEPLOYEDWORKLOAD']._serialized_start=1725
-  _globals['_DEPLOYEDWORKLOAD']._serialized_end=1794
-  _globals['_GETCOMPOSESOURCEREQUEST']._serialized_start=1796
-  _globals['_GETCOMPOSESOURCEREQUEST']._serialized_end=1885
-  _globals['_GETCOMPOSESOURCERESPONSE']._serialized_start=1888
-  _globals['_GETCOMPOSESOURCERESPONSE']._serialized_end=2124
-  _globals['_REMOVECOMPOSEREQUEST']._serialized_start=2127
-  _globals['_REMOVECOMPOSEREQUEST']._serialized_end=2280
-  _globals['_REMOVECOMPOSERESPONSE']._serialized_start=2283
-  _globals['_REMOVECOMPOSERESPONSE']._serialized_end=2539
-  _globals['_REMOVECOMPOSERESPONSE_VOLUMESENTRY']._serialized_start=2493
-  _globals['_REMOVECOMPOSERESPONSE_VOLUMESENTRY']._serialized_end=2539
-  _globals['_COMPOSESERVICE']._serialized_start=2542
-  _globals['_COMPOSESERVICE']._serialized_end=2953
+  _globals['_PLANCOMPOSEREQUEST']._serialized_start=156
+  _globals['_PLANCOMPOSEREQUEST']._serialized_end=511
+  _globals['_PLANCOMPOSEREQUEST_FILESENTRY']._serialized_start=417
+  _globals['_PLANCOMPOSEREQUEST_FILESENTRY']._serialized_end=461
+  _globals['_PLANCOMPOSEREQUEST_VARIABLESENTRY']._serialized_start=463
+  _globals['_PLANCOMPOSEREQUEST_VARIABLESENTRY']._serialized_end=511
+  _globals['_PLANCOMPOSERESPONSE']._serialized_start=514
+  _globals['_PLANCOMPOSERESPONSE']._serialized_end=817
+  _globals['_COMPOSEPROBLEM']._serialized_start=819
+  _globals['_COMPOSEPROBLEM']._serialized_end=926
+  _globals['_PLANNEDSERVICE']._serialized_start=929
+  _globals['_PLANNEDSERVICE']._serialized_end=1107
+  _globals['_COMPOSEREQUIREMENT']._serialized_start=1109
+  _globals['_COMPOSEREQUIREMENT']._serialized_end=1206
+  _globals['_DEPLOYCOMPOSEREQUEST']._serialized_start=1209
+  _globals['_DEPLOYCOMPOSEREQUEST']._serialized_end=1467
+  _globals['_DEPLOYCOMPOSERESPONSE']._serialized_start=1470
+  _globals['_DEPLOYCOMPOSERESPONSE']._serialized_end=1762
+  _globals['_DEPLOYEDWORKLOAD']._serialized_start=1764
+  _globals['_DEPLOYEDWORKLOAD']._serialized_end=1833
+  _globals['_GETCOMPOSESOURCEREQUEST']._serialized_start=1835
+  _globals['_GETCOMPOSESOURCEREQUEST']._serialized_end=1924
+  _globals['_GETCOMPOSESOURCERESPONSE']._serialized_start=1927
+  _globals['_GETCOMPOSESOURCERESPONSE']._serialized_end=2163
+  _globals['_REMOVECOMPOSEREQUEST']._serialized_start=2166
+  _globals['_REMOVECOMPOSEREQUEST']._serialized_end=2319
+  _globals['_REMOVECOMPOSERESPONSE']._serialized_start=2322
+  _globals['_REMOVECOMPOSERESPONSE']._serialized_end=2578
+  _globals['_REMOVECOMPOSERESPONSE_VOLUMESENTRY']._serialized_start=2532
+  _globals['_REMOVECOMPOSERESPONSE_VOLUMESENTRY']._serialized_end=2578
+  _globals['_COMPOSESERVICE']._serialized_start=2581
+  _globals['_COMPOSESERVICE']._serialized_end=3093
 # @@protoc_insertion_point(module_scope)

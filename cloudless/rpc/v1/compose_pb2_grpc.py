@@ -4,6 +4,7 @@ import grpc
 import warnings
 
 from cloudless.rpc.v1 import compose_pb2 as cloudless_dot_rpc_dot_v1_dot_compose__pb2
+from cloudless.rpc.v1 import database_check_pb2 as cloudless_dot_rpc_dot_v1_dot_database__check__pb2
 
 GRPC_GENERATED_VERSION = '1.85.1'
 GRPC_VERSION = grpc.__version__
@@ -39,6 +40,11 @@ class ComposeServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.PlanComposeRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.PlanComposeResponse.FromString,
                 _registered_method=True)
+        self.CheckDatabases = channel.unary_unary(
+                '/cloudless.rpc.v1.ComposeService/CheckDatabases',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.CheckDatabasesRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.CheckDatabasesResponse.FromString,
+                _registered_method=True)
         self.DeployCompose = channel.unary_unary(
                 '/cloudless.rpc.v1.ComposeService/DeployCompose',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.DeployComposeRequest.SerializeToString,
@@ -62,6 +68,13 @@ class ComposeServiceServicer:
     def PlanCompose(self, request, context):
         """Resolve a self-contained Compose project and preview `compose up`, without changing anything. The project can use
         only the files and variables in the request. Errors in the project are returned in `problems`. Since 0.6.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CheckDatabases(self, request, context):
+        """Find the services whose database would reject its data or start without it. Nothing is changed. Since 0.13.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -97,6 +110,11 @@ def add_ComposeServiceServicer_to_server(servicer, server):
                     servicer.PlanCompose,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.PlanComposeRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.PlanComposeResponse.SerializeToString,
+            ),
+            'CheckDatabases': grpc.unary_unary_rpc_method_handler(
+                    servicer.CheckDatabases,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.CheckDatabasesRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.CheckDatabasesResponse.SerializeToString,
             ),
             'DeployCompose': grpc.unary_unary_rpc_method_handler(
                     servicer.DeployCompose,
@@ -141,6 +159,33 @@ class ComposeService:
             '/cloudless.rpc.v1.ComposeService/PlanCompose',
             cloudless_dot_rpc_dot_v1_dot_compose__pb2.PlanComposeRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_compose__pb2.PlanComposeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CheckDatabases(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.ComposeService/CheckDatabases',
+            cloudless_dot_rpc_dot_v1_dot_database__check__pb2.CheckDatabasesRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_database__check__pb2.CheckDatabasesResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -8,9 +8,9 @@ keeps the layers that it has downloaded, so a retry resumes from there.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_errors import EngineApiError, classify_pull_error
@@ -19,12 +19,14 @@ from cloudless.adapters.docker.images.registry_auth import RegistryAuth, build_h
 from cloudless.adapters.docker.response_stream import json_lines, request_stream
 from cloudless.core.model import ImagePullPolicy
 from cloudless.core.tasks.image_name import find_image_name_error, registry_of
+from cloudless.core.volumes.image_layout import ImageLayout
 from cloudless.errors import ExecutorError, ImageMissing, PermanentError, TemporaryError
 from cloudless.ports import ImageLogin
 
 if TYPE_CHECKING:
     from cloudless.adapters.docker.images.tag_lookup import TagDigest
 
+T = TypeVar("T")
 ProgressCallback = Callable[[str], None]
 REGISTRY_TIMEOUT_S = 17.0
 """Longer than the engine's own connection timeout, whose error is more precise."""
@@ -96,6 +98,17 @@ class Images:
         """Return the digest of a tag without downloading its manifest. Raises ExecutorError."""
         from cloudless.adapters.docker.images.tag_lookup import look_up_tag
 
+        return await self._query_registry(look_up_tag, image, login)
+
+    async def look_up_layout(self, image: str, login: ImageLogin | None) -> ImageLayout:
+        """Return the layout of an image without downloading its layers. Raises ExecutorError."""
+        from cloudless.adapters.docker.images.layout_lookup import look_up_layout
+
+        return await self._query_registry(look_up_layout, image, login)
+
+    async def _query_registry(
+        self, query: Callable[[Any, str, dict[str, str]], Awaitable[T]], image: str, login: ImageLogin | None
+    ) -> T:
         if login is not None:
             credentials = (await self._logins.build_config(login)).fields
         else:
@@ -103,7 +116,7 @@ class Images:
         info = await self._engine.get("/info")
         try:
             async with asyncio.timeout(REGISTRY_TIMEOUT_S):
-                return await look_up_tag(info, image, credentials)
+                return await query(info, image, credentials)
         except TimeoutError as error:
             raise TemporaryError(f"registry {registry_of(image)} does not respond") from error
 

@@ -8,6 +8,7 @@ its own tags.
 from __future__ import annotations
 
 import asyncio
+import json
 from contextlib import suppress
 from weakref import WeakValueDictionary
 
@@ -20,6 +21,7 @@ from cloudless.adapters.docker.images.image_puller import PUSHED_TAG_PREFIX, Pro
 from cloudless.adapters.docker.query_schedule import QuerySchedule
 from cloudless.core.artifacts.docker_save_archive import SavedImage
 from cloudless.core.artifacts.names import shorten_digest
+from cloudless.core.volumes.image_layout import ImageLayout, parse_image_layout
 from cloudless.errors import TemporaryError
 from cloudless.ports import ArtifactProvider
 
@@ -58,6 +60,15 @@ class PushedImages:
         async with base_lock, self._locks.setdefault(digest, asyncio.Lock()), self._slots:
             if digest not in self._loaded or await inspect_image(self._engine, tag) is None:
                 await self._load(saved, digest, image)
+
+    def find_layout(self, digest: str) -> ImageLayout | None:
+        """Read the layout of an image that this node stores, without loading the image. This blocks."""
+        with suppress(OSError, ValueError, TypeError, AttributeError):  # The configuration is not validated.
+            for index in self._artifacts.read_indexes([digest]):
+                config = read_image(self._artifacts, index).config
+                document = json.loads(b"".join(self._artifacts.read_blob(config)))
+                return parse_image_layout(document.get("config"))
+        return None
 
     async def run_preloads(self) -> None:
         """Load the stages of images that are being pushed, until this coroutine is canceled.

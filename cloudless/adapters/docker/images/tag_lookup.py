@@ -31,7 +31,7 @@ _INDEX_TYPES = ("application/vnd.oci.image.index.v1+json", "application/vnd.dock
 _IMAGE_TYPES = ("application/vnd.oci.image.manifest.v1+json", "application/vnd.docker.distribution.manifest.v2+json")
 _ACCEPT = ", ".join(_INDEX_TYPES + _IMAGE_TYPES)
 """Without the index types, a registry returns the digest of one platform."""
-_threads = ThreadPoolExecutor(THREADS_MAX, "tag-lookup")  # A slow registry must not block the agent's other threads.
+THREADS = ThreadPoolExecutor(THREADS_MAX, "tag-lookup")  # A slow registry must not block the agent's other threads.
 
 Credentials = Mapping[str, str]
 
@@ -43,14 +43,14 @@ class TagDigest(NamedTuple):
 
 async def look_up_tag(info: EngineInfo, image: str, credentials: Credentials) -> TagDigest:
     """Raises TemporaryError. Viewers see its message, so it quotes no credentials, URLs or responses."""
-    return await asyncio.get_running_loop().run_in_executor(_threads, _try_endpoints, info, image, credentials)
+    return await asyncio.get_running_loop().run_in_executor(THREADS, _try_endpoints, info, image, credentials)
 
 
 def _try_endpoints(info: EngineInfo, image: str, credentials: Credentials) -> TagDigest:
     registry, reason = registry_of(image), ""
     for endpoint in list_endpoints(info, registry):
         try:
-            response = _send_head(info, endpoint, _build_path(image), {} if endpoint.is_mirror else credentials)
+            response = _send_head(info, endpoint, image, {} if endpoint.is_mirror else credentials)
         except PlaintextLoginError:
             reason = "requests credentials over plain HTTP, so they were not sent; use HTTPS for its token server"
             if endpoint.is_mirror:
@@ -68,27 +68,37 @@ def _try_endpoints(info: EngineInfo, image: str, credentials: Credentials) -> Ta
     raise TemporaryError(f"registry {registry} {reason}")
 
 
-def _build_path(image: str) -> str:
-    name, _, tag = normalize_image(image).rpartition(":")
+def split_reference(image: str) -> tuple[str, str]:
+    """Return the repository of an image in its registry, and its digest or else its tag."""
+    tagged, _, digest = image.partition("@")
+    name, _, tag = normalize_image(tagged).rpartition(":")
     _, repository = resolve_repository_name(name)
     is_official = registry_of(image) == DOCKER_HUB and "/" not in repository
-    return f"/v2/{'library/' if is_official else ''}{repository}/manifests/{tag}"
+    return f"library/{repository}" if is_official else repository, digest or tag
 
 
-def _send_head(info: EngineInfo, endpoint: Endpoint, path: str, credentials: Credentials) -> requests.Response:
-    url, headers = endpoint.url + path, {"Accept": _ACCEPT}
-    with open_session(info, endpoint) as session:
-        response = session.head(url, headers=headers, allow_redirects=True)
-        uses_token = response.headers.get("WWW-Authenticate", "").lower().startswith("bearer")
-        # After a redirect to another host, that host sends the challenge. It may get a token, but not the login.
-        password = None if session.should_strip_auth(url, response.url) else credentials.get("password")
-        if response.status_code != HTTPStatus.UNAUTHORIZED or not (uses_token or password):
-            return response
-        backend = get_auth_backend("token" if uses_token else "basic", session)
-        if password:
-            backend.set_basic_auth(credentials.get("username", ""), password)
-        headers, is_authenticated = backend.authenticate_request(response, headers)
-        return session.head(response.url, headers=headers, allow_redirects=True) if is_authenticated else response
+def _send_head(info: EngineInfo, endpoint: Endpoint, image: str, credentials: Credentials) -> requests.Response:
+    repository, tag = split_reference(image)
+    url = f"{endpoint.url}/v2/{repository}/manifests/{tag}"
+    with open_session(info, endpoint) as session, send_request(session, "HEAD", url, credentials) as response:
+        return response
+
+
+def send_request(session: requests.Session, method: str, url: str, credentials: Credentials) -> requests.Response:
+    """Authenticate if the registry requires it. The caller must close the response, whose body is not read yet."""
+    headers = {"Accept": _ACCEPT}
+    response = session.request(method, url, headers=headers, stream=True)
+    uses_token = response.headers.get("WWW-Authenticate", "").lower().startswith("bearer")
+    # After a redirect to another host, that host sends the challenge. It may get a token, but not the login.
+    password = None if session.should_strip_auth(url, response.url) else credentials.get("password")
+    if response.status_code != HTTPStatus.UNAUTHORIZED or not (uses_token or password):
+        return response
+    response.close()
+    backend = get_auth_backend("token" if uses_token else "basic", session)
+    if password:
+        backend.set_basic_auth(credentials.get("username", ""), password)
+    headers, is_authenticated = backend.authenticate_request(response, headers)
+    return session.request(method, response.url, headers=headers, stream=True) if is_authenticated else response
 
 
 def _describe_status(status: int, registry: str, credentials: Credentials) -> str:

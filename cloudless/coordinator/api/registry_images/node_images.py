@@ -12,10 +12,14 @@ from cloudless.coordinator.agents.registry_logins import build_login_message
 from cloudless.coordinator.agents.secrets import DecryptSecret
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.core import feature_gates
+from cloudless.core.model import WorkloadSpec
 from cloudless.core.registry_logins import find_effective_login
 from cloudless.core.state.cluster_view import Node, View
 from cloudless.core.tasks.node_features import field_feature_of
+from cloudless.core.tasks.registry_digests import build_reference
+from cloudless.core.volumes.image_layout import ImageLayout
 from cloudless.errors import CloudlessError
+from cloudless.rpc import codec
 from cloudless.rpc.v1.agent_pb2 import FindImageRequest, FindImageResponse
 from cloudless.rpc.v1.agent_pb2_grpc import AgentExecServiceStub
 
@@ -55,6 +59,15 @@ class NodeImages:
     async def find_tag(self, view: View, node: Node, namespace: str, image: str) -> FindImageResponse | None:
         """Return only the digest. Unlike `find_in_registry`, this does not count as a pull."""
         return await self._send(view, node, namespace, FindImageRequest(image=image, in_registry=True, head_only=True))
+
+    async def find_layout(
+        self, view: View, node: Node, namespace: str, spec: WorkloadSpec, *, may_pull: bool
+    ) -> ImageLayout | None:
+        """With `may_pull`, a node that lacks the image reads its configuration from the registry."""
+        request = FindImageRequest(image=build_reference(spec), layout_only=True, pushed_digest=spec.image_digest)
+        request.in_registry = may_pull and not spec.image_digest
+        found = await self._send(view, node, namespace, request)
+        return codec.from_message(found.layout, ImageLayout) if found and found.HasField("layout") else None
 
     async def _send(
         self, view: View, node: Node, namespace: str, request: FindImageRequest

@@ -9,7 +9,7 @@ from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.registry_images.resolver import Resolution
 from cloudless.coordinator.api.state_access import deadline_s
 from cloudless.coordinator.identity.caller import current_actor
-from cloudless.coordinator.workers.manifest_cache import read_once
+from cloudless.coordinator.workers.manifest_cache import Manifests, ReadManifests, read_once
 from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.registry_images.lookups import ON_START, PULL_OPTIONS
 from cloudless.core.registry_images.rollbacks import describe_rejected_pulls
@@ -30,11 +30,8 @@ class ImageHandlers:
         self._resolver = context.image_resolver
 
     async def ResolveImages(self, request: pb.ResolveImagesRequest, context: Any) -> pb.ResolveImagesResponse:
-        if (pull := request.pull or "policy") not in (*PULL_OPTIONS, ON_START):
-            raise InvalidSpec([Problem("pull", f"must be one of {', '.join(PULL_OPTIONS)}")])
-        manifests = await read_once(self._read_manifests, request.manifest, current_actor())
-        if len({manifest.namespace for manifest in manifests}) != 1:
-            raise InvalidSpec([Problem("manifest", "must contain the workloads of exactly one namespace")])
+        pull = request.pull or "policy"
+        manifests = await read_image_request(self._read_manifests, request.manifest, pull)
         await self._access.read_view(ReadOptions(), context)
         skipped = set(map(normalize_image, request.skipped_images))
         resolutions = await self._resolver.resolve(
@@ -58,6 +55,16 @@ class ImageHandlers:
                 f"{manifest.name}: {text}" for text in describe_rejected_pulls(self._access.view, manifest)
             )
         return response
+
+
+async def read_image_request(read: ReadManifests, text: str, pull: str) -> Manifests:
+    """Validate the manifests and the pull option of a request that looks up images. Raises InvalidSpec."""
+    if pull not in (*PULL_OPTIONS, ON_START):
+        raise InvalidSpec([Problem("pull", f"must be one of {', '.join(PULL_OPTIONS)}")])
+    manifests = await read_once(read, text, current_actor())
+    if len({manifest.namespace for manifest in manifests}) != 1:
+        raise InvalidSpec([Problem("manifest", "must contain the workloads of exactly one namespace")])
+    return manifests
 
 
 def _list_outdated(view: View, resolution: Resolution) -> Iterator[str]:

@@ -1,0 +1,105 @@
+"""Let the cluster check whether a database would reject its data or start without it.
+
+The client adds what only this machine has: the images and folders that it is about to push.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from pathlib import Path
+
+from cloudless.adapters.host.database_detection import find_databases
+from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.local_docker import docker_cli
+from cloudless.client.compose.local_docker.local_images import ImageOrigin, detect_origin
+from cloudless.client.compose.manifest_text import dump_manifests
+from cloudless.client.compose.safeguards.stranded_data import collect_volume_inputs
+from cloudless.client.transport.rpc_catalog import CHECK_DATABASES
+from cloudless.core.compose.plan.manifests import Manifest, list_values
+from cloudless.core.compose.safeguards.database_changes import DatabaseRisk, omit_stranded_data
+from cloudless.core.compose.safeguards.risk import Risk, RiskKind
+from cloudless.core.volumes.database_detection import DATA_MARKERS
+from cloudless.core.volumes.image_layout import ImageLayout, parse_image_layout
+from cloudless.core.volumes.names import parse_name
+from cloudless.errors import CloudlessError
+from cloudless.rpc import codec
+from cloudless.rpc.v1 import database_check_pb2 as pb
+
+CHECK_TIMEOUT_S = 25.0
+
+
+def find_database_risks(deployment: Deployment, *, is_built: bool = False, renewed: Collection[str] = ()) -> list[Risk]:
+    """Return no risk if the cluster cannot run the check.
+
+    With `is_built`, only the services whose images were just built are checked. `renewed` lists the services whose
+    anonymous volumes are discarded on purpose.
+    """
+    manifests = deployment.conversion.manifests
+    built = {build.image for build in deployment.builds}
+    selected = [manifest for manifest in manifests.values() if not is_built or manifest["spec"].get("image") in built]
+    if not selected or not _may_have_data(deployment):
+        return []
+    request = _build_request(deployment, selected, unbuilt=() if is_built else built)
+    try:
+        response = deployment.client.call(CHECK_DATABASES, request, timeout_s=CHECK_TIMEOUT_S)
+    except CloudlessError:  # The cluster is older, or the deployment itself will report the error.
+        return []
+    discarded = {manifests[service]["metadata"]["name"] for service in renewed if service in manifests}
+    found = [
+        DatabaseRisk(Risk(RiskKind(risk.kind), risk.problem, risk.remedy), risk.volume)
+        for risk in response.risks
+        if (name := parse_name(risk.volume)) is None or name.workload not in discarded
+    ]
+    return omit_stranded_data(found, collect_volume_inputs(deployment))
+
+
+def _may_have_data(deployment: Deployment) -> bool:
+    deployed = (mount for workload in deployment.observed.services.values() for mount in workload.record.spec.volumes)
+    host_paths = list_values(deployment.conversion.manifests.values(), "volumes", "hostPath")
+    return bool(deployment.volumes or host_paths) or any(mount.host_path or mount.on_drive for mount in deployed)
+
+
+def _build_request(
+    deployment: Deployment, selected: Collection[Manifest], unbuilt: Collection[str]
+) -> pb.CheckDatabasesRequest:
+    request = pb.CheckDatabasesRequest(
+        manifest=dump_manifests(deployment.conversion.manifests.values()),
+        workloads=[manifest["metadata"]["name"] for manifest in selected],
+        pull=deployment.selection.pull,
+        unbuilt_images=sorted(unbuilt),
+        folders_without_database=_list_folders_without_database(deployment),
+    )
+    specs = (manifest["spec"] for manifest in selected if _has_volume(deployment, manifest))
+    images = {spec["image"] for spec in specs if "image" in spec and spec.get("imagePullPolicy") != "ALWAYS"}
+    for image in images.difference(unbuilt):
+        if layout := _read_layout_to_push(deployment, image):
+            request.local_images[image].CopyFrom(codec.to_message(layout, pb.ImageLayout))
+    return request
+
+
+def _has_volume(deployment: Deployment, manifest: Manifest) -> bool:
+    owners = {name.workload for name in map(parse_name, deployment.volumes) if name}
+    return bool(manifest["spec"].get("volumes")) or manifest["metadata"]["name"] in owners
+
+
+def _read_layout_to_push(deployment: Deployment, image: str) -> ImageLayout | None:
+    """Return None unless the deployment pushes the local image. Any other local copy may be outdated."""
+    if any(build.image == image for build in deployment.conversion.prerequisites.builds.values()):
+        is_pushed = any(build.image == image for build in deployment.builds)
+    else:
+        is_pushed = detect_origin(image, deployment.inventory) is ImageOrigin.LOCAL
+    details = docker_cli.find_image(image) if is_pushed else None
+    if details is None or deployment.inventory.is_pushed_version(image, details["Id"]):
+        return None
+    return parse_image_layout(details.get("Config"))
+
+
+def _list_folders_without_database(deployment: Deployment) -> Iterator[str]:
+    """Search the local directories that will fill new volumes of an existing project."""
+    claims = list_values(deployment.conversion.manifests.values(), "volumes", "claim")
+    for name, folder in deployment.conversion.prerequisites.folders.items():
+        if name in claims and name not in deployment.volumes:
+            errors: list[OSError] = []
+            has_database = any(find_databases(Path(folder.path), errors.append, markers=DATA_MARKERS))
+            if not has_database and all(isinstance(error, FileNotFoundError) for error in errors):
+                yield name

@@ -1,0 +1,148 @@
+"""Handle CheckDatabases, and run the same check for the console. Nothing is stored, and no layer is downloaded.
+
+An unchanged service causes no query. A registry is queried only for a service that has a database, and never on behalf
+of a viewer, who could otherwise make a node contact any host.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+from cloudless.coordinator.api.compose_plan.database_facts import DatabaseFacts
+from cloudless.coordinator.api.handler_context import HandlerContext
+from cloudless.coordinator.api.registry_images.resolver import with_resolved
+from cloudless.coordinator.api.releases.images import read_image_request
+from cloudless.coordinator.api.state_access import deadline_s
+from cloudless.coordinator.identity.caller import is_viewer
+from cloudless.core.compose.plan.volume_changes import VolumeInputs
+from cloudless.core.compose.safeguards import service_history
+from cloudless.core.compose.safeguards.data_locations import ServiceLayout
+from cloudless.core.compose.safeguards.database_changes import (
+    DatabaseRisk,
+    ServiceChange,
+    find_database_risk,
+    infer_contents,
+    omit_stranded_data,
+)
+from cloudless.core.compose.safeguards.risk import Risk
+from cloudless.core.compose_labels import SERVICE_ANNOTATION
+from cloudless.core.manifest import WorkloadManifest
+from cloudless.core.model import ImagePullPolicy
+from cloudless.core.registry_images.lookups import plan_lookups
+from cloudless.core.registry_images.selection import pin_pushed_images, pin_tags
+from cloudless.core.volumes.image_layout import ImageLayout, parse_major_version
+from cloudless.errors import CloudlessError
+from cloudless.rpc import codec
+from cloudless.rpc.v1 import database_check_pb2 as pb
+from cloudless.rpc.v1.common_pb2 import ReadOptions
+
+CONCURRENT_SERVICES = 8
+LOCAL_TIMEOUT_S = 2.0
+REGISTRY_TIMEOUT_S = 8.0
+
+
+class DatabaseCheckHandler:
+    def __init__(self, context: HandlerContext) -> None:
+        self._context = context
+
+    async def CheckDatabases(self, request: pb.CheckDatabasesRequest, context: Any) -> pb.CheckDatabasesResponse:
+        manifests = await read_image_request(self._context.read_manifests, request.manifest, request.pull or "policy")
+        await self._context.access.read_view(ReadOptions(), context)
+        response = pb.CheckDatabasesResponse(header=self._context.access.header())
+        for risk, volume in await _DatabaseCheck(self._context, manifests, request).run(deadline_s(context)):
+            response.risks.add(kind=risk.kind, problem=risk.problem, remedy=risk.remedy, volume=volume)
+        return response
+
+
+async def find_database_risks(
+    context: HandlerContext, manifests: Sequence[WorkloadManifest], volumes: VolumeInputs, timeout_s: float
+) -> list[Risk]:
+    """Check a project that needs no local files. A service whose check exceeds the timeout has no risk."""
+    found = await _DatabaseCheck(context, manifests, pb.CheckDatabasesRequest()).run(timeout_s)
+    return omit_stranded_data(found, volumes)
+
+
+class _DatabaseCheck:
+    def __init__(
+        self, context: HandlerContext, manifests: Sequence[WorkloadManifest], request: pb.CheckDatabasesRequest
+    ) -> None:
+        self._context = context
+        self._view = context.access.view
+        self._manifests = manifests
+        self._request = request
+        self._pull = request.pull or "policy"
+        self._client_images = {*request.local_images, *request.unbuilt_images}
+
+    async def run(self, timeout_s: float) -> list[DatabaseRisk]:
+        slots = asyncio.Semaphore(CONCURRENT_SERVICES)
+
+        async def check(manifest: WorkloadManifest) -> DatabaseRisk | None:
+            with suppress(CloudlessError, TimeoutError):
+                async with asyncio.timeout(timeout_s), slots:
+                    return await self._check_service(self._pin_image(manifest))
+            return None
+
+        names = self._request.workloads
+        selected = [item for item in self._manifests if item.spec.image and (not names or item.name in names)]
+        return list(filter(None, await asyncio.gather(*map(check, selected))))
+
+    def _pin_image(self, manifest: WorkloadManifest) -> WorkloadManifest:
+        manifest = replace(manifest, spec=replace(manifest.spec, pre_deploy=()))
+        manifest = replace(manifest, spec=pin_pushed_images(self._view, manifest))
+        return replace(manifest, spec=pin_tags(self._view, manifest))
+
+    async def _check_service(self, manifest: WorkloadManifest) -> DatabaseRisk | None:
+        change = self._describe_change(manifest)
+        before = change.before
+        has_new_mounts = before is not None and not service_history.has_same_mounts(before, change.after)
+        if not has_new_mounts and self._keeps_program(manifest, change):
+            return None
+        facts = DatabaseFacts(self._context, manifest, before)
+        contents = await facts.read_contents(self._request.folders_without_database, with_sqlite=has_new_mounts)
+        if before is not None and any(contents.get(storage) != [] for storage in before.list_storages()):
+            before = replace(before, image=await facts.read_layout(before.spec, LOCAL_TIMEOUT_S))
+        change = replace(change, before=before, contents=contents)
+        has_version = any(database.version for databases in contents.values() for database in databases)
+        if not (has_version or infer_contents(change) or (has_new_mounts and any(contents.values()))):
+            return None
+        after = replace(change.after, image=await self._read_new_layout(manifest, facts))
+        shared = service_history.list_shared_storages(self._view, manifest, self._manifests)
+        return find_database_risk(replace(change, after=after, shared=shared))
+
+    def _describe_change(self, manifest: WorkloadManifest) -> ServiceChange:
+        previous = service_history.find_previous_version(self._view, manifest)
+        has_same_image = previous is not None and service_history.has_same_image(previous.spec, manifest.spec)
+        return ServiceChange(
+            service=manifest.annotations.get(SERVICE_ANNOTATION, manifest.name),
+            before=ServiceLayout(previous.name, previous.spec) if previous else None,
+            after=ServiceLayout(manifest.name, manifest.spec),
+            contents={},
+            has_new_image=not has_same_image or manifest.spec.image in self._client_images,
+            is_running=previous is not None and service_history.is_running(self._view, previous),
+        )
+
+    def _keeps_program(self, manifest: WorkloadManifest, change: ServiceChange) -> bool:
+        """Return whether a deployed service certainly keeps its image, command and data directory."""
+        deployed = self._view.workloads.get((manifest.namespace, manifest.name))
+        if deployed is None or change.has_new_image:
+            return False
+        lookups = plan_lookups(self._view, [manifest], self._pull, self._context.access.clock.wall_ms())
+        return not lookups and service_history.has_same_start(deployed.record.spec, manifest.spec)
+
+    async def _read_new_layout(self, manifest: WorkloadManifest, facts: DatabaseFacts) -> ImageLayout | None:
+        image = manifest.spec.image
+        if image in self._request.unbuilt_images:
+            return None
+        if image in self._request.local_images:
+            layout = codec.from_message(self._request.local_images[image], ImageLayout)
+            return replace(layout, pg_major=parse_major_version(layout.pg_major))
+        if is_viewer() or self._pull == "never" or manifest.spec.image_pull_policy is ImagePullPolicy.NEVER:
+            return await facts.read_layout(manifest.spec, LOCAL_TIMEOUT_S)
+        resolutions = await self._context.image_resolver.resolve([manifest], self._pull, REGISTRY_TIMEOUT_S)
+        if any(resolution.error for resolution in resolutions):
+            return None
+        return await facts.read_layout(with_resolved(manifest, resolutions).spec, REGISTRY_TIMEOUT_S, may_pull=True)

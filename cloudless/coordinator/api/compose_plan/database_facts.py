@@ -1,0 +1,116 @@
+"""Query the nodes for the databases in a service's volumes, and for the layouts of its images."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection
+from contextlib import suppress
+from pathlib import PurePosixPath
+
+from cloudless.coordinator.api.agent_channels import connect_to_node_agent
+from cloudless.coordinator.api.handler_context import HandlerContext
+from cloudless.coordinator.identity.caller import is_viewer
+from cloudless.core.artifacts.replica_placement import list_sources
+from cloudless.core.compose.safeguards.data_locations import Location, ServiceLayout, Storage, StorageKind
+from cloudless.core.compose.safeguards.database_changes import Contents, StoredDatabase
+from cloudless.core.identity.privileges import is_privileged
+from cloudless.core.manifest import WorkloadManifest
+from cloudless.core.model import WorkloadSpec
+from cloudless.core.registry_images.lookups import list_eligible_nodes, list_volume_nodes
+from cloudless.core.state.cluster_view import Node
+from cloudless.core.tasks.node_features import BE_REACHED
+from cloudless.core.volumes.image_layout import ImageLayout, parse_major_version
+from cloudless.core.volumes.restore_state import is_waiting_for_restore
+from cloudless.core.volumes.volume_lookup import find_copies, find_volume
+from cloudless.errors import CloudlessError
+from cloudless.rpc.v1.agent_pb2_grpc import AgentVolumeServiceStub
+from cloudless.rpc.v1.database_check_pb2 import FindDatabasesRequest, FindDatabasesResponse
+
+SEARCH_TIMEOUT_S = 2.0
+NODES_MAX = 2
+"""The number of nodes that are queried for one image."""
+
+
+class DatabaseFacts:
+    """The queries for one service. Nodes that are known to be offline are skipped."""
+
+    def __init__(self, context: HandlerContext, manifest: WorkloadManifest, before: ServiceLayout | None) -> None:
+        self._context = context
+        self._view = context.access.view
+        self._manifest = manifest
+        self._namespace = manifest.namespace
+        self._used = before.list_storages() if before else []
+
+    async def read_contents(self, folders_without_database: Collection[str], *, with_sqlite: bool) -> Contents:
+        """Search the storages that the service has used or would use."""
+        after = ServiceLayout(self._manifest.name, self._manifest.spec)
+        storages = list(dict.fromkeys((*self._used, *after.list_storages())))
+        results = await asyncio.gather(*(self._search(storage, with_sqlite) for storage in storages))
+        filled = {mount.claim for mount in after.spec.volumes if mount.folder not in ("", *folders_without_database)}
+        return {
+            storage: _parse_databases(storage, result)
+            for storage, result in zip(storages, results, strict=True)
+            if result is not None and (result.databases or not (result.is_incomplete or storage.name in filled))
+        }
+
+    async def read_layout(self, spec: WorkloadSpec, timeout_s: float, *, may_pull: bool = False) -> ImageLayout | None:
+        """Return None if the layout is unknown. With `may_pull`, a node that lacks the image queries the registry."""
+        images = self._context.image_resolver.nodes
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                for node_id in self._list_image_nodes(spec)[:NODES_MAX]:
+                    node = self._view.nodes[node_id]
+                    if layout := await images.find_layout(self._view, node, self._namespace, spec, may_pull=may_pull):
+                        return layout
+        return None
+
+    def _list_image_nodes(self, spec: WorkloadSpec) -> list[str]:
+        if spec.image_digest:
+            return list_sources(self._view, self._namespace, spec.image_digest, requester="")
+        nodes = (*list_volume_nodes(self._view, self._manifest), *list_eligible_nodes(self._view, self._manifest))
+        return list(dict.fromkeys(node.id for node in nodes if _can_connect(node)))
+
+    async def _search(self, storage: Storage, with_sqlite: bool) -> FindDatabasesResponse | None:
+        if storage.kind is StorageKind.VOLUME:
+            return await self._search_volume(storage.name, with_sqlite)
+        if storage.kind is StorageKind.HOST_PATH and self._may_search_host(storage):
+            nodes = list_eligible_nodes(self._view, self._manifest)
+            if len(nodes) == 1:  # On several nodes, the path refers to several directories.
+                request = FindDatabasesRequest(host_path=storage.name, with_sqlite=with_sqlite)
+                return await self._send(nodes[0].id, request)
+        return None
+
+    def _may_search_host(self, storage: Storage) -> bool:
+        """A check must not reveal anything about a directory that the caller could not mount."""
+        return storage in self._used or (is_privileged(self._view, self._namespace) and not is_viewer())
+
+    async def _search_volume(self, name: str, with_sqlite: bool) -> FindDatabasesResponse | None:
+        stored = find_volume(self._view, self._namespace, name)
+        if stored is None:
+            return None if find_copies(self._view, self._namespace, name) else FindDatabasesResponse()
+        if is_waiting_for_restore(self._view, stored.record):
+            return None
+        request = FindDatabasesRequest(volume_id=stored.record.id, with_sqlite=with_sqlite)
+        return await self._send(stored.record.node_id, request)
+
+    async def _send(self, node_id: str, request: FindDatabasesRequest) -> FindDatabasesResponse | None:
+        if not _can_connect(self._view.nodes.get(node_id)):
+            return None
+        connection = connect_to_node_agent(self._view, node_id, self._context.dialer)
+        with suppress(CloudlessError, TimeoutError):
+            async with asyncio.timeout(SEARCH_TIMEOUT_S), connection as channel:
+                agent = AgentVolumeServiceStub(channel)  # type: ignore[no-untyped-call]
+                response: FindDatabasesResponse = await agent.FindDatabases(request)
+                return response
+        return None
+
+
+def _parse_databases(storage: Storage, response: FindDatabasesResponse) -> list[StoredDatabase]:
+    return [
+        StoredDatabase(found.kind, Location(storage, PurePosixPath(found.path)), parse_major_version(found.version))
+        for found in response.databases
+    ]
+
+
+def _can_connect(node: Node | None) -> bool:
+    return node is not None and node.reachable and node.info is not None and BE_REACHED not in node.info.unable

@@ -1,0 +1,110 @@
+"""Translate between the paths in a service's container and the places where their data is stored."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from enum import Enum
+from pathlib import PurePosixPath
+from typing import NamedTuple
+
+from cloudless.core.model import Volume, WorkloadSpec
+from cloudless.core.tasks.image_volume_paths import find_enclosing_mount, is_mounted, normalize_paths
+from cloudless.core.volumes.database_detection import POSTGRESQL
+from cloudless.core.volumes.database_server_identity import find_started_servers
+from cloudless.core.volumes.image_layout import ImageLayout
+from cloudless.core.volumes.image_volumes import build_image_volume_name, build_subdirectory_name
+from cloudless.core.volumes.names import build_volume_name
+
+
+class StorageKind(Enum):
+    VOLUME = "volume"
+    HOST_PATH = "directory"
+    DOCKER_VOLUME = "Docker volume"
+
+
+class Storage(NamedTuple):
+    kind: StorageKind
+    name: str
+
+    def __str__(self) -> str:
+        return f"{self.kind.value} {self.name}"
+
+
+class Location(NamedTuple):
+    """`path` is relative to the top of the storage."""
+
+    storage: Storage
+    path: PurePosixPath
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceLayout:
+    """One version of a service, represented by its first replica. `image` is None if the image is unknown."""
+
+    workload: str
+    spec: WorkloadSpec
+    image: ImageLayout | None = None
+
+    def list_storages(self) -> list[Storage]:
+        """Return the writable storages that outlive a task. The last one, the image volume, may not exist."""
+        mounts = (mount for mount in self.spec.volumes if mount.persistent or mount.host_path or mount.on_drive)
+        return [*(self._to_storage(mount) for mount in mounts if not mount.read_only), self._image_volume]
+
+    def locate(self, path: PurePosixPath) -> Location | None:
+        """Return where the data at a container path is stored, or None if it is discarded with the task."""
+        mounts = tuple(replace(mount, persistent=mount.persistent or mount.on_drive) for mount in self.spec.volumes)
+        if cover := find_enclosing_mount(replace(self.spec, volumes=mounts), str(path)):
+            return Location(self._to_storage(cover.volume), PurePosixPath(cover.path))
+        for directory in map(str, (path, *path.parents)):
+            if is_mounted(self.spec, directory):
+                break
+            if directory in self._declared_paths:
+                return Location(self._image_volume, build_subdirectory_name(directory) / path.relative_to(directory))
+        return None
+
+    def find_path(self, location: Location) -> PurePosixPath | None:
+        """Return the container path at which the service can write to a location, or None."""
+        for mount_path, sub_path in self._list_mount_points():
+            if location.path.is_relative_to(sub_path):
+                path = mount_path / location.path.relative_to(sub_path)
+                if self.locate(path) == location:
+                    return path
+        return None
+
+    def find_pg_data(self) -> PurePosixPath | None:
+        """Return the data directory, or None if it is unknown or the service does not run PostgreSQL."""
+        if self.image is None or not self.image.pg_major or not self._starts_postgresql():
+            return None
+        words = " ".join((*self.spec.command, *self.spec.args)).split()
+        has_option = any(word.startswith("-D") or "data_directory" in word for word in words)
+        is_secret = any(secret.env == "PGDATA" for secret in self.spec.secrets)
+        directory = self.spec.env.get("PGDATA", self.image.pg_data)
+        if has_option or is_secret or not directory.startswith("/"):
+            return None
+        return PurePosixPath("/", *normalize_paths([directory]))
+
+    def _starts_postgresql(self) -> bool:
+        """Backup jobs and other clients use the server's image with another command."""
+        command, args = self.spec.command, self.spec.args
+        is_default = not command and (not args or args[0].startswith("-"))
+        return is_default or POSTGRESQL in find_started_servers((*command, *args)) | find_started_servers(args)
+
+    @property
+    def _image_volume(self) -> Storage:
+        return Storage(StorageKind.VOLUME, build_image_volume_name(self.workload, 0))
+
+    @property
+    def _declared_paths(self) -> tuple[str, ...]:
+        return self.image.volume_paths if self.image else ()
+
+    def _list_mount_points(self) -> Iterator[tuple[str, str]]:
+        yield from ((mount.mount_path, mount.sub_path) for mount in self.spec.volumes)
+        yield from ((path, build_subdirectory_name(path)) for path in self._declared_paths)
+
+    def _to_storage(self, mount: Volume) -> Storage:
+        if mount.host_path:
+            return Storage(StorageKind.HOST_PATH, mount.host_path)
+        if mount.on_drive:
+            return Storage(StorageKind.DOCKER_VOLUME, mount.volume_name or mount.name)
+        return Storage(StorageKind.VOLUME, build_volume_name(self.workload, mount, 0))

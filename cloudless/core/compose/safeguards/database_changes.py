@@ -1,0 +1,182 @@
+"""Detect that a database would reject its data or start without it. Unknown facts never cause a risk."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import PurePosixPath
+from typing import NamedTuple
+
+from cloudless.core.compose.plan.volume_changes import VolumeInputs, find_stranded_data
+from cloudless.core.compose.safeguards.data_locations import Location, ServiceLayout, Storage
+from cloudless.core.compose.safeguards.risk import Risk, RiskKind
+from cloudless.core.text.control_characters import escape_controls
+from cloudless.core.volumes.database_detection import POSTGRESQL
+from cloudless.core.volumes.database_server_identity import starts_database_server
+from cloudless.core.volumes.image_layout import ImageLayout
+
+UPGRADE_GUIDE = "docs/guides/upgrade-postgresql.md"
+_POSTGRESQL_HOME = "/var/lib/postgresql"
+"""Contains the default data directory of all official images: `data` up to version 17, and then `MAJOR/docker`."""
+
+
+class StoredDatabase(NamedTuple):
+    """`version` is the content of `PG_VERSION`, or "" if it is unknown."""
+
+    kind: str
+    location: Location
+    version: str = ""
+
+    def __str__(self) -> str:
+        software = f"{self.kind} {self.version}".strip()
+        return f"{software} data in {self.location.storage}"
+
+
+Contents = Mapping[Storage, Sequence[StoredDatabase]]
+"""The databases in each storage. A storage with unknown content is omitted."""
+
+
+class DatabaseRisk(NamedTuple):
+    """`volume` is the name of the storage that has the existing data."""
+
+    risk: Risk
+    volume: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServiceChange:
+    """`before` is the deployed version of the service, or its last released version after `down`.
+
+    `is_running` means that `before` has started successfully. `shared` lists the storages that other services write to.
+    """
+
+    service: str
+    before: ServiceLayout | None
+    after: ServiceLayout
+    contents: Contents
+    has_new_image: bool = False
+    is_running: bool = False
+    shared: Collection[Storage] = ()
+
+
+def find_database_risk(change: ServiceChange) -> DatabaseRisk | None:
+    change = replace(change, contents={**infer_contents(change), **change.contents})
+    if change.after.image is not None and (directory := change.after.find_pg_data()):
+        return _check_postgresql(change, change.after.image, directory)
+    return _check_mounts(change, change.before) if change.before is not None else None
+
+
+def infer_contents(change: ServiceChange) -> Contents:
+    """A running PostgreSQL server proves the version of its data, even if the agent cannot read the files."""
+    before = change.before
+    if not change.is_running or before is None or before.image is None:
+        return {}
+    location = _locate_pg_data(before)
+    return {location.storage: [StoredDatabase(POSTGRESQL, location, before.image.pg_major)]} if location else {}
+
+
+def omit_stranded_data(found: Sequence[DatabaseRisk], inputs: VolumeInputs) -> list[Risk]:
+    """Return the risks, except those that `find_stranded_data` already reports."""
+    if not found:
+        return []
+    reported = {name for data in find_stranded_data(inputs) for _, name in data.volumes}
+    mounts = (mount for workload in inputs.observed.services.values() for mount in workload.record.spec.volumes)
+    reported.update(mount.volume_name for mount in mounts if mount.volume_name in inputs.claims)  # No longer external.
+    return [risk for risk, volume in found if risk.kind is not RiskKind.EMPTY_VOLUME or volume not in reported]
+
+
+def _check_postgresql(change: ServiceChange, image: ImageLayout, directory: PurePosixPath) -> DatabaseRisk | None:
+    target = change.after.locate(directory)
+    if target is not None and target.storage not in change.contents:
+        return None
+    before = change.before and replace(change.before, image=change.before.image or image)
+    previous = _locate_pg_data(before) if before else None
+    database = _find_at(change, target) or _find_at(change, previous) or _find_misplaced(change, directory)
+    if database is None or database.kind != POSTGRESQL:
+        return None
+    if database.version in ("", image.pg_major):
+        is_unchanged = target == database.location or (before is not None and target == previous)
+        return None if is_unchanged else _build_empty_risk(change, database)
+    is_same_storage = target is not None and target.storage == database.location.storage
+    if image.upgrades_data and float(database.version) < float(image.pg_major):
+        return None if is_same_storage else _build_empty_risk(change, database)
+    if is_same_storage or change.after.find_path(database.location):
+        return _build_version_risk(change, database, image)
+    return _build_empty_risk(change, database)
+
+
+def _find_misplaced(change: ServiceChange, directory: PurePosixPath) -> StoredDatabase | None:
+    """Find data that was written with another layout. A copy in an unrelated mount, such as a backup, is ignored."""
+    for layout in filter(None, (change.after, change.before)):
+        for database, path in _list_mounted(change, layout):
+            is_nested = path.is_relative_to(directory) or directory.is_relative_to(path)
+            if database.kind == POSTGRESQL and (is_nested or path.is_relative_to(_POSTGRESQL_HOME)):
+                return database
+    return None
+
+
+def _check_mounts(change: ServiceChange, before: ServiceLayout) -> DatabaseRisk | None:
+    """Check a service whose data directory is unknown, by assuming that it keeps using the same container paths."""
+    after = replace(change.after, image=change.after.image or before.image)
+    is_server = starts_database_server(after.spec.image, (*after.spec.command, *after.spec.args))
+    for database, path in _list_mounted(change, before):
+        target = after.locate(path)
+        if target is not None and (target.storage not in change.contents or _find_at(change, target)):
+            continue
+        if not is_server and (database.location.storage in change.shared or _is_read_only(after, path)):
+            continue
+        new_path = after.find_path(database.location)
+        if new_path is None or not _may_follow_mount(change, before, new_path):
+            return _build_empty_risk(change, database)
+    return None
+
+
+def _is_read_only(layout: ServiceLayout, path: PurePosixPath) -> bool:
+    return any(mount.read_only and path.is_relative_to(mount.mount_path) for mount in layout.spec.volumes)
+
+
+def _may_follow_mount(change: ServiceChange, before: ServiceLayout, path: PurePosixPath) -> bool:
+    """Return whether a new image or setting may point the database to the new path of its data."""
+    old, new = before.spec, change.after.spec
+    settings = {*new.env.values(), *new.command, *new.args} - {*old.env.values(), *old.command, *old.args}
+    mount_paths = [mount.mount_path for mount in new.volumes if path.is_relative_to(mount.mount_path)]
+    return change.has_new_image or any(mount_path in text for mount_path in mount_paths for text in settings)
+
+
+def _locate_pg_data(layout: ServiceLayout) -> Location | None:
+    directory = layout.find_pg_data()
+    return layout.locate(directory) if directory else None
+
+
+def _find_at(change: ServiceChange, location: Location | None) -> StoredDatabase | None:
+    databases = change.contents.get(location.storage, ()) if location else ()
+    return next((database for database in databases if database.location == location), None)
+
+
+def _list_mounted(change: ServiceChange, layout: ServiceLayout) -> Iterator[tuple[StoredDatabase, PurePosixPath]]:
+    for storage in layout.list_storages():
+        for database in change.contents.get(storage, ()):
+            if path := layout.find_path(database.location):
+                yield database, path
+
+
+def _build_version_risk(change: ServiceChange, database: StoredDatabase, image: ImageLayout) -> DatabaseRisk:
+    problem = (
+        f"service {change.service} would run PostgreSQL {image.pg_major} (image {change.after.spec.image}), which "
+        f"cannot read the {database}"
+    )
+    remedy = f"use an image of PostgreSQL {database.version}, or convert the data as described in {UPGRADE_GUIDE}"
+    return DatabaseRisk(Risk(RiskKind.DATABASE_VERSION, problem, remedy), database.location.storage.name)
+
+
+def _build_empty_risk(change: ServiceChange, database: StoredDatabase) -> DatabaseRisk:
+    problem = f"service {change.service} would start without the {database}"
+    path = change.after.find_path(database.location)
+    if path is None:
+        problem += ", which would no longer be mounted"
+        remedy = "to keep using the data, restore the service's previous `volumes`"
+    else:
+        setting = "PGDATA" if database.kind == POSTGRESQL else "the path of the database"
+        problem += ", which would be outside its data directory"
+        remedy = f"to keep using the data, revert your change, or set {setting} to {escape_controls(str(path))}"
+    return DatabaseRisk(Risk(RiskKind.EMPTY_VOLUME, problem, remedy), database.location.storage.name)

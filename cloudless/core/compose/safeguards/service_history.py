@@ -1,0 +1,52 @@
+"""Read from the cluster state how a service has used its data so far."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from cloudless.core.compose.safeguards.data_locations import ServiceLayout, Storage
+from cloudless.core.manifest import WorkloadManifest
+from cloudless.core.model import TaskState, WorkloadRecord, WorkloadSpec
+from cloudless.core.orchestration.revisions import is_rollout_complete
+from cloudless.core.state.cluster_view import View
+from cloudless.core.state.releases import find_project, find_release
+
+
+def find_previous_version(view: View, manifest: WorkloadManifest) -> WorkloadRecord | None:
+    """Return the deployed workload, or its last released version if it was removed."""
+    if deployed := view.workloads.get((manifest.namespace, manifest.name)):
+        return deployed.record
+    project = find_project(view, manifest.namespace)
+    summaries = reversed(project.releases) if project else ()
+    releases = filter(None, (find_release(view, manifest.namespace, summary.number) for summary in summaries))
+    return next((record for release in releases for record in release.services if record.name == manifest.name), None)
+
+
+def is_running(view: View, record: WorkloadRecord) -> bool:
+    tasks = (view.tasks[task_id] for task_id in view.tasks_of(record.namespace, record.name))
+    return any(task.state is TaskState.RUNNING for task in tasks) and is_rollout_complete(view, record)
+
+
+def list_shared_storages(view: View, manifest: WorkloadManifest, applied: Sequence[WorkloadManifest]) -> set[Storage]:
+    """Return the storages that the other workloads of the namespace write to after the deployment."""
+    records = (workload.record for workload in view.workloads.values())
+    specs = {record.name: record.spec for record in records if record.namespace == manifest.namespace}
+    specs.update((other.name, other.spec) for other in applied)
+    others = (ServiceLayout(name, spec) for name, spec in specs.items() if name != manifest.name)
+    return {storage for layout in others for storage in layout.list_storages()}
+
+
+def has_same_image(old: WorkloadSpec, new: WorkloadSpec) -> bool:
+    return (old.image, old.image_digest, old.registry_digest) == (new.image, new.image_digest, new.registry_digest)
+
+
+def has_same_start(old: WorkloadSpec, new: WorkloadSpec) -> bool:
+    return (old.command, old.args, old.env.get("PGDATA")) == (new.command, new.args, new.env.get("PGDATA"))
+
+
+def has_same_mounts(old: ServiceLayout, new: ServiceLayout) -> bool:
+    def describe(layout: ServiceLayout) -> tuple[object, ...]:
+        paths = [(mount.mount_path, mount.sub_path) for mount in layout.spec.volumes]
+        return paths, layout.list_storages(), layout.spec.container.tmpfs
+
+    return describe(old) == describe(new)
