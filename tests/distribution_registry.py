@@ -54,11 +54,11 @@ class DistributionRegistry:
     def freeze(self):
         self._process.send_signal(signal.SIGSTOP)
 
-    def push(self, name, mark, architectures=()):
+    def push(self, name, mark, architectures=(), config=None):
         """Push an image with `mark` in /etc/mark, or an empty one. Return its digest. `architectures` adds an index."""
         repository, _, tag = name.partition(":")
         url = f"{self._url}/v2/{repository}"
-        with ImageRegistry(image_layer(mark) if mark else bytes(1024), architectures) as source:
+        with ImageRegistry(image_layer(mark) if mark else bytes(1024), architectures, config) as source:
             for digest, blob in source.blobs.items():
                 location = self._session.post(f"{url}/blobs/uploads/").headers["Location"]
                 self._session.put(location, blob, params={"digest": digest}).raise_for_status()

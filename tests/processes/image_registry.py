@@ -29,7 +29,8 @@ class ImageRegistry:
     stops halfway and its connection stays open.
     """
 
-    def __init__(self, layer: bytes, architectures: tuple[str, ...] = ()) -> None:
+    def __init__(self, layer: bytes, architectures: tuple[str, ...] = (), config: dict | None = None) -> None:
+        self._config = config or {"Cmd": ["true"]}
         self.blobs: dict[str, bytes] = {}
         self.manifest = self._add_image(layer, "amd64")
         self._platforms = {architecture: self._add_image(layer, architecture) for architecture in architectures}
@@ -54,7 +55,7 @@ class ImageRegistry:
             {
                 "architecture": architecture,
                 "os": "linux",
-                "config": {"Cmd": ["true"]},
+                "config": self._config,
                 "rootfs": {"type": "layers", "diff_ids": [_digest(layer)]},
             }
         ).encode()

@@ -1,5 +1,6 @@
-"""HEAD requests for tags, against the reference registry and a mock with token authentication."""
+"""Lookups of tags and layouts, against the reference registry and a mock with token authentication."""
 
+import io
 import json
 import shutil
 import subprocess
@@ -10,8 +11,10 @@ import pytest
 import requests
 
 from cloudless.adapters.docker.images import registry_endpoints
+from cloudless.adapters.docker.images.layout_lookup import look_up_layout
 from cloudless.adapters.docker.images.registry_auth import read_node_credentials
 from cloudless.adapters.docker.images.tag_lookup import look_up_tag
+from cloudless.core.volumes.image_layout import ImageLayout
 from cloudless.errors import TemporaryError
 from tests.distribution_registry import PASSWORD, USER, DistributionRegistry
 from tests.processes.image_registry import ImageRegistry
@@ -37,6 +40,27 @@ async def test_each_lookup_is_one_head_request_and_an_index_keeps_its_own_digest
             "HEAD /v2/team/db/manifests/1 200",
             "HEAD /v2/web/manifests/2 404",
         ]
+
+
+@pytest.mark.parametrize("uses_token", [False, True])
+async def test_the_layout_of_an_image_is_read_without_its_layers(uses_token):
+    config = {"Env": ["PG_MAJOR=17", "PGDATA=/data/pg"], "Volumes": {"/data/": {}}}
+    with ImageRegistry(b"layer", ("arm64", "amd64"), config) as registry:
+        registry.login = f"{USER}:{PASSWORD}"
+        registry.realm = f"http://{registry.address}/token" if uses_token else ""
+        digest = (await look_up_tag(INFO, registry.image, LOGIN)).digest
+        for name in ("web:1", "web:multi", f"web@{digest}", f"web:moved@{digest}"):
+            layout = await look_up_layout(INFO, f"{registry.address}/{name}", LOGIN)
+            assert layout == ImageLayout(pg_major="17", pg_data="/data/pg", volume_paths=("/data",))
+        assert registry.layers_asked == 0
+
+
+@pytest.mark.parametrize("document", [b"<html>", b"[]", b"null", b'{"manifests": []}', b'{"config": {"digest": 1}}'])
+async def test_an_invalid_manifest_has_no_layout(document):
+    with ImageRegistry(b"layer") as registry:
+        registry.manifest = document
+        with pytest.raises(TemporaryError, match="has not returned the configuration"):
+            await look_up_layout(INFO, registry.image, {})
 
 
 @pytest.mark.filterwarnings("ignore:Unverified HTTPS")
@@ -76,12 +100,20 @@ async def test_a_login_is_exchanged_for_a_token_and_public_images_get_an_anonymo
 
 @pytest.mark.parametrize("info", [{}, INFO])
 async def test_the_login_of_an_https_registry_is_not_sent_to_a_plaintext_token_server(monkeypatch, info):
+    send = requests.Session.request
+
+    def challenge_https(session, method, url, **options):
+        return challenge if url.startswith("https:") else send(session, method, url, **options)
+
     with ImageRegistry(b"") as issuer:
         challenge, authorizations = requests.Response(), []
         challenge.status_code, challenge.url = 401, f"https://{issuer.address}/v2/"
         challenge.headers["WWW-Authenticate"] = f'Bearer realm="http://{issuer.address}/token"'
-        monkeypatch.setattr(requests.Session, "head", lambda *_, **__: challenge)
+        challenge.raw = io.BytesIO()
+        monkeypatch.setattr(requests.Session, "request", challenge_https)
         issuer.admits = lambda path, authorization: authorizations.append(authorization) or True
+        with pytest.raises(TemporaryError, match="has not returned the configuration"):
+            await look_up_layout(info, issuer.image, LOGIN)
         with pytest.raises(TemporaryError, match="plain HTTP"):
             await look_up_tag(info, issuer.image, LOGIN)
         assert authorizations == []

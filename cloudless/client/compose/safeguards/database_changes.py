@@ -98,7 +98,8 @@ def _list_folders_without_database(deployment: Deployment) -> Iterator[str]:
     """Search the local directories that will fill new volumes of an existing project."""
     claims = list_values(deployment.conversion.manifests.values(), "volumes", "claim")
     for name, folder in deployment.conversion.prerequisites.folders.items():
-        if name in claims and name not in deployment.volumes:
+        keeps_pushed_files = folder.missing and name in deployment.inventory.folders
+        if name in claims and name not in deployment.volumes and not keeps_pushed_files:
             errors: list[OSError] = []
             has_database = any(find_databases(Path(folder.path), errors.append, markers=DATA_MARKERS))
             if not has_database and all(isinstance(error, FileNotFoundError) for error in errors):

@@ -9,7 +9,7 @@ from pathlib import PurePosixPath
 
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.coordinator.api.handler_context import HandlerContext
-from cloudless.coordinator.identity.caller import is_viewer
+from cloudless.coordinator.identity.caller import allowed_namespaces, is_viewer
 from cloudless.core.artifacts.replica_placement import list_sources
 from cloudless.core.compose.safeguards.data_locations import Location, ServiceLayout, Storage, StorageKind
 from cloudless.core.compose.safeguards.database_changes import Contents, StoredDatabase
@@ -82,7 +82,8 @@ class DatabaseFacts:
 
     def _may_search_host(self, storage: Storage) -> bool:
         """A check must not reveal anything about a directory that the caller could not mount."""
-        return storage in self._used or (is_privileged(self._view, self._namespace) and not is_viewer())
+        may_mount = not allowed_namespaces() or is_privileged(self._view, self._namespace)
+        return storage in self._used or (may_mount and not is_viewer())
 
     async def _search_volume(self, name: str, with_sqlite: bool) -> FindDatabasesResponse | None:
         stored = find_volume(self._view, self._namespace, name)

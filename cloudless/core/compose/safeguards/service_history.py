@@ -23,8 +23,12 @@ def find_previous_version(view: View, manifest: WorkloadManifest) -> WorkloadRec
 
 
 def is_running(view: View, record: WorkloadRecord) -> bool:
+    """Return whether the current template works. A crash loop also has a running task at times."""
+    if record.rollout_generation and not is_rollout_complete(view, record):
+        return False
     tasks = (view.tasks[task_id] for task_id in view.tasks_of(record.namespace, record.name))
-    return any(task.state is TaskState.RUNNING for task in tasks) and is_rollout_complete(view, record)
+    reports = (task.observed for task in tasks if task.observed and task.state is TaskState.RUNNING)
+    return any(report.ready and not report.down_since_ms for report in reports)
 
 
 def list_shared_storages(view: View, manifest: WorkloadManifest, applied: Sequence[WorkloadManifest]) -> set[Storage]:
