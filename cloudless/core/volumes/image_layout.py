@@ -7,13 +7,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from cloudless.core.model.unknown_fields import Evolving
 from cloudless.core.tasks.image_volume_paths import normalize_paths
 
 _MAJOR_VERSION = re.compile(r"[0-9]{1,3}(\.[0-9])?")
 
 
 @dataclass(frozen=True, slots=True)
-class ImageLayout:
+class ImageLayout(Evolving):
     """`pg_major` and `pg_data` are the image's `PG_MAJOR` and `PGDATA`. Other variables could contain secrets.
 
     `upgrades_data` is true if the image sets `PGTARGET`, the version to which it converts older data when it starts.

@@ -28,7 +28,7 @@ def is_running(view: View, record: WorkloadRecord) -> bool:
         return False
     tasks = (view.tasks[task_id] for task_id in view.tasks_of(record.namespace, record.name))
     reports = (task.observed for task in tasks if task.observed and task.state is TaskState.RUNNING)
-    return any(report.ready and not report.down_since_ms for report in reports)
+    return any(report.ready and not report.crash_history for report in reports)
 
 
 def list_shared_storages(view: View, manifest: WorkloadManifest, applied: Sequence[WorkloadManifest]) -> set[Storage]:
