@@ -16,10 +16,10 @@ from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, Prerequisites
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 from cloudless.core.compose.convert.quantities import is_number, to_seconds
+from cloudless.core.compose.convert.swarm_defaults import selects_swarm_restarts
 from cloudless.core.manifest.probes import THRESHOLD_MAX
 from cloudless.core.model import Rollout
 
-_SWARM_ONLY_KEYS = ("rollback_config", "endpoint_mode", "labels")
 _RESTART_POLICIES = {
     **dict.fromkeys(("no", "none"), "NEVER"),
     **dict.fromkeys(("always", "unless-stopped", "any"), "ALWAYS"),
@@ -28,13 +28,6 @@ _RESTART_POLICIES = {
 _CONDITIONS = {"service_started": "STARTED", "service_healthy": "READY", "service_completed_successfully": "COMPLETED"}
 _PROGRESS_DEADLINE_MAX_S = 7 * 86_400
 _CHECK_DEFAULTS = {"period": 30, "timeout": 30, "failureThreshold": 3}
-
-
-def is_stack(document: Mapping[str, Any]) -> bool:
-    deploys = [service.get("deploy") or {} for service in document.get("services", {}).values()]
-    return any((network or {}).get("driver") == "overlay" for network in document.get("networks", {}).values()) or any(
-        deploy.get("mode", "replicated") != "replicated" or any(map(deploy.get, _SWARM_ONLY_KEYS)) for deploy in deploys
-    )
 
 
 def convert_lifecycle(draft: ManifestDraft, facts: DeploymentFacts, *, stack: bool) -> None:
@@ -97,7 +90,7 @@ def _convert_restart(draft: ManifestDraft, *, stack: bool) -> None:
     restart, policy = draft["restart"], draft["deploy"]["restart_policy"]
     restart_value, condition = str(restart.value or ""), policy["condition"]
     is_job = str(draft["deploy"]["mode"].value).endswith("-job")
-    uses_swarm_default = stack or policy or draft["deploy"]["update_config"] or draft["deploy"]["placement"].value
+    uses_swarm_default = stack or selects_swarm_restarts(draft)
     default = "on-failure" if is_job else "any" if uses_swarm_default else "no"
     name, _, retries = (condition.value or restart_value or default).partition(":")
     if name not in _RESTART_POLICIES:

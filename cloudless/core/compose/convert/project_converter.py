@@ -26,7 +26,7 @@ from cloudless.core.compose.convert.jobs.hooks_and_schedules import (
 from cloudless.core.compose.convert.jobs.ofelia_labels import read_jobs
 from cloudless.core.compose.convert.jobs.ofelia_manifests import build_exec_manifest, build_run_manifest
 from cloudless.core.compose.convert.labels import convert_labels
-from cloudless.core.compose.convert.lifecycle import convert_lifecycle, convert_start_order, is_stack
+from cloudless.core.compose.convert.lifecycle import convert_lifecycle, convert_start_order
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 from cloudless.core.compose.convert.minor_differences import report_minor_differences
 from cloudless.core.compose.convert.mounts import MountConverter, convert_volumes_from
@@ -45,6 +45,7 @@ from cloudless.core.compose.convert.sidecars import (
 )
 from cloudless.core.compose.convert.start_first.routed_defaults import add_routed_defaults
 from cloudless.core.compose.convert.start_first.update_order import convert_update_order
+from cloudless.core.compose.convert.swarm_defaults import describe_swarm_defaults, list_stack_keys
 from cloudless.core.compose.convert.traefik.own_traefik import pass_labels
 from cloudless.core.compose.convert.traefik.routes import RouterConverter
 from cloudless.core.compose.convert.unsupported_keys import report_unsupported_keys
@@ -75,7 +76,7 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
     mounts = MountConverter(root, facts, prerequisites)
     jobs, services = read_jobs(_omit_traefik(root["services"], routers.replaced), facts)
     drafts = _create_drafts(services)
-    stack = is_stack(project.document)
+    stack = any(list_stack_keys(project))
     for draft in drafts.values():
         convert_image(draft, prerequisites)
         convert_container(draft)
@@ -125,6 +126,7 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
         *project.warnings,
         *routers.warnings,
         *placement_warnings,
+        *describe_swarm_defaults(project, drafts),
         *list_warnings(drafts, report.list_unused_ignores(), is_preview=facts.preview is not None),
     )
     return Conversion(
