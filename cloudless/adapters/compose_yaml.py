@@ -13,6 +13,7 @@ from typing import Any
 
 import yaml
 
+from cloudless.core.compose.extension_spelling import warn_about_misspelled_extensions
 from cloudless.core.compose.project import KeyPath, SourceLocation
 from cloudless.core.compose.resolve.diagnostics import Diagnostics
 from cloudless.core.compose.resolve.document_tree import MergeMark, Node
@@ -38,7 +39,8 @@ def parse_documents(text: str, file: str, findings: Diagnostics) -> list[Node] |
     If the file cannot be parsed, record the problem in `findings` and return None.
     """
     try:
-        documents = _Builder(yaml.parse(text, Loader=_Loader), file, findings).build_documents()
+        builder = _Builder(yaml.parse(text, Loader=_Loader), file, findings)
+        documents = builder.build_documents()
     except yaml.YAMLError as error:
         mark = getattr(error, "problem_mark", None)
         line = mark.line + 1 if mark else 0
@@ -55,6 +57,8 @@ def parse_documents(text: str, file: str, findings: Diagnostics) -> list[Node] |
     if any(isinstance(document.value, str) for document in documents) and (cause := diagnose_yaml_error(text)):
         findings.add_error(SourceLocation(file, 0), (), cause)
         return None
+    for document in documents:
+        warn_about_misspelled_extensions(document.without(*builder.fragment_keys), findings)
     return documents
 
 
@@ -67,10 +71,14 @@ class _Anchor:
     node: Node
     values: int
     height: int
+    path: KeyPath
 
 
 class _Builder:
+    """`fragment_keys` are the top-level extension keys that hold an anchor to which an alias refers."""
+
     def __init__(self, events: Iterator[Any], file: str, findings: Diagnostics) -> None:
+        self.fragment_keys: set[str] = set()
         self._events = events
         self._file = file
         self._findings = findings
@@ -104,7 +112,7 @@ class _Builder:
             node = Node(self._build_entries(path), place)
         node = replace(node, mark=_MARKS[event.tag]) if event.tag in _MARKS else node
         if event.anchor:
-            self._anchors[event.anchor] = _Anchor(node, self._values - values, self._deepest - len(path))
+            self._anchors[event.anchor] = _Anchor(node, self._values - values, self._deepest - len(path), path)
         self._deepest = max(deepest, self._deepest)
         return node
 
@@ -157,6 +165,7 @@ class _Builder:
             )
         anchored = self._anchors[anchor]
         self._enforce_limits(anchored.values, len(path) + anchored.height, place)
+        self.fragment_keys.update(key for key in map(str, anchored.path[:1]) if key.startswith("x-"))
         return anchored.node
 
     def _iter_child_events(self) -> Iterator[Any]:
