@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from cloudless.cli.lazy_commands import LazyGroup
-from cloudless.cli.options.confirmation import accepts_yes
+from cloudless.cli.options.confirmation import accepts_yes, yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.secret_input import read_value
 from cloudless.cli.options.unsupported_options import cluster_wide, ignores_namespace
@@ -45,6 +45,7 @@ def dns() -> None:
     help="The time until all name servers of the zone have a change. Default: 30, or 60 for Route 53.",
 )
 @click.option("--private", is_flag=True, help="Also publish the private addresses that nodes advertise.")
+@yes_option
 @cluster_wide
 def add(
     zone: str,
@@ -56,14 +57,18 @@ def add(
     ttl: int | None,
     propagation: int | None,
     private: bool,
+    yes: bool,
 ) -> None:
     """Let the cluster manage records in ZONE, or replace all settings of that zone.
 
     The secret is a Cloudflare API token, an AWS secret access key or the secret of a TSIG key. Without --file, you
     enter it at a hidden prompt. It is stored encrypted. Existing records stay unchanged until you adopt them.
+
+    If the zone exists, the command lists the settings that it would drop, and asks in a terminal.
     """
+    from cloudless.cli.interaction.dropped_settings import confirm_dropped_options, list_dropped_zone_options
     from cloudless.cli.output.dns_zones import show_zones
-    from cloudless.client.operations.dns_zones import list_updated_zones, require_updated, set_zone
+    from cloudless.client.operations.dns_zones import find_zone, list_updated_zones, require_updated, set_zone
     from cloudless.core.text.encodings import decode_text
     from cloudless.rpc.v1.objects_pb2 import DnsZoneSettings
 
@@ -82,6 +87,9 @@ def add(
     )
     options = current()
     with options.client() as client:
+        if existing := find_zone(client, zone):
+            dropped = list(list_dropped_zone_options(existing.settings, settings))
+            confirm_dropped_options(f"zone {existing.name}", dropped, yes=yes)
         set_zone(client, zone, settings, secret)
         show_zones(options, zones := list_updated_zones(client))
     require_updated(zones, zone)

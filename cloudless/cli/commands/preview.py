@@ -62,8 +62,10 @@ def preview() -> None:
 def enable(project: str | None, yes: bool, **fields: Any) -> None:
     """Allow previews of PROJECT, and choose the data that they may copy. Requires the admin role.
 
-    Repeating the command replaces all settings. PROJECT defaults to the project in the current directory.
+    Repeating the command replaces all settings. It lists those that it would drop, and asks in a terminal. PROJECT
+    defaults to the project in the current directory.
     """
+    from cloudless.cli.interaction.dropped_settings import confirm_dropped_options, list_dropped_preview_options
     from cloudless.cli.output.formats import show_result
     from cloudless.cli.output.previews import describe_settings
     from cloudless.cli.output.serialization import to_plain
@@ -74,10 +76,15 @@ def enable(project: str | None, yes: bool, **fields: Any) -> None:
         raise click.BadParameter("must be at least 1s", param_hint="--ttl")
     project, login = select_namespace(project), ""
     with current().client() as client:
-        settings = configure_previews(client, PreviewSettings(project=project, enabled=True, **fields), dry_run=True)
+        requested = PreviewSettings(project=project, enabled=True, **fields)
+        settings = configure_previews(client, requested, dry_run=True)
         for line in describe_settings(settings):
             click.echo(line, err=True)
-        previews = list_previews(client, project).previews
+        existing = list_previews(client, project)
+        previews = existing.previews
+        if stored := next((stored for stored in existing.settings if stored.enabled), None):
+            dropped = list(list_dropped_preview_options(stored, requested, settings))
+            confirm_dropped_options(f"project {project}", dropped, yes=yes)
         if copies_data := bool(settings.volumes or settings.secrets):
             click.echo(_DISCLOSURE, err=True)
             confirm_plan("Allow previews to copy this data?", yes=yes)

@@ -9,6 +9,7 @@ from cloudless.client.operations.polling import wait_for
 from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.rpc_catalog import ADOPT_DNS_NAME, DELETE_DNS_ZONE, LIST_DNS_ZONES, SET_DNS_ZONE
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.network.zones.zone_catalog import parse_name
 from cloudless.errors import MethodNotAllowed, UserError, WaitTimeout
 from cloudless.rpc.v1 import network_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
@@ -37,6 +38,12 @@ def delete_zone(client: Client, name: str) -> None:
 def list_zones(client: Client, *, read: ReadOptions | None = None) -> list[pb.DnsZoneInfo]:
     with _require_support():
         return list(client.call(LIST_DNS_ZONES, pb.ListDnsZonesRequest(read=read)).zones)
+
+
+def find_zone(client: Client, name: str) -> pb.DnsZoneInfo | None:
+    """Raises InvalidSpec if `name` is not a DNS name."""
+    normalized = parse_name("name", name)
+    return next((zone for zone in list_zones(client) if zone.name == normalized), None)
 
 
 def list_updated_zones(client: Client) -> list[pb.DnsZoneInfo]:
