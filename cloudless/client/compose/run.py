@@ -15,11 +15,10 @@ from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.compose.manifest_apply import apply_manifests
 from cloudless.client.compose.project_resources import read_values
-from cloudless.client.compose.releases.history import list_reverted_images
 from cloudless.client.compose.releases.images import select_run_images
+from cloudless.client.compose.releases.run_after_rollback import keep_restored_image, start_rolled_back_dependencies
 from cloudless.client.compose.safeguards.deployment_confirmation import review_deployment
 from cloudless.client.compose.safeguards.docker_writers import require_no_docker_writer
-from cloudless.client.compose.service_startup import start_services
 from cloudless.client.compose.service_tasks.run_volumes import add_run_volumes, convert_run_volumes
 from cloudless.client.compose.service_tasks.temporary_workloads import remove_on_exit, with_unique_name
 from cloudless.client.compose.takeover.hook import NO_TAKEOVER, TakeoverHook
@@ -31,7 +30,7 @@ from cloudless.client.operations.tasks.exec import execute_command
 from cloudless.client.operations.tasks.logs import read_logs
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.operations.workloads.rollouts import raise_if_blocked
-from cloudless.client.progress import report, warn
+from cloudless.client.progress import warn
 from cloudless.client.transport.rpc_catalog import GET_ROLLOUT, GET_TASK
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.manifests import Manifest, copy_manifest
@@ -100,6 +99,7 @@ def prepare_one_off(deployment: Deployment, options: RunOptions, takeover_hook: 
     service = copy_manifest(deployment.conversion.manifests[options.service])
     add_run_volumes(deployment, service, volumes)
     manifest = build_one_off(service, options)
+    keep_restored_image(deployment, options.service, manifest)
     if not deployment.selection.with_dependencies:
         manifest["spec"].pop("after", None)
     _warn_about_volumes(deployment, options.service, manifest)
@@ -205,29 +205,10 @@ def _start_dependencies(deployment: Deployment, options: RunOptions, takeover_ho
     deployment.upload_resources(values)
     deployment.save_record()
     dependencies = deployment.desired.exclude(options.service)
-    for service in _start_rolled_back(deployment, options):
+    for service in start_rolled_back_dependencies(deployment, options.service, options.timeout_s):
         dependencies = dependencies.exclude(service)
     if dependencies.conversion.manifests:
         apply_and_start(deployment, dependencies, values, options.timeout_s, dry_run, select_run_images(deployment))
-
-
-def _start_rolled_back(deployment: Deployment, options: RunOptions) -> list[str]:
-    """Start the rolled-back dependencies as they are deployed, because an apply would bring back the failed image.
-
-    Return these services and their own dependencies.
-    """
-    reverted = list_reverted_images(deployment.history, with_manual=True)
-    rebuilt = {build.service for build in deployment.builds}
-    candidates = deployment.conversion.manifests.keys() - rebuilt - {options.service}
-    services = [
-        service
-        for service, workload in deployment.observed.services.items()
-        if service in candidates and (service in reverted or workload.record.rollback_of)
-    ]
-    if not services:
-        return []
-    report(f"note: service {', '.join(services)} was rolled back, and keeps its version until the next `up`")
-    return start_services(deployment.client, deployment.deployed, services, options.timeout_s)
 
 
 @contextmanager

@@ -16,7 +16,13 @@ from itertools import chain
 
 from cloudless.core import feature_gates
 from cloudless.core.artifacts.references import pin_newest
-from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL, SERVICE_ANNOTATION, STOPPED_ANNOTATION
+from cloudless.core.compose_labels import (
+    ONE_OFF_ANNOTATION,
+    PROJECT_LABEL,
+    ROLLED_BACK_ANNOTATION,
+    SERVICE_ANNOTATION,
+    STOPPED_ANNOTATION,
+)
 from cloudless.core.manifest import WorkloadManifest
 from cloudless.core.model import ImagePullPolicy, RevisionRecord, WorkloadRecord, WorkloadSpec
 from cloudless.core.model.release import PulledTag
@@ -85,6 +91,8 @@ def pin_tags(view: View, workload: AnyWorkload, *, uses_pulls: bool = True) -> W
 
 def pin_manifest(view: View, manifest: WorkloadManifest, origin: ApplyOrigin) -> WorkloadSpec:
     """Pin an applied manifest. `compose stop` and `start` also apply manifests, and a stop deploys nothing."""
+    if service := view.workloads.get((manifest.namespace, manifest.annotations.get(ROLLED_BACK_ANNOTATION, ""))):
+        return _pin_one_off(view, manifest, service.record)
     existing = view.workloads.get((manifest.namespace, manifest.name))
     if origin is not ApplyOrigin.OTHER or existing is None:
         return pin_tags(view, manifest, uses_pulls=origin is not ApplyOrigin.CONSOLE_EDIT)
@@ -106,6 +114,16 @@ def pin_pushed_images(view: View, workload: AnyWorkload) -> WorkloadSpec:
     """Select the newest pushed images, and leave the folders unchanged."""
     spec = pin_newest(view, workload.namespace, replace(workload.spec, volumes=()))
     return replace(spec, volumes=workload.spec.volumes)
+
+
+def _pin_one_off(view: View, manifest: WorkloadManifest, service: WorkloadRecord) -> WorkloadSpec:
+    """Use the image of a rolled-back service, unless another version was pushed or pulled after the failed one."""
+    if _has_undone_push(view, service, manifest.spec):
+        manifest = replace(manifest, spec=_keep_pushed_images(service.spec, manifest.spec))
+    spec = pin_tags(view, manifest)
+    if _has_undone_pull(view, service):
+        return with_digests(spec, read_digests(spec) | read_digests(service.spec))
+    return spec
 
 
 def _has_undone_push(view: View, record: WorkloadRecord, spec: WorkloadSpec) -> bool:

@@ -1,0 +1,57 @@
+"""Keep `compose run` from undoing a rollback. The checkout usually still describes the failed release."""
+
+from __future__ import annotations
+
+from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.releases.history import list_reverted_images
+from cloudless.client.compose.service_startup import start_services
+from cloudless.client.progress import report, warn
+from cloudless.core.compose.plan.manifests import Manifest
+from cloudless.core.compose_labels import ROLLED_BACK_ANNOTATION
+from cloudless.core.model import WorkloadRecord
+
+
+def start_rolled_back_dependencies(deployment: Deployment, service: str, timeout_s: float) -> list[str]:
+    """Start the rolled-back dependencies as they are deployed. Return them and their own dependencies."""
+    candidates = deployment.conversion.manifests.keys() - _list_requested_builds(deployment) - {service}
+    services = [name for name in _map_rolled_back(deployment) if name in candidates]
+    if not services:
+        return []
+    report(f"note: service {', '.join(services)} was rolled back, and keeps its version until the next `up`")
+    return start_services(deployment.client, deployment.deployed, services, timeout_s)
+
+
+def keep_restored_image(deployment: Deployment, service: str, one_off: Manifest) -> None:
+    """Give a one-off task the restored version of its tag. Another tag is kept, because it may contain the fix."""
+    if service in _list_requested_builds(deployment):
+        return
+    rolled_back = _map_rolled_back(deployment)
+    image = one_off["spec"].get("image", "")
+    candidates = [rolled_back[service]] if service in rolled_back else rolled_back.values()
+    if record := next((record for record in candidates if record.spec.image == image), None):
+        one_off["metadata"]["annotations"][ROLLED_BACK_ANNOTATION] = record.name
+        if one_off["spec"].get("imagePullPolicy") == "ALWAYS":
+            one_off["spec"]["imagePullPolicy"] = "IF_NOT_PRESENT"
+    elif service in rolled_back:
+        warn(
+            f"service {service} was rolled back to image {rolled_back[service].spec.image}, but this command uses "
+            f"{image} from the Compose file; `cloudless exec {service}` uses the restored version"
+        )
+
+
+def _list_requested_builds(deployment: Deployment) -> set[str]:
+    return {build.service for build in deployment.builds} if deployment.selection.build else set()
+
+
+def _map_rolled_back(deployment: Deployment) -> dict[str, WorkloadRecord]:
+    """Return the services whose latest change, or latest change of the image, was a rollback."""
+    reverted: set[str] = set()
+    for release in reversed(deployment.history.releases):
+        changed = {change.service for change in release.changes}
+        reverted = reverted | changed if release.restored_number else reverted - changed
+    reverted |= list_reverted_images(deployment.history, with_manual=True)
+    return {
+        service: workload.record
+        for service, workload in deployment.observed.services.items()
+        if service in reverted or workload.record.rollback_of
+    }
