@@ -15,6 +15,7 @@ from cloudless.adapters.discovery.seed_resolver import SeedResolver
 from cloudless.adapters.docker.images.pulled_image_ledger import PulledImageLedger
 from cloudless.adapters.docker.running_container import container_id_files
 from cloudless.adapters.grpc.channel import Dialer
+from cloudless.adapters.host.address_watch import AddressWatch
 from cloudless.adapters.host.system_stats import raise_open_files_limit
 from cloudless.adapters.host.tmpfs_files import find_memory_dir
 from cloudless.adapters.process import ProcessExecutor
@@ -113,7 +114,9 @@ class Components:
         self.agent_id = ""
         self.metrics = AgentMetrics()
         self._reachability = Reachability(settings.node_id, self._on_changed)
-        seeds = [parse_seed(seed) for seed in settings.coordinators]
+        addresses = AddressWatch(settings)
+        moved_seeds = addresses.list_moved_seeds(settings.coordinators)
+        seeds = [parse_seed(seed) for seed in (*moved_seeds, *settings.coordinators)]
         self.seeds = SeedResolver(seeds, NetworkLookup(settings.dns_servers), self.clock)
         host = settings.advertise_address.rpartition(":")[0]
         self.network = ServiceNetwork(host, self.clock, self._on_changed, lambda: self.contact.unanswered_s())
@@ -122,6 +125,7 @@ class Components:
             find_certificate=lambda: credentials().validity if credentials else None,
             find_map_lag_s=lambda: self.network.applier.find_lag_s(),
             on_changed=self._on_changed,
+            addresses=addresses,
         )
         self._build_stores()
         self._build_runner()

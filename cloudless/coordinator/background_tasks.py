@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any
 
 from cloudless import __version__
+from cloudless.adapters.host.address_watch import AddressWatch
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.coordinator.api.registry_images.adopter import DigestAdopter
 from cloudless.coordinator.api.volume_backups.restore_downloads import RestoreDownloads
@@ -138,6 +139,7 @@ def _build_self_check(components: Components) -> SelfCheck:
         get_member=lambda: components.supervisor.state,
         find_certificate=lambda: components.credentials.validity,
         list_access_problems=lambda: components.port_check.problems + components.dns_check.problems,
+        addresses=AddressWatch(components.settings),
     )
 
 

@@ -7,6 +7,7 @@ The host name is often not usable, because other hosts cannot resolve it or beca
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import ipaddress
 import re
@@ -96,6 +97,18 @@ def is_own_address(address: str) -> bool:
             if ipaddress.ip_address(target[0]).is_loopback or _get_source_address(family, kind, target) == target[0]:
                 return True
     return False
+
+
+def is_assigned(ip: str) -> bool:
+    """Return whether an interface of this host has the IP address. Raises OSError if that cannot be determined."""
+    with socket.socket(socket.AF_INET6 if ":" in ip else socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        try:
+            probe.bind((ip, 0))
+        except OSError as error:
+            if error.errno != errno.EADDRNOTAVAIL:
+                raise
+            return False
+    return True
 
 
 def _get_source_address(family: int, kind: int, address: tuple[object, ...]) -> str:

@@ -29,6 +29,7 @@ from dataclasses import dataclass
 from cloudless.client.transport.fallback_probe import CONNECT_TIMEOUT_S, FallbackProbe
 from cloudless.core.backoff import compute_backoff
 from cloudless.core.discovery.common_ports import list_fallback_addresses
+from cloudless.core.host_address import ADDRESS_HINT
 from cloudless.errors import CloudlessError, CommitUncertain, Unavailable, UserError
 
 _LOCAL_HINT = (
@@ -37,6 +38,7 @@ _LOCAL_HINT = (
 )
 _REMOTE_HINT = (
     "check that the hosts are running and reachable, or select others with --coordinator or CLOUDLESS_COORDINATORS. "
+    f"{ADDRESS_HINT}. "
     "If all hosts are lost, recover from your backups with `cloudless cluster create HOST… --restore TARGET`"
 )
 

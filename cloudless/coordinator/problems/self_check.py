@@ -1,4 +1,4 @@
-"""Check this coordinator's disk, etcd member, certificate, clock and controllers periodically."""
+"""Check this coordinator's disk, etcd member, certificate, clock, address and controllers periodically."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from cloudless.adapters.etcd_process.supervisor import MemberState
+from cloudless.adapters.host.address_watch import AddressWatch
 from cloudless.adapters.host.disk_stats import DiskSpace, measure_space
 from cloudless.coordinator.maintenance.quota import QuotaMonitor
 from cloudless.coordinator.peers.problem_exchange import RETENTION_S, ProblemExchange
@@ -39,6 +40,7 @@ class SelfCheck:
     get_member: Callable[[], MemberState]
     find_certificate: Callable[[], Validity | None]
     list_access_problems: Callable[[], list[ClusterProblem]] = list
+    addresses: AddressWatch | None = None
     _restart_totals: deque[tuple[float, int]] = field(default_factory=deque)
     _failures: Mapping[str, str] = field(default_factory=dict)
     _failed_at_s: float = 0.0
@@ -53,6 +55,8 @@ class SelfCheck:
             space = await asyncio.to_thread(measure_space, self.data_dir)
         except OSError:  # etcd fails too, which is a problem of its own.
             space = DiskSpace(0, 0, 0, 0)
+        if self.addresses is not None:
+            await asyncio.to_thread(self.addresses.record)
         member, now_s = self.get_member(), self.clock.monotonic_s()
         measured = Measurements(
             coordinator_id=self.own_id,
@@ -67,6 +71,7 @@ class SelfCheck:
             etcd_last_exit=member.last_exit,
             certificate=self.find_certificate(),
             clock_skew=self.exchange.clocks.describe_skew(now_s),
+            address_change=self.addresses.find_change() if self.addresses else None,
             failures=self._list_failures(now_s),
         )
         self.exchange.publish([*check_coordinator(measured, self.clock.wall_ms()), *self.list_access_problems()])

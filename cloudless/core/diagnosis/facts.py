@@ -10,6 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from cloudless.core.cluster_problem import ClusterProblem
+from cloudless.core.host_address import AddressChange
 from cloudless.core.loss_report import LossReport
 from cloudless.core.model import NodeNetwork
 
@@ -321,7 +322,7 @@ class HostFacts:
     `stores` holds the status of each local etcd member, queried directly and keyed by data directory. `node_id` and
     `version` describe the new node, and `founds` is whether it may bootstrap a cluster instead of joining one.
     `identity_fault` is the reason why the node would have no identity. `memory_unlimited` is the reason why an agent on
-    this host could not enforce memory limits.
+    this host could not enforce memory limits. `address_changes` is keyed by the IDs of the installed services.
     """
 
     role: str = ""
@@ -332,6 +333,7 @@ class HostFacts:
     swap_used_bytes: int = -1
     open_files_max: int = -1
     hostname: str = ""
+    address_changes: tuple[tuple[str, AddressChange], ...] = ()
     clock_synchronised: bool | None = None
     etcd_path: str = ""
     etcd_version: str = ""

@@ -9,6 +9,7 @@ placeholders in braces.
 from __future__ import annotations
 
 from cloudless.core.diagnosis.finding import Finding, FindingTemplate, Severity
+from cloudless.core.host_address import ADDRESS_HINT
 
 _T, _W, _N = Severity.TROUBLE, Severity.WARNING, Severity.NOTE
 _REPLACE_HOST = (
@@ -20,7 +21,8 @@ _REPLACE_HOST = (
 _COORDINATORS = (
     FindingTemplate("no-coordinator", _T, "no coordinator responds",
         "start the coordinators, or specify an address with `--coordinator HOST:PORT`. If the coordinators are "
-        "already running, check your firewall and run `cloudless cluster doctor --data-dir DIR` on their hosts",
+        "already running, check your firewall and run `cloudless cluster doctor --data-dir DIR` on their hosts. "
+        + ADDRESS_HINT,
         "You cannot change anything in the cluster. Tasks without automatic failover or `stopAfter` keep running."),
     FindingTemplate("coordinator-silent", _T, "coordinator {subject} does not respond",
         "start the coordinator, or run `cloudless cluster doctor --data-dir DIR` on its host. " + _REPLACE_HOST,
@@ -338,6 +340,8 @@ _DATADIR = (
         "no action is needed, because the coordinator is running"),
 )
 _HOST = (
+    FindingTemplate("address-changed", _T, "{message}", "{fix}",
+        "A host has another IP address, but its settings contain the old one. The host does not need a replacement."),
     FindingTemplate("settings-refused", _T, "the settings in this environment are invalid: {problem}",
         "correct or unset the invalid environment variable; see docs/reference/settings.md",
         "Coordinators and agents do not start with invalid settings."),

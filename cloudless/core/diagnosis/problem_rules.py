@@ -51,6 +51,7 @@ FALLBACK_FINDINGS = frozenset(
 )
 """The findings that the doctor derives itself only if a coordinator is older than 0.12 or has no current state."""
 _FINDING_BY_KIND = {
+    "address-changed": "address-changed",
     "node-offline": "nodes-offline",
     "node-enrolling": "nodes-offline",
     "shutting-down": "nodes-offline",
@@ -129,12 +130,7 @@ def _link(finding: Finding, problem: ClusterProblem) -> Finding:
     """Link a finding to its problem. Only the problem's fix can name the volumes on a dead coordinator's host."""
     if problem.kind != "coordinator-down":
         return replace(finding, problem=problem)
-    new_address = (
-        f" If only its address has changed, run `cloudless cluster update-member {problem.subject} --raft-address "
-        "HOST:PORT`."
-    )
-    fix = problem.fix + (new_address if finding.code == "member-unanswered" else "")
-    return replace(finding, cure=fix, problem=problem)
+    return replace(finding, cure=problem.fix, problem=problem)
 
 
 def _to_finding(problem: ClusterProblem) -> Finding:

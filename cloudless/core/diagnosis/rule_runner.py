@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
+from cloudless.core.diagnosis.address_rules import explain_address_changes
 from cloudless.core.diagnosis.agent_rules import check_agent_versions, check_docker
 from cloudless.core.diagnosis.balance_rules import check_balance
 from cloudless.core.diagnosis.certificate_rules import check_certificates
@@ -89,6 +90,7 @@ def diagnose(facts: Facts) -> tuple[Finding, ...]:
         findings += check_firewall("this host", facts.host.firewall_cures)
     if facts.host and facts.host.role and facts.cluster:
         findings += check_new_node(facts.host, facts.cluster)
+    findings = explain_address_changes(findings, facts.host)
     return tuple(sorted(dict.fromkeys(findings), key=lambda finding: finding.severity.rank))
 
 

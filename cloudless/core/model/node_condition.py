@@ -22,6 +22,8 @@ SHUTTING_DOWN = "shutting-down"
 CLOCK_SKEW = "node-clock-skew"
 CERTIFICATE_EXPIRING = "node-certificate-expiring"
 SERVICE_MAP_STALE = "service-map-stale"
+ADDRESS_CHANGED = "address-changed"
+ADDRESS_UPDATED = "address-updated"
 
 RUNTIME_FAILURES = frozenset({RUNTIME_DOWN, RUNTIME_HUNG})
 PRESSURES = frozenset({DISK_PRESSURE, INODE_PRESSURE, MEMORY_PRESSURE})

@@ -112,6 +112,10 @@ _CONDITIONS = (
         "For a minute, the node's clock has differed from those of its coordinators by over 30 seconds."),
     ProblemKind("node-certificate-expiring", ERROR,
         "The agent has not renewed its own certificate, and less than a quarter of the lifetime is left."),
+    ProblemKind(node_condition.ADDRESS_CHANGED, ERROR,
+        "The host has another IP address, but its agent or coordinator still uses the old one."),
+    ProblemKind(node_condition.ADDRESS_UPDATED, WARNING,
+        "The agent has started with another IP address, and uses it. This is listed for a day, or until it restarts."),
     ProblemKind("service-map-stale", ERROR, "The node has not applied a change of services or routes for two minutes."),
     ProblemKind(node_condition.SHUTTING_DOWN, ERROR, "The host is shutting down or rebooting."),
 )

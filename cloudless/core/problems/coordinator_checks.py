@@ -7,7 +7,9 @@ from dataclasses import dataclass, field
 
 from cloudless.core.clock_comparison import CLOCK_FIX
 from cloudless.core.cluster_problem import ERROR, WARNING, ClusterProblem
+from cloudless.core.host_address import AddressChange
 from cloudless.core.identity.certificate_renewal import Validity, overdue_at_ms
+from cloudless.core.model.node_condition import ADDRESS_CHANGED
 from cloudless.core.problems.catalog import build_problem, join_names
 from cloudless.core.unit_formatting import duration, size
 
@@ -43,6 +45,7 @@ class Measurements:
     etcd_last_exit: str = ""
     certificate: Validity | None = None
     clock_skew: str = ""
+    address_change: AddressChange | None = None
     failures: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -51,6 +54,10 @@ def check_coordinator(measured: Measurements, now_ms: int) -> Iterator[ClusterPr
     yield from _check_quota(measured)
     yield from _check_processes(measured)
     yield from _check_time(measured, now_ms)
+    if (change := measured.address_change) and change.needs_repair:
+        name = measured.coordinator_id
+        message = f"coordinator {name}: {change.message}"
+        yield build_problem(ADDRESS_CHANGED, name, message, change.fix, coordinators=[name])
 
 
 def classify_free_space(free_bytes: int, total_bytes: int) -> str:

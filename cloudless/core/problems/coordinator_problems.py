@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from cloudless.core.cluster_problem import ClusterProblem
+from cloudless.core.host_address import ADDRESS_HINT
 from cloudless.core.membership.membership_queries import count_peak_voters
 from cloudless.core.membership.quorum import quorum_of
 from cloudless.core.model import AuthorityPhase
@@ -72,7 +73,7 @@ def find_coordinator_problems(
             "coordinator-down",
             coordinator_id,
             f"coordinator {coordinator_id} does not respond",
-            f"Start the host and its coordinator, and check its network. {recovery}".strip(),
+            f"Start the host and its coordinator, and check its network. {ADDRESS_HINT}. {recovery}".strip(),
             since_ms=_find_loss_time_ms(view, coordinator_id),
             actions=get_contents(coordinator_id).list_recovery_actions() if recovery else (),
             coordinators=[coordinator_id],

@@ -8,8 +8,10 @@ from typing import Any
 from cloudless.core.cluster_problem import ERROR, WARNING, ClusterProblem
 from cloudless.core.external_access.firewall_report import describe_cluster_access, list_cluster_commands
 from cloudless.core.external_access.node_network_status import redact_faults
+from cloudless.core.host_address import ADDRESS_HINT
 from cloudless.core.model import NodeCondition, NodeInfo, NodeNetwork
 from cloudless.core.model.node_condition import (
+    ADDRESS_CHANGED,
     CERTIFICATE_EXPIRING,
     NAME_SERVER_DOWN,
     PRESSURES,
@@ -26,7 +28,7 @@ from cloudless.core.tasks.node_features import BE_REACHED, START
 
 _BLOCKING_CONDITIONS = RUNTIME_FAILURES | PRESSURES | {SHUTTING_DOWN}
 _BLOCKING_KINDS = _BLOCKING_CONDITIONS | {"node-offline", "node-cannot-start-tasks"}
-_NON_BLOCKING_ERRORS = frozenset({CERTIFICATE_EXPIRING, SERVICE_MAP_STALE})
+_NON_BLOCKING_ERRORS = frozenset({ADDRESS_CHANGED, CERTIFICATE_EXPIRING, SERVICE_MAP_STALE})
 """Errors that agents flag as warnings, so that they do not affect scheduling."""
 _READ_AGENT_LOG = "Fix the reported error. For details, run `journalctl -u cloudless-agent` on node {node}."
 
@@ -83,7 +85,7 @@ def _report_offline(info: NodeInfo, since_ms: int, contents: NodeContents) -> Cl
         "node-offline",
         info.id,
         message,
-        f"Start the host and its agent, and check its network. {contents.describe_recovery(info.id)}",
+        f"Start the host and its agent, and check its network. {ADDRESS_HINT}. {contents.describe_recovery(info.id)}",
         severity=ERROR,
         since_ms=since_ms,
         actions=contents.list_recovery_actions(),

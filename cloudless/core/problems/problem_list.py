@@ -11,6 +11,7 @@ from cloudless.core.model.node_condition import DISK_PRESSURE, INODE_PRESSURE, S
 from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.status_summary import stored_downtimes
 from cloudless.core.orchestration.workload_planner import WorkloadPlan, count_planned, plan_workload, sort_by_priority
+from cloudless.core.problems.address_problems import link_address_changes
 from cloudless.core.problems.artifact_problems import find_artifact_problems
 from cloudless.core.problems.backup_problems import find_backup_problems
 from cloudless.core.problems.catalog import build_problem
@@ -179,6 +180,7 @@ def list_problems(
         problems += guard.run(find_console_problems, view, now_ms)
     if uses_standbys(view):
         problems += guard.run(find_standby_problems, view, now_ms, may_see, nodes)
+    problems = guard.run(link_address_changes, problems) or problems
     return sorted(problems, key=lambda problem: problem.severity == WARNING)
 
 

@@ -34,6 +34,7 @@ from cloudless.core.diagnosis.facts import (
     VolumeFacts,
     WorkloadPortFacts,
 )
+from cloudless.core.host_address import AddressChange
 from cloudless.core.loss_report import LossReport, NameOutcome
 from cloudless.core.model import NodeNetwork
 from cloudless.core.unit_formatting import duration, size
@@ -248,6 +249,7 @@ PLANTED: dict[str, Callable[[], Facts]] = {
     "wrong-owner": lambda: data(owned_by="nobody"),
     "put-aside": lambda: data(asides=(("/data/etcd.outdated-0a", 5 << 20),)),
     "strays": lambda: data(strays=("holiday.jpg",)),
+    "address-changed": lambda: Facts(host=HostFacts(address_changes=(("h1", AddressChange("10.0.0.1", "10.0.0.9")),))),
     "orphaned-etcd": lambda: data(orphan_pid=12),
     "etcd-older-than-data": lambda: data(last_etcd_version="3.6.1"),
     "etcd-said": lambda: data(log_last_words="walpb: crc mismatch"),
