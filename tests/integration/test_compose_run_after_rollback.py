@@ -14,6 +14,7 @@ cluster, shell, pytestmark = commands.cluster, commands.shell, commands.pytestma
 SERVICE = {
     "command": "sh -c 'grep -v broken /etc/mark && exec sleep 999'",
     "healthcheck": {"test": "grep -v broken /etc/mark", "interval": "1s"},
+    "restart": "no",
     "init": True,
     "stop_grace_period": "1s",
     "x-cloudless": {"rollout": {"minReady": "1s"}},
@@ -59,18 +60,23 @@ def test_run_keeps_the_restored_image(shell, registry, source, rollback):
         option = "--pull=always" if source == "pulled" else "--build"
         shell.compose("up", "-d", option, code=10 if mark == "broken" else 0)
 
+    def is_restored():
+        return shell.cloudless("exec", "api", "cat", "/etc/mark").stdout == "good"
+
     failed = "wrong" if rollback == "manual" else "broken"
     deploy("good")
     deploy(failed)
     if rollback == "manual":
         shell.compose("rollback", "--yes")
+    shell.cluster.until(is_restored, "the earlier image runs")
 
     assert "api was rolled back, and keeps its version" in shell.compose("run", "tool", "true").stderr
-    tasks = shell.tasks()
+    container = shell.compose("exec", "api", "cat", "/etc/mark", "/etc/hostname").stdout
+    assert container.startswith("good")
     one_off = shell.compose("run", "api", "cat", "/etc/mark")
     assert one_off.stdout.split()[-1] == (failed if source == "retagged" else "good")
     assert ("was rolled back to image" in one_off.stderr) == (source == "retagged")
-    assert shell.tasks() == tasks
+    assert shell.compose("exec", "api", "cat", "/etc/mark", "/etc/hostname").stdout == container
     shell.compose("restart", "api")
     assert shell.compose("exec", "api", "cat", "/etc/mark").stdout == "good"
 

@@ -14,6 +14,7 @@ from cloudless.client.operations.cluster.what_if import predict_losses
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.diagnosis import Facts
 from cloudless.core.diagnosis.facts import ClusterFacts
+from cloudless.core.host_address import AddressChange
 from cloudless.errors import CloudlessError, Denied, MethodNotAllowed
 from cloudless.ports import Credentials
 from cloudless.rpc.v1.common_pb2 import CONSISTENCY_STALE, ReadOptions
@@ -37,6 +38,7 @@ def collect_facts(
     named: bool = True,
     credentials: Credentials | None = None,
     coordinator_settings: Mapping[str, str] | None = None,
+    address_changes: tuple[tuple[str, AddressChange], ...] = (),
 ) -> CollectedFacts:
     """Collect the diagnostic data for `cluster doctor`. Depending on the options, the data covers the cluster and this
     host, a data directory, or a preflight check.
@@ -55,6 +57,8 @@ def collect_facts(
         cluster = _add_predictions(cluster, min(QUERY_TIMEOUT_S, timeout_s), credentials)
     datadir = gather_datadir(data_dir, environ) if data_dir else None
     host = gather_host(preflight, environ) if preflight or not data_dir else None
+    if host and not preflight:
+        host = replace(host, address_changes=address_changes)
     if host and coordinator_settings and not preflight:
         host = replace(host, firewall_cures=find_coordinator_firewall_commands(coordinator_settings, cluster))
     sources = []

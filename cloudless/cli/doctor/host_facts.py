@@ -19,7 +19,6 @@ from cloudless.adapters.host import procfs
 from cloudless.adapters.host.disk_stats import FsyncTimes, measure_fsync, measure_space
 from cloudless.adapters.host.system_stats import inspect_machine
 from cloudless.adapters.pki.etcd_files import EtcdFiles
-from cloudless.cli.doctor.address_facts import list_address_changes
 from cloudless.cli.doctor.firewall import find_firewall_commands
 from cloudless.cli.doctor.preflight import find_identity_problem, find_memory_limit_problem
 from cloudless.cli.options.operating_system import is_linux, require_linux
@@ -59,7 +58,6 @@ def gather_host(role: str, environ: Mapping[str, str]) -> HostFacts:
         swap_used_bytes=machine.swap_used_bytes,
         # Running coordinators report their own limit. This shell's limit matters only for a process that it starts.
         open_files_max=machine.open_files_max if role else -1,
-        address_changes=tuple(list_address_changes()),
         hostname=socket.gethostname(),
         clock_synchronised=machine.clock_synchronised,
         settings_problems=settings_problems,

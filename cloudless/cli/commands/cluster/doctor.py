@@ -39,6 +39,7 @@ def doctor(data_dir: Path | None, preflight: str | None, env_files: tuple[Path, 
 
     from cloudless.cli.doctor.fact_collection import collect_facts
     from cloudless.cli.doctor.output import show_findings
+    from cloudless.cli.install.address_changes import list_address_changes
     from cloudless.core.diagnosis import Severity, diagnose, has_trouble
 
     options = current()
@@ -54,6 +55,7 @@ def doctor(data_dir: Path | None, preflight: str | None, env_files: tuple[Path, 
         named=has_target,
         credentials=None if offline else options.credentials(),
         coordinator_settings=_read_installed_coordinator(),
+        address_changes=tuple(list_address_changes()),
     )
     findings = diagnose(examination.facts)
     if (
