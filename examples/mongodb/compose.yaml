@@ -5,6 +5,7 @@
 #   cloudless compose exec db mongosh -u app --eval 'rs.initiate()'
 #
 # The replica set stores its member's host name, which cloudless keeps. With Docker Compose, also set `hostname`.
+x-cloudless: {confirmRisks: true}
 services:
   db:
     image: mongo:7

@@ -8,7 +8,6 @@ from cloudless.cli.interaction.volume_prompts import build_deletion_prompt, buil
 from cloudless.cli.interaction.volume_prompts import confirm as ask
 from cloudless.cli.options import confirmation as terminal
 from cloudless.cli.options.confirmation import describe_cluster
-from cloudless.cli.options.global_options import current
 from cloudless.client.compose.hooks import Confirmation
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import Conflict
@@ -17,19 +16,11 @@ from cloudless.errors import Conflict
 def confirm(client: Client, confirmation: Confirmation) -> None:
     """Show the cluster, the namespace and the volume sizes, and ask for confirmation. Raises Abort.
 
-    Without a terminal, the step proceeds unless a service would start without its data, or a CI credential would
-    replace a secret. Both cases raise Conflict.
+    Without a terminal, the step proceeds unless a service would start without its data, which raises Conflict.
     """
     if not terminal.is_interactive():
         if confirmation.abandons_data:
             raise Conflict(confirmation.problem, hint=f"{confirmation.remedy}; to continue without the data, add --yes")
-        if confirmation.replaces_secrets and current().ci_credential is not None:
-            raise Conflict(
-                confirmation.problem,
-                hint=f"{confirmation.remedy} or add --keep-secrets; to replace the value, add --update-secrets",
-            )
-        if confirmation.replaces_secrets:
-            click.echo("note: without a terminal, secrets are replaced unless you add --keep-secrets", err=True)
         return
     for line in confirmation.details:
         click.echo(line, err=True)

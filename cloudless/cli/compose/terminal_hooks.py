@@ -11,10 +11,12 @@ from cloudless.cli.compose import prompts, takeover_prompt
 from cloudless.cli.compose.docker_takeover import Takeover
 from cloudless.cli.compose.signal_handling import clean_up_before_termination, ignore_signals, interrupt_on_signals
 from cloudless.cli.options import confirmation as terminal
+from cloudless.cli.options.global_options import current
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.hooks import Confirmation, Hooks
 from cloudless.client.compose.takeover.hook import TakeoverHook
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.safeguards.risk import RiskKind
 
 
 class TerminalHooks(Hooks):
@@ -24,6 +26,13 @@ class TerminalHooks(Hooks):
 
     def confirm(self, client: Client, confirmation: Confirmation) -> None:
         prompts.confirm(client, confirmation)
+
+    def always_refuses(self, kind: RiskKind) -> bool:
+        return kind is RiskKind.DETACHED_DATA or (kind is RiskKind.SECRET and current().ci_credential is not None)
+
+    def describe_acceptance(self, kinds: Sequence[RiskKind]) -> str:
+        options = ("--update-secrets" if kind is RiskKind.SECRET else f"--accept {kind}" for kind in kinds)
+        return f"add {' '.join(options)}"
 
     def offer_free_ports(self, client: Client, ports: Sequence[int]) -> bool:
         from cloudless.cli.interaction.free_ports_prompt import offer_free_ports

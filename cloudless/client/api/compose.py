@@ -58,6 +58,7 @@ class Compose(SessionBound):
         remove_orphans: bool = False,
         assume_yes: bool = False,
         update_secrets: bool | None = None,
+        accept: Sequence[str] = (),
         timeout: float = 600.0,
     ) -> tuple[ComposeChange, ...]:
         """Build, upload and deploy a project, and wait until its services are running, like `cloudless compose up -d`.
@@ -81,10 +82,10 @@ class Compose(SessionBound):
                 or `False` for a new project.
             recreate: Replace the tasks even if nothing has changed.
             remove_orphans: Remove the services that are no longer in the Compose files.
-            assume_yes: Continue where the CLI would ask for confirmation: if a secret would get a different value, a
-                service would start without its existing data, or the project was never deployed from this location.
+            assume_yes: Continue where the CLI would ask for confirmation, which accepts every kind of risk.
             update_secrets: `True` replaces the secrets that have a different value in the cluster, and confirms
                 nothing else. `False` keeps the values in the cluster. Default: a replacement needs `assume_yes`.
+            accept: The [kinds of risk](safeguards.md#risks) to accept, such as `password`.
 
         Raises:
             InvalidSpec: A Compose file is invalid, or contains a setting that cloudless does not support.
@@ -96,12 +97,14 @@ class Compose(SessionBound):
         from cloudless.client.compose.hooks import Hooks
         from cloudless.client.compose.placement.service_nodes import read_placements
         from cloudless.client.compose.up import UpOptions, deploy_project
+        from cloudless.core.compose.safeguards.risk import parse_kinds
 
         selection = ServiceSelection(services=_to_names("services", services), build=build, bind_mounts=bind_mounts)
         options = UpOptions(timeout_s=timeout, recreate=recreate, remove_orphans=remove_orphans, assume_yes=assume_yes)
         with self._session.operation() as client:
             choice = self._select_files(files, name, namespace, profiles, variables, ignore, same_project)
             choice.update_secrets = update_secrets
+            choice.accepted_risks = parse_kinds(_to_names("accept", accept))
             deployment = Deployment(client, choice, selection, Hooks())
             results = deploy_project(deployment, options)
             placements = read_placements(deployment)
@@ -199,6 +202,7 @@ class Compose(SessionBound):
                 created_by=release.created_by or None,
                 restored=release.restored_number or None,
                 changes={change.service: change.action for change in release.changes},
+                commit=release.source.commit or None,
             )
             for release in releases
         )

@@ -103,6 +103,7 @@ class ComposeRelease:
         created_by: The user who deployed the release, if the user is known.
         restored: The number of the release that this release restored, if it is a rollback.
         changes: Maps each service that the release changed to `added`, `changed` or `removed`.
+        commit: The Git commit that the release was deployed from, if it is known.
     """
 
     number: int
@@ -111,6 +112,7 @@ class ComposeRelease:
     created_by: str | None
     restored: int | None
     changes: Mapping[str, str]
+    commit: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

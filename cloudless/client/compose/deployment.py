@@ -9,6 +9,7 @@ from cloudless.client.compose import conversion_inputs
 from cloudless.client.compose.deployed_project import list_taken_volumes, list_volumes, read_deployed_project
 from cloudless.client.compose.feature_level import fetch_feature_level
 from cloudless.client.compose.hooks import Hooks
+from cloudless.client.compose.identity.git_checkout import add_commit
 from cloudless.client.compose.identity.project_metadata import update_record
 from cloudless.client.compose.identity.project_name_conflicts import (
     describe_unknown_origin,
@@ -16,6 +17,7 @@ from cloudless.client.compose.identity.project_name_conflicts import (
     verify_record,
 )
 from cloudless.client.compose.identity.source_location import detect_origin
+from cloudless.client.compose.identity.target import verify_target
 from cloudless.client.compose.image_platforms import ImagePlatforms, parse_specs
 from cloudless.client.compose.manifest_apply import apply_manifests
 from cloudless.client.compose.network_facts import fetch_network_facts
@@ -41,8 +43,9 @@ from cloudless.client.compose.project_resources import (
     store_values,
     warn_about_unavailable_images,
 )
-from cloudless.client.compose.releases.history import list_reverted_images, read_history
+from cloudless.client.compose.releases.history import get_newest_number, list_reverted_images, read_history, read_source
 from cloudless.client.compose.releases.previews import resolve_preview
+from cloudless.client.compose.safeguards.risk_review import RiskReview
 from cloudless.client.compose.service_lifecycle import describe_offline_nodes
 from cloudless.client.compose.stopwatch import Stopwatch
 from cloudless.client.operations.artifacts.docker_socket import reuse_inspections
@@ -63,8 +66,10 @@ from cloudless.core.compose.plan.project_workloads import require_no_foreign_wor
 from cloudless.core.compose.project import Project
 from cloudless.core.compose.project_identity import list_images
 from cloudless.core.compose.project_record import ProjectRecord
+from cloudless.core.compose.safeguards.release_source import build_source
+from cloudless.core.compose.safeguards.risk import RiskKind
 from cloudless.core.compose.volume_claims import assign_claims
-from cloudless.core.model import ExecutorKind
+from cloudless.core.model import ExecutorKind, ReleaseSource
 from cloudless.core.tasks.hostnames import INITIAL_HOSTNAMES_ANNOTATION
 from cloudless.errors import Conflict, InvalidSpec, NotFound, UserError
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
@@ -112,6 +117,9 @@ class Deployment:
     `bind_mounts` is the checkout from which local paths are mounted, or None if they are copied. `local_checkout` is
     this checkout, or None unless this machine is certainly a node.
 
+    `source` is recorded in the new release, and `last_source` is that of the deployed release. A release after
+    `reviewed_release` needs a confirmation, unless that is None.
+
     Creating an instance does not change the cluster. Raises InvalidSpec if the conversion rejects any lines, and
     Conflict if a service would replace a workload that does not belong to the project.
     """
@@ -129,6 +137,10 @@ class Deployment:
         self.preview = choice.preview_record
         self.project = choice.load(selection.services)
         self.namespace = choice.resolve_namespace(self.project)
+        verify_target(client, choice, self.project)
+        feature_level = fetch_feature_level(client)
+        # The history is read first, so that a release counts as concurrent unless `deployed` includes it.
+        history = read_history(client, self.namespace, feature_level)
         self.deployed, self.record = open_project(client, choice, self.project)
         self.observed = to_observed_project(self.deployed)
         self.initial_hostnames = {
@@ -149,10 +161,9 @@ class Deployment:
             claims={**self.record.claims, **self.claims},
             deployed=read_deployed_services(client, self.deployed),
             volume_nodes={name: volume.node_id for name, volume in self.volumes.items() if volume.node_id},
-            feature_level=fetch_feature_level(client),
+            feature_level=feature_level,
         )
         local = replace(local, networks=fetch_network_facts(client, self.project, local))
-        history = read_history(client, self.namespace, local.feature_level or "")
         local = replace(local, safe_releases=history.safe_releases)
         self.safe_releases_note = suggest_safe_releases(self.project, local)
         self.reverted = list_reverted_images(history) if selection.rebuild_reverted else set()
@@ -167,6 +178,17 @@ class Deployment:
             choose_bind_mounts(selection.bind_mounts, self.record.bind_mounts, self.local_checkout, local)
         )
         require_no_foreign_workload(self.deployed, self.conversion.manifests)
+        self.last_source = read_source(history.releases[0]) if history.releases else ReleaseSource()
+        source = build_source(self.project.inputs, self.conversion.manifests, self.last_source)
+        self.source = add_commit(source, self.project.directory)
+        has_history = self.supports(feature_gates.SAFE_RELEASES) and not self.preview
+        self.reviewed_release = get_newest_number(history.releases) if has_history else None
+        is_enforced = None if self.preview else self.record.confirms_risks(self.project)
+        self.review = RiskReview(client, hooks, self.namespace, choice.accepted_risks, is_enforced=is_enforced)
+        if self.update_secrets:
+            self.review.accept(RiskKind.SECRET)
+        if self.preview:
+            self.review.accept(RiskKind.DETACHED_DATA)
 
     def use_bind_mounts(self, checkout: BindMounts | None) -> None:
         """Convert the project so that it mounts its local paths from `checkout`, or copies them if that is None."""
@@ -250,8 +272,8 @@ class Deployment:
         Raises Conflict if a conflicting deployment has happened in the meantime, for example during a build.
         """
         origin = detect_origin(self.client, self.project.directory)
-        images, node = list_images(self.project), self._facts.host_path_node
-        addition = build_deployment_record(self.desired, origin, images, self.claims, self._taken, node)
+        images = list_images(self.project)
+        addition = build_deployment_record(self.desired, origin, images, self.claims, self._taken, self._facts)
 
         def add_deployment(record: ProjectRecord) -> ProjectRecord:
             deployed = read_deployed_project(self.client, self.namespace, self.project.name)
@@ -275,16 +297,18 @@ class Deployment:
         values: Values,
         later: Collection[str] = (),
         list_task_nodes: Callable[[str], Iterable[str]] = lambda image: (),
+        before_push: Callable[[], object] = lambda: None,
     ) -> None:
         """Build the project's images, and upload its images, mounted directories, secrets and configs to the cluster.
 
         The folders listed in `later` are skipped. The ports that newly built images expose may change the manifests.
+        `before_push` runs after the builds, while nothing that a service uses has been replaced.
         """
         # No workload uses the new values yet, so store them first. If the cluster rejects them, the error is reported
         # before the build, which may also fail.
         new = {key: value for key, value in values.items() if not self.inventory.has_value(*key)}
         store_values(self.client, self.namespace, new, self.inventory)
-        images = self._build_and_push_images(list_task_nodes)
+        images = self._build_and_push_images(list_task_nodes, before_push)
         folders = [folder for name, folder in self.conversion.prerequisites.folders.items() if name not in later]
         with self.stopwatch.measure("push"):
             report_shadowed_images(self.conversion, self.inventory, images)
@@ -300,7 +324,9 @@ class Deployment:
             project, replace(self._facts, paths=conversion_inputs.collect_file_facts(self._choice, project).paths)
         )
 
-    def _build_and_push_images(self, list_task_nodes: Callable[[str], Iterable[str]]) -> Sequence[str]:
+    def _build_and_push_images(
+        self, list_task_nodes: Callable[[str], Iterable[str]], before_push: Callable[[], object]
+    ) -> Sequence[str]:
         """Export each image during the next build, push all images, and return their names.
 
         The uploads start only after all builds and platform checks have succeeded. Otherwise, a later `up` without
@@ -324,6 +350,7 @@ class Deployment:
                 images = (*built, *list_images_to_push(self.conversion, self.inventory, built))
                 platforms.check_pushed(self.client, self.conversion.manifests, replaced=images)
                 platforms.check_local(pusher, images)
+                before_push()
                 push_images(pusher, images)
         return images
 

@@ -10,9 +10,14 @@ from cloudless.client.compose.conversion_inputs import collect_file_facts
 from cloudless.client.compose.deployed_project import list_volume_copies, list_volumes
 from cloudless.client.compose.hooks import Confirmation, Hooks
 from cloudless.client.compose.identity.project_metadata import update_record
-from cloudless.client.compose.identity.project_name_conflicts import describe_unknown_origin, open_project
+from cloudless.client.compose.identity.project_name_conflicts import (
+    RENAME_REMEDY,
+    describe_unknown_origin,
+    open_project,
+)
 from cloudless.client.compose.project_options import ProjectOptions
 from cloudless.client.compose.releases.history import delete_releases
+from cloudless.client.compose.safeguards.risk_review import RiskReview
 from cloudless.client.compose.service_lifecycle import delete_volume, remove_workloads
 from cloudless.client.compose.service_tasks.stop_timeout import StopTimeout, send_stop_timeout
 from cloudless.client.progress import report, warn
@@ -22,6 +27,7 @@ from cloudless.core.compose.plan.down import DownPlan, DownSelection, plan_down
 from cloudless.core.compose.plan.metadata import record_removal
 from cloudless.core.compose.plan.project_workloads import get_service_name, strip_slot
 from cloudless.core.compose.project_record import ProjectRecord
+from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.errors import NoSpace
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.workload_pb2 import Workload
@@ -50,12 +56,19 @@ def remove_project(client: Client, choice: ProjectOptions, options: DownOptions,
     project = choice.find_project()
     deployed, record = open_project(client, choice, project)
     namespace = deployed.namespace
-    if warning := describe_unknown_origin(client, choice, project, record):
-        warn(warning)
     volumes = list_volumes(client, namespace)
     facts = collect_file_facts(choice, project) if project else DeploymentFacts()
     plan = plan_down(deployed, record, project, replace(facts, volumes=frozenset(volumes)), options)
     send_stop_timeout(client, plan.removals, options.stop_timeout, dry_run=True)
+    local = project or choice.find_local_project(record.name)
+    if unknown_origin := describe_unknown_origin(client, choice, local, record):
+        if plan.deletions and not (options.dry_run or options.assume_yes or hooks.is_interactive()):
+            is_enforced = bool(record.confirm_risks or (local and local.inputs.confirm_risks))
+            review = RiskReview(client, hooks, namespace, choice.accepted_risks, is_enforced=is_enforced)
+            problem = f"{unknown_origin}, but its volume {', '.join(plan.deletions)} would be deleted"
+            review.confirm([Risk(RiskKind.OTHER_PROJECT, problem, RENAME_REMEDY)])
+        else:  # In a terminal, the deletion prompt is the only question.
+            warn(f"{unknown_origin}; {RENAME_REMEDY}")
     if options.dry_run:
         return _list_removed(plan)
     if plan.deletions and not options.assume_yes:

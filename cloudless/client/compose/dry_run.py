@@ -8,17 +8,15 @@ from cloudless.client.compose.conversion_notes import report_conversion_notes
 from cloudless.client.compose.deployment import DOCKER_HINT, NO_DOCKER_MESSAGE, Deployment, build_placeholders
 from cloudless.client.compose.pending_uploads import list_differences
 from cloudless.client.compose.project_resources import list_outdated, read_values
-from cloudless.client.compose.safeguards.bind_mount_changes import find_abandoned_checkout, require_no_hidden_volume
+from cloudless.client.compose.safeguards.bind_mount_changes import require_no_hidden_volume
 from cloudless.client.compose.safeguards.common_ports import plan_with_free_ports
-from cloudless.client.compose.safeguards.deployment_confirmation import report_effects
-from cloudless.client.compose.safeguards.secret_replacements import check_foreign_values
-from cloudless.client.compose.safeguards.stranded_data import collect_volume_inputs
+from cloudless.client.compose.safeguards.deployment_confirmation import find_risks, report_effects
+from cloudless.client.compose.safeguards.secret_replacements import check_values
 from cloudless.client.compose.takeover.hook import NO_TAKEOVER, TakeoverHook
 from cloudless.client.progress import report, warn
 from cloudless.core.compose.plan.inventory import list_missing_external_values, strip_missing_references
 from cloudless.core.compose.plan.steps import RestartReason, UpPlan
 from cloudless.core.compose.plan.up import list_deferred, list_orphans, plan_up
-from cloudless.core.compose.plan.volume_changes import find_stranded_data
 from cloudless.errors import Conflict
 from cloudless.rpc.v1.workload_pb2 import PlannedWorkload
 
@@ -37,7 +35,7 @@ def preview_deployment(
     conversion, inventory = deployment.conversion, deployment.inventory
     report_conversion_notes(conversion)
     require_no_hidden_volume(deployment)
-    values = check_foreign_values(deployment, read_values(conversion.prerequisites))
+    values, secret_risks = check_values(deployment, read_values(conversion.prerequisites))
     orphans = list_orphans(deployment.desired, deployment.observed) if remove_orphans else []
     placeholders = build_placeholders(orphans)
     port_steps, planned, port_conflict = plan_with_free_ports(
@@ -47,6 +45,12 @@ def preview_deployment(
     for line in takeover_hook.describe(deployment):
         report(line)
     _report_notes(deployment)
+    planned_actions = {workload.name: workload.action for workload in planned}
+    actions = {
+        service: planned_actions.get(manifest["metadata"]["name"], "")
+        for service, manifest in conversion.manifests.items()
+    }
+    deployment.review.show([*find_risks(deployment, actions), *secret_risks])
     differences = list_differences(deployment, values)
     outdated = list_outdated(deployment.client, deployment.namespace, values)
     updated = {service for difference in differences if difference.is_certain for service in difference.services}
@@ -78,10 +82,6 @@ def _report_notes(deployment: Deployment) -> None:
     for orphan in list_orphans(deployment.desired, deployment.observed):
         report(f"note: {orphan.record.name} is no longer in the project")
     report_effects(deployment)
-    for data in find_stranded_data(collect_volume_inputs(deployment)):
-        warn(str(data))
-    if abandoned := find_abandoned_checkout(deployment):
-        warn(str(abandoned))
 
 
 def _set_action(deployment: Deployment, planned: Sequence[PlannedWorkload], plan: UpPlan, action: str) -> None:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from cloudless.client.transport.cancellation import CancelScope
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.safeguards.risk import RiskKind
 from cloudless.errors import Conflict
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 
@@ -19,7 +20,7 @@ class Confirmation:
     A prompt shows `details`, the affected `volumes` and the `question`. A refusal shows `problem` and `remedy`.
     `abandons_data` is true if a service would start without its existing data. `deletes_volumes` is true if `volumes`
     are deleted, and `purge` makes the deletion permanent. A deletion has no `question`, because the wording depends on
-    whether the deletion can be undone. `replaces_secrets` is true if secrets in the cluster would be overwritten.
+    whether the deletion can be undone.
     """
 
     namespace: str
@@ -31,7 +32,6 @@ class Confirmation:
     abandons_data: bool = False
     deletes_volumes: bool = False
     purge: bool = False
-    replaces_secrets: bool = False
 
 
 class Hooks:
@@ -44,6 +44,14 @@ class Hooks:
         """Return if the step may proceed, and raise an exception otherwise."""
         hints = (confirmation.remedy, "to continue anyway, pass `assume_yes=True`")
         raise Conflict(confirmation.problem, hint="; ".join(filter(None, hints)))
+
+    def always_refuses(self, kind: RiskKind) -> bool:
+        """Return whether a risk stops an unattended command even in a project without `confirmRisks`."""
+        return kind in (RiskKind.DETACHED_DATA, RiskKind.SECRET, RiskKind.NEW_DIRECTORY)
+
+    def describe_acceptance(self, kinds: Sequence[RiskKind]) -> str:
+        """Return the instruction for accepting these kinds of risk."""
+        return f"pass `accept={[kind.value for kind in kinds]}`, or `assume_yes=True` to accept every change"
 
     def offer_free_ports(self, client: Client, ports: Sequence[int]) -> bool:
         """Offer to move the coordinators off the `ports` that the project publishes. Return whether they have moved."""

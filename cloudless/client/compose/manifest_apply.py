@@ -25,7 +25,6 @@ from cloudless.rpc.v1.workload_pb2 import (
     ApplyResult,
     ApplyWorkloadRequest,
     ApplyWorkloadResponse,
-    ComposeStartup,
     PlannedWorkload,
     PlanWorkloadRequest,
     ResolvedImages,
@@ -65,14 +64,11 @@ def apply_manifests(
 
 
 def apply_project(
-    client: Client,
-    conversion: Conversion,
-    manifests: Manifests,
-    startup: ComposeStartup | None,
-    images: ResolvedImages | None,
+    client: Client, conversion: Conversion, manifests: Manifests, options: ApplyWorkloadRequest
 ) -> ApplyWorkloadResponse:
-    """Apply all manifests atomically, with restarts and starts. Raises the same errors as `apply_manifests`."""
-    request = ApplyWorkloadRequest(manifest=dump_manifests(manifests.values()), compose=startup, images=images)
+    """Apply all manifests atomically, with the other fields from `options`. Raises the errors of `apply_manifests`."""
+    request = ApplyWorkloadRequest(manifest=dump_manifests(manifests.values()))
+    request.MergeFrom(options)
     with _map_errors_to_lines(client, conversion, manifests):
         return client.call(APPLY_WORKLOAD, request)
 

@@ -10,11 +10,13 @@ from collections.abc import Collection, Mapping, Sequence
 
 from cloudless.client.compose.conversion_notes import warn_about_services
 from cloudless.client.compose.deployment import Deployment
-from cloudless.client.compose.manifest_apply import apply_manifests, apply_project
+from cloudless.client.compose.manifest_apply import Manifests, apply_manifests, apply_project
 from cloudless.client.compose.observation import read_observed_project
 from cloudless.client.compose.project_resources import Values, list_outdated
+from cloudless.client.compose.safeguards.checkout_changes import review_concurrent_releases
 from cloudless.client.compose.service_startup import execute_restarts, report_reruns
 from cloudless.client.progress import report, warn
+from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.observed_state import ObservedProject
 from cloudless.core.compose.plan.steps import ApplyStep, RestartReason, StartupPlan
@@ -28,8 +30,17 @@ from cloudless.core.compose.plan.up import (
     plan_startup,
 )
 from cloudless.core.reason_codes import ReasonCode
+from cloudless.errors import Conflict
+from cloudless.rpc import codec
 from cloudless.rpc.compose_startup import build_startup
-from cloudless.rpc.v1.workload_pb2 import ApplyResult, ApplyWorkloadResponse, ResolvedImages
+from cloudless.rpc.v1.objects_pb2 import ReleaseSource
+from cloudless.rpc.v1.workload_pb2 import (
+    ApplyResult,
+    ApplyWorkloadRequest,
+    ApplyWorkloadResponse,
+    ComposeStartup,
+    ResolvedImages,
+)
 
 _VERSION_FIELDS = ("secrets[].version", "files[].version")
 
@@ -57,13 +68,36 @@ def apply_with_startup(
     manifests = build_manifests(desired, applies)
     startup = build_startup(before, plan)
     startup.removed.extend(orphan.record.name for orphan in list_removals(desired, deployment.observed))
-    response = apply_project(client, conversion, manifests, startup, images)
+    response = _submit(deployment, conversion, manifests, startup, images)
     results = dict(zip(manifests, response.results, strict=True))
     _report_results(results, plan, dry_run, outdated)
     reruns = (step.service for step in plan.restarts if step.reason is RestartReason.EXITED)
     report_reruns(service for service in reruns if service not in plan.renewed)
     _record_release(deployment, response)
     return results, plan
+
+
+def _submit(
+    deployment: Deployment,
+    conversion: Conversion,
+    manifests: Manifests,
+    startup: ComposeStartup | None,
+    images: ResolvedImages | None,
+) -> ApplyWorkloadResponse:
+    """Apply the manifests. If another release was submitted first, the request is repeated after a confirmation."""
+    options = ApplyWorkloadRequest(
+        compose=startup,
+        images=images,
+        source=codec.to_message(deployment.source, ReleaseSource),
+        if_newest_release=deployment.reviewed_release,
+    )
+    try:
+        return apply_project(deployment.client, conversion, manifests, options)
+    except Conflict:
+        if not review_concurrent_releases(deployment):
+            raise
+    options.ClearField("if_newest_release")
+    return apply_project(deployment.client, conversion, manifests, options)
 
 
 def _record_release(deployment: Deployment, response: ApplyWorkloadResponse) -> None:
@@ -105,7 +139,7 @@ def _apply(
     client, conversion, deferred = deployment.client, desired.conversion, list_deferred(applies)
     dry_run = apply_manifests(client, conversion, conversion.manifests, dry_run=True) if deferred else ()
     manifests = build_manifests(desired, applies)
-    response = apply_project(client, conversion, manifests, None, images) if manifests else ApplyWorkloadResponse()
+    response = _submit(deployment, conversion, manifests, None, images) if manifests else ApplyWorkloadResponse()
     _record_release(deployment, response)
     results = dict(zip(manifests, response.results, strict=True))
     for service, planned in zip(conversion.manifests, dry_run, strict=False):

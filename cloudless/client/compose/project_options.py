@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from cloudless.errors import UserError
@@ -21,6 +22,8 @@ class ProjectOptions:
     checkout contains the project that is deployed under the same name. `variables` and `read_stdin` are passed to
     `load_project`. `update_secrets` is True to replace the cluster's secrets, False to keep them, or None to ask.
     `preview` selects a preview by name. Only the commands that deploy it fetch its `preview_record`.
+    `accepted_risks` are the values of `--accept`. `announce` receives the cluster ID and a description of the project
+    from `verify_target`, which also sets `is_verified`.
     """
 
     files: tuple[str, ...] = ()
@@ -35,6 +38,9 @@ class ProjectOptions:
     preview_record: PreviewRecord | None = None
     same_project: bool = False
     update_secrets: bool | None = None
+    accepted_risks: tuple[str, ...] = ()
+    announce: Callable[[str, str], None] | None = None
+    is_verified: bool = False
     variables: Mapping[str, str] = field(default_factory=dict, repr=False)
     read_stdin: Callable[[int], bytes] | None = None
 
@@ -69,6 +75,16 @@ class ProjectOptions:
                 "to run this command without a Compose file, pass only `-p NAME`"
             )
             raise
+
+    def find_local_project(self, name: str) -> Project | None:
+        """Load the project in the working directory for a command that has only `-p`, if the project has that name.
+
+        Scripts often pass `-p` with the name that the local project already has.
+        """
+        with suppress(UserError):
+            project = replace(self, name="", files=()).load()
+            return project if project.name == name else None
+        return None
 
     def _build_preview_variables(self) -> dict[str, str]:
         host = self.preview_record.host if self.preview_record else f"{self.preview}.invalid"

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from cloudless.client.compose.deployed_project import DeployedProject, list_tasks, list_workloads, read_deployed_project
 from cloudless.client.compose.identity.project_metadata import list_records
+from cloudless.client.compose.identity.target import verify_target
 from cloudless.client.compose.project_options import ProjectOptions
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.transport.rpc_catalog import GET_STATUS, GET_WORKLOAD
@@ -70,6 +71,7 @@ def has_project(client: Client, namespace: str) -> bool:
 def read_project(client: Client, choice: ProjectOptions) -> DeployedProject:
     """Read the deployed state of a project for an operation that changes nothing. Only the project name is required."""
     project = choice.find_project()
+    verify_target(client, choice, project)
     return read_deployed_project(client, choice.resolve_namespace(project), project.name if project else choice.name)
 
 

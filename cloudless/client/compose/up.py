@@ -34,8 +34,9 @@ from cloudless.client.compose.releases.images import select_images
 from cloudless.client.compose.releases.production_links import warn_about_production_links
 from cloudless.client.compose.releases.release_wait import ReleaseWait
 from cloudless.client.compose.safeguards.anonymous_volumes import confirm_renewal, renew_volumes
+from cloudless.client.compose.safeguards.checkout_changes import review_concurrent_releases
 from cloudless.client.compose.safeguards.common_ports import check_deployment
-from cloudless.client.compose.safeguards.deployment_confirmation import review_deployment
+from cloudless.client.compose.safeguards.deployment_confirmation import review_after_build, review_deployment
 from cloudless.client.compose.safeguards.docker_writers import require_no_docker_writer
 from cloudless.client.compose.service_lifecycle import remove_workloads
 from cloudless.client.compose.service_startup import run_services
@@ -107,17 +108,21 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
     require_no_write_conflict(desired, deployment.observed)
     orphans = list_removals(desired, deployment.observed)
     dry_run = check_deployment(deployment, orphans, may_ask=not options.assume_yes)
-    values = review_deployment(deployment, values, dry_run, assume_yes=options.assume_yes)
+    renewed = _list_services_to_renew(deployment, options)
+    values = review_deployment(deployment, values, dry_run, assume_yes=options.assume_yes, renewed=renewed)
     if not options.assume_yes:
-        confirm_renewal(deployment, _list_services_to_renew(deployment, options))
+        confirm_renewal(deployment, renewed)
     takeover = takeover_hook.decide(deployment, assume_yes=options.assume_yes)
     if takeover is None or not takeover.is_accepted:
         require_no_docker_writer(deployment)
     images = select_images(deployment, options.timeout_s)
     options = replace(options, outdated_services=images.outdated_services)
     claims = list_values(deployment.conversion.manifests.values(), "volumes", "claim")
-    deployment.upload_resources(values, claims, partial(predict_image_nodes, deployment))
+    deployment.upload_resources(
+        values, claims, partial(predict_image_nodes, deployment), partial(review_after_build, deployment, renewed)
+    )
     if orphans:
+        review_concurrent_releases(deployment)
         remove_workloads(client, orphans, options.timeout_s)
         report(f"removed {_join_names(orphans)}")
     folders = deployment.conversion.prerequisites.folders
@@ -133,7 +138,7 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
             push_folders(client, namespace, writable, deployment.inventory)
         with (
             deployment.stopwatch.measure("rollout"),
-            renew_volumes(deployment, _list_services_to_renew(deployment, options), options.timeout_s),
+            renew_volumes(deployment, renewed, options.timeout_s),
         ):
             results = apply_and_start(
                 deployment, _build_desired(deployment, options), values, options.timeout_s, dry_run, images.resolved

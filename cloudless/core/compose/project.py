@@ -26,6 +26,44 @@ class SourceLocation:
         return f"{self.file}:{self.line}" if self.line else self.file
 
 
+@dataclass(frozen=True, slots=True)
+class EmptyInput:
+    """A variable or env file that supplies nothing to the setting at `path`."""
+
+    name: str
+    path: KeyPath
+
+    @property
+    def service(self) -> str:
+        return str(self.path[1]) if self.path[0] == "services" else ""
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterBinding:
+    """The cluster that a project belongs to. `source` is the line or variable that names it."""
+
+    cluster_id: str
+    source: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProjectInputs:
+    """The files and the names of the variables that a project was resolved from, and its settings for the safeguards.
+
+    `read_files` has the display name of every Compose file and env file. `compose_files` are relative to the project
+    directory. With `has_default_override`, the second of them was loaded although the user did not name it.
+    """
+
+    read_files: tuple[str, ...] = ()
+    compose_files: tuple[str, ...] = ()
+    has_default_override: bool = False
+    set_variables: tuple[str, ...] = ()
+    empty_variables: tuple[EmptyInput, ...] = ()
+    empty_env_files: tuple[EmptyInput, ...] = ()
+    bindings: tuple[ClusterBinding, ...] = ()
+    confirm_risks: bool | None = None
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Project:
     """A fully resolved Compose project.
@@ -48,6 +86,7 @@ class Project:
     local_paths: Mapping[str, str] = field(default_factory=dict)
     variables: Mapping[str, str] = field(default_factory=dict, repr=False)
     warnings: tuple[str, ...] = ()
+    inputs: ProjectInputs = field(default_factory=ProjectInputs)
 
     def find_location(self, path: KeyPath) -> SourceLocation:
         """Return the source location of `path`, or of its closest ancestor that has a location."""

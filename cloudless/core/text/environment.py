@@ -11,6 +11,8 @@ import re
 from collections.abc import Mapping
 
 PREFIX = "CLOUDLESS_"
+CLUSTER_VARIABLE = "CLOUDLESS_CLUSTER_ID"
+"""Binds a Compose project to a cluster."""
 _WHITESPACE = " \t\r\n\ufeff"
 _QUOTED = re.compile(r"""(["'])((?:(?!\1)[^\\]|\\.)*)\1""", re.DOTALL)
 _ESCAPED = re.compile(r"\\([\"'\\$`])")

@@ -19,10 +19,11 @@ const ORPHAN_NOTE = 'The service stays deployed unless you select "Remove servic
 
 // Return the properties of a plan for `openChangeDialog` that describe a dry run of DeployCompose.
 export function describePlan({ plan, confirmations = [] }, removeOrphans) {
-  const { namespace, services, requirements = [], notes = [], warnings } = plan;
-  const danger = confirmations.length > 0 || (removeOrphans && services.some(({ action }) => action === "orphan"));
+  const { namespace, services, requirements = [], notes = [], risks = [], warnings } = plan;
+  const toConfirm = [...new Set([...risks, ...confirmations])];
+  const danger = toConfirm.length > 0 || (removeOrphans && services.some(({ action }) => action === "orphan"));
   const content = [
-    noticeList(confirmations, "warning"),
+    noticeList(toConfirm, "warning"),
     noticeList(warnings, "warning"),
     services.map((service) => servicePlan(service, removeOrphans)),
     noticeList(requirements.map(({ kind, name }) => `A new value of ${kind} \`${name}\` will be stored.`)),

@@ -13,7 +13,7 @@ from cloudless.cli.options.name_completion import VOLUME
 from cloudless.cli.options.volume_backups import wait_options
 from cloudless.cli.options.volume_names import is_attended, resolve_volume
 from cloudless.cli.options.write_options import request_id_option
-from cloudless.errors import BackupError, NotFound, UserError
+from cloudless.errors import BackupError, InvalidSpec, NotFound
 
 if TYPE_CHECKING:
     from cloudless.client.operations.volume_backups.backup_rows import BackupRow
@@ -39,7 +39,7 @@ def run(volume: str | None, wait: bool, no_wait: bool, wait_timeout: float, requ
         raise click.UsageError("--request-id can be used only with VOLUME")
     try:
         namespace = select_namespace(None)
-    except UserError as error:
+    except (NotFound, InvalidSpec) as error:
         error.hint = "specify VOLUME, or select a project with `-n NAME`"
         raise
     _back_up_project(namespace, timeout_s)

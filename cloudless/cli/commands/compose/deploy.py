@@ -9,6 +9,7 @@ import click
 
 from cloudless.cli.commands.compose.options import (
     ProjectCommand,
+    accept_option,
     get_project_selection,
     read_stop_timeout,
     same_project_option,
@@ -55,6 +56,7 @@ def _deployment_options(command: Callable[..., Any]) -> Callable[..., Any]:
         ),
         same_project_option,
         secrets_option,
+        accept_option,
         services_argument,
     ):
         command = option(command)
@@ -297,6 +299,7 @@ def show_plan(params: Mapping[str, Any]) -> bool:
 )
 @click.option("--dry-run", is_flag=True, help="List what would be removed without removing it.")
 @yes_option
+@accept_option
 @same_project_option
 @stop_timeout_option
 @wait_option
@@ -333,11 +336,14 @@ def down(services: tuple[str, ...], volumes: bool, purge: bool, **params: Any) -
 
 def _delete_preview(timeout_s: float, *, dry_run: bool) -> None:
     from cloudless.cli.output.formats import show_done
+    from cloudless.client.compose.identity.target import verify_target
     from cloudless.client.operations.previews import delete_preview, find_preview
 
     choice = get_project_selection()
-    project, name = choice.resolve_project_namespace(choice.find_project()), choice.preview
+    local = choice.find_project()
+    project, name = choice.resolve_project_namespace(local), choice.preview
     with current().client() as client:
+        verify_target(client, choice, local)
         existed = find_preview(client, project, name) if dry_run else delete_preview(client, project, name, timeout_s)
     result = "would be removed" if dry_run else "removed"
     show_done(current(), "preview", name, result if existed else f"does not exist in project {project}")

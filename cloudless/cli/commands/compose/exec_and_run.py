@@ -10,6 +10,7 @@ import click
 
 from cloudless.cli.commands.compose.options import (
     ProjectCommand,
+    accept_option,
     get_project_selection,
     index_option,
     open_selected_project,
@@ -91,6 +92,7 @@ def exec_(ctx: click.Context, /, service: str, command: tuple[str, ...], index: 
     help="This option has no effect, because the one-off task is always removed.",
 )
 @yes_option
+@accept_option
 @secrets_option
 @same_project_option
 @wait_option

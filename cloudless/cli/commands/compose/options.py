@@ -10,12 +10,14 @@ import click
 from click.core import ParameterSource
 
 from cloudless.cli.commands.compose.docker_options import build_ignored_options, parse_docker_arguments
+from cloudless.cli.compose.target_line import print_target
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.compose_project import build_project_options, get_selection
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command
 from cloudless.cli.options.help import ExpertOption
 from cloudless.client.compose.project_options import ProjectOptions
+from cloudless.core.compose.safeguards.risk import RiskKind
 from cloudless.errors import Denied
 
 if TYPE_CHECKING:
@@ -25,6 +27,8 @@ if TYPE_CHECKING:
 
 DEFAULT_WAIT_TIMEOUT_S = 600.0
 _STOP_TIMEOUT_MAX_S = 3600
+_ANNOUNCED_COMMANDS = frozenset("build cp down kill plan pull restart rm rollback run start stop up".split())
+"""The commands that begin by naming their cluster, project and files."""
 
 
 class ComposeCommand(Command):
@@ -50,6 +54,8 @@ class ProjectCommand(ComposeCommand):
         # Read the namespace before the context's default is applied, which would put all projects in one namespace.
         selection = get_selection(ctx)
         selection.namespace = ctx.ensure_object(Options).namespace
+        if self.name in _ANNOUNCED_COMMANDS:
+            selection.announce = print_target
         try:
             if not selection.preview:
                 return super().invoke(ctx)
@@ -91,6 +97,21 @@ def same_project_option(command: Callable[..., Any]) -> Callable[..., Any]:
     text = "Treat this as the same project even if it was deployed from a different location."
     flag = click.option("--same-project", cls=ExpertOption, is_flag=True, expose_value=False, callback=store, help=text)
     return flag(command)
+
+
+def accept_option(command: Callable[..., Any]) -> Callable[..., Any]:
+    def store(ctx: click.Context, parameter: click.Parameter, values: tuple[str, ...]) -> None:
+        get_selection(ctx).accepted_risks = values
+
+    return click.option(
+        "--accept",
+        type=click.Choice([kind.value for kind in RiskKind]),
+        multiple=True,
+        metavar="KIND",
+        expose_value=False,
+        callback=store,
+        help="Accept one kind of risky change, such as password or older-commit. Can be repeated.",
+    )(command)
 
 
 def services_argument(command: Callable[..., Any]) -> Callable[..., Any]:

@@ -30,11 +30,14 @@ def history() -> None:
     fields and the reason for a failure.
     """
     from cloudless.cli.output.formats import show_list
+    from cloudless.client.compose.identity.target import verify_target
     from cloudless.client.compose.releases.history import list_releases
 
     options, selection = current(), get_project_selection()
-    namespace = selection.resolve_namespace(selection.find_project())
+    project = selection.find_project()
+    namespace = selection.resolve_namespace(project)
     with options.client() as client:
+        verify_target(client, selection, project)
         releases = list_releases(client, namespace, read=options.read())
     show_list(options, _build_listing(), releases, empty=f"no releases in namespace {namespace}")
 
@@ -96,12 +99,20 @@ def _build_listing() -> Listing[ReleaseSummary]:
         Column("RELEASE", lambda release: str(release.number)),
         Column("STATUS", lambda release: format_enum(ReleaseStatus.DESCRIPTOR, release.status)),
         Column("AGE", lambda release: format_age(release.created_at_ms, now_ms)),
+        Column("COMMIT", _describe_commit),
         Column("BY", lambda release: release.created_by or "-"),
         Column("CHANGES", _summarize_changes),
         Column("FIELDS", lambda release: "; ".join(describe_change(c) for c in release.changes if c.fields), wide=True),
         Column("REASON", _describe_reason, wide=True),
     ]
     return Listing("release", lambda release: str(release.number), columns, to_plain)
+
+
+def _describe_commit(release: ReleaseSummary) -> str:
+    from cloudless.client.compose.releases.history import format_commit
+
+    suffix = "-dirty" if release.source.is_modified else ""
+    return format_commit(release.source.commit) + suffix or "-"
 
 
 def _describe_reason(release: ReleaseSummary) -> str:

@@ -17,5 +17,5 @@ secrets_option = click.option(
     expose_value=False,
     callback=_store,
     help="Replace or keep the secrets that have a different value in the cluster. Default: prompt; without a "
-    "terminal, replace them, or fail with a CI credential.",
+    "terminal, replace them, or fail with `confirmRisks` or a CI credential.",
 )

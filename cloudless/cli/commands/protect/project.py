@@ -62,7 +62,8 @@ def protect(project: str | None, check: bool, **flags: Any) -> None:
     for name in filter(is_given, _SETUP_OPTIONS):
         flag = "no-" * (flags[name] is False) + name.replace("_", "-")
         raise click.UsageError(f"--check changes nothing, so it cannot be combined with --{flag}")
-    options, namespace = current(), select_namespace(project)
+    namespace = select_namespace(project, is_change=False)
+    options = current()
     with options.client() as client:
         show_summary(options, namespace, check_protection(client, namespace, read=options.read()))
 

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
-
 from cloudless.client.compose.deployed_project import DeployedProject, list_volumes, read_deployed_project
 from cloudless.client.compose.identity.project_metadata import read_record
 from cloudless.client.compose.identity.source_location import detect_origin
+from cloudless.client.compose.identity.target import verify_target
 from cloudless.client.compose.project_options import ProjectOptions
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.project_workloads import strip_slot
@@ -19,7 +18,9 @@ from cloudless.core.compose.project_identity import (
     shorten_image,
 )
 from cloudless.core.compose.project_record import ProjectRecord
-from cloudless.errors import Conflict, UserError
+from cloudless.errors import Conflict
+
+RENAME_REMEDY = "if yours is a different project, rename it with -p or the `name` field in the Compose file"
 
 
 def open_project(
@@ -28,8 +29,9 @@ def open_project(
     """Read a deployed Compose project and its metadata record, and verify that the command is allowed to modify the
     project.
 
-    Raises Conflict if the namespace contains a different project.
+    Raises Conflict if the namespace contains a different project, or the project belongs to another cluster.
     """
+    verify_target(client, choice, project)
     namespace = choice.resolve_namespace(project)
     deployed = read_deployed_project(client, namespace, project.name if project else choice.name)
     return deployed, verify_record(client, choice, project, deployed, read_record(client, namespace))
@@ -69,7 +71,7 @@ def verify_record(
 def describe_unknown_origin(
     client: Client, choice: ProjectOptions, project: Project | None, record: ProjectRecord
 ) -> str:
-    """Return a warning if the project has never been deployed from this checkout, or "" otherwise.
+    """Return a description if the project has never been deployed from this checkout, or "" otherwise.
 
     In that case, only the matching services suggest that the checkout contains the deployed project.
     """
@@ -78,10 +80,7 @@ def describe_unknown_origin(
     if is_known_origin(detect_origin(client, project.directory), record.origins):
         return ""
     latest = record.origins[0]
-    return (
-        f"project {record.name} was last deployed by {latest.user} from {latest}, and never from this directory. If "
-        "yours is a different project, rename it with -p or the `name` field in the Compose file"
-    )
+    return f"project {record.name} was last deployed by {latest.user} from {latest}, and never from this directory"
 
 
 def _find_mismatch(
@@ -90,7 +89,7 @@ def _find_mismatch(
     name = project.name if project else choice.name
     if record.name and name and name != record.name:
         return f"your project is named {name}"
-    project = project or _find_local_project(choice, record.name or name)
+    project = project or choice.find_local_project(record.name or name)
     if project is None:
         return ""
     if not record.origins:
@@ -99,16 +98,3 @@ def _find_mismatch(
     # A client older than 0.4 may have removed services without updating the record.
     images = {name: image for name, image in record.images.items() if name in (deployed.services or record.images)}
     return find_mismatch(detect_origin(client, project.directory), list_images(project), record.origins, images)
-
-
-def _find_local_project(choice: ProjectOptions, name: str) -> Project | None:
-    """Load the Compose project from the working directory if the project has the given name.
-
-    Scripts often pass `-p` with the name that the local project already has.
-    """
-    with suppress(UserError):
-        project = ProjectOptions(
-            directory=choice.directory, env_files=choice.env_files, profiles=choice.profiles, variables=choice.variables
-        ).load()
-        return project if project.name == name else None
-    return None

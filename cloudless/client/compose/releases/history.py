@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 
 from cloudless.client.transport.old_coordinator import require_version
@@ -10,8 +10,10 @@ from cloudless.client.transport.rpc_catalog import DELETE_RELEASES, LIST_RELEASE
 from cloudless.client.transport.sync_client import Client
 from cloudless.core import feature_gates
 from cloudless.core.compose.names import to_object_name
+from cloudless.core.model import ReleaseSource
 from cloudless.core.versions import has_reached
 from cloudless.errors import CloudlessError, Conflict, MethodNotAllowed, RolloutFailed, StoreTimeout
+from cloudless.rpc import codec
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 from cloudless.rpc.v1.objects_pb2 import RELEASE_STATUS_HEALTHY, ReleaseSummary, ServiceChange
 from cloudless.rpc.v1.release_pb2 import DeleteReleasesRequest, ListReleasesRequest, ListReleasesResponse
@@ -27,7 +29,19 @@ def read_history(client: Client, namespace: str, feature_level: str) -> ListRele
     """Return the releases and the defaults of a project, or an empty response if the cluster has no safe releases."""
     if not has_reached(feature_level, feature_gates.SAFE_RELEASES):
         return ListReleasesResponse()
-    return client.call(LIST_RELEASES, ListReleasesRequest(namespace=namespace))
+    return client.call(LIST_RELEASES, ListReleasesRequest(namespace=namespace, with_removed_services=True))
+
+
+def get_newest_number(releases: Sequence[ReleaseSummary]) -> int:
+    return releases[0].number if releases else 0
+
+
+def read_source(release: ReleaseSummary) -> ReleaseSource:
+    return codec.from_message(release.source, ReleaseSource)
+
+
+def format_commit(commit: str) -> str:
+    return commit[:9]
 
 
 def list_reverted_images(history: ListReleasesResponse, *, with_manual: bool = False) -> set[str]:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from cloudless.client.compose.conversion_inputs import collect_file_facts
 from cloudless.client.compose.deployed_project import list_volumes
+from cloudless.client.compose.identity.target import verify_target
 from cloudless.client.compose.project_options import ProjectOptions
 from cloudless.client.operations.previews import list_previews, prepare_preview
 from cloudless.client.operations.volume_backups.clones import describe_clone
@@ -19,7 +20,9 @@ from cloudless.rpc.v1.objects_pb2 import RESTORE_PHASE_COMPLETED
 def resolve_preview(client: Client, choice: ProjectOptions, *, with_data: bool = False) -> None:
     """Store the preview's host name and secrets in `choice`, without changing the cluster."""
     if choice.preview and choice.preview_record is None:
-        project = choice.resolve_project_namespace(choice.load())
+        local = choice.load()
+        verify_target(client, choice, local)
+        project = choice.resolve_project_namespace(local)
         choice.preview_record = prepare_preview(client, project, choice.preview, with_data=with_data, dry_run=True)
 
 

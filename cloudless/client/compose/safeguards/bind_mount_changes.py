@@ -17,8 +17,6 @@ import shlex
 from collections.abc import Iterator
 
 from cloudless.client.compose.deployment import Deployment
-from cloudless.client.compose.hooks import Confirmation
-from cloudless.client.progress import warn
 from cloudless.core.compose.bind_mounts import BindMounts, read_annotation
 from cloudless.core.compose.convert.placement import select_volumes
 from cloudless.core.compose.plan.manifests import list_values
@@ -45,23 +43,6 @@ def require_no_hidden_volume(deployment: Deployment) -> None:
                 f"{volumes[name]}",
                 hint=f"run `cloudless volume move {deployment.namespace}/{name} --to {node}` first",
             )
-
-
-def review_bind_mount_change(deployment: Deployment, *, assume_yes: bool) -> None:
-    """Request a confirmation if the services would no longer see the data that they wrote to their bind mounts."""
-    data = find_abandoned_checkout(deployment)
-    if data is not None and assume_yes:
-        warn(str(data))
-    elif data is not None:
-        confirmation = Confirmation(
-            namespace=deployment.namespace,
-            problem=data.problem,
-            remedy=data.remedy,
-            question="Continue without this data? The data will not be deleted.",
-            details=[f"warning: {data}"],
-            abandons_data=True,
-        )
-        deployment.hooks.confirm(deployment.client, confirmation)
 
 
 def find_abandoned_checkout(deployment: Deployment) -> StrandedData | None:

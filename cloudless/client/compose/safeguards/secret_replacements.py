@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from cloudless.client.compose.deployment import Deployment
-from cloudless.client.compose.hooks import Confirmation
 from cloudless.client.compose.project_resources import Values, list_stored
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import COMPARE_SECRET, GET_CONFIG
+from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.core.keys import Kind
 from cloudless.errors import Conflict, Denied, MethodNotAllowed
 from cloudless.rpc.v1.secret_pb2 import CompareSecretRequest, GetConfigRequest
@@ -30,45 +30,26 @@ class Replacement:
     is_certain: bool
 
 
-def review_values(deployment: Deployment, values: Values, *, assume_yes: bool) -> Values:
-    """Check whether a deployment is allowed to overwrite the existing secrets and configs. Return the values to store.
+def check_values(deployment: Deployment, values: Values) -> tuple[Values, list[Risk]]:
+    """Return the secrets and configs that `up` would store, and a risk for each secret that it would replace.
 
-    The replacement of secrets needs a confirmation, because a checkout often contains development values. Raises
-    Conflict if a workload outside the project uses a value that would be replaced.
+    A checkout often contains development values. Raises Conflict if a workload outside the project uses a value that
+    would be replaced.
     """
     values = _drop_kept_secrets(deployment, values)
     replacements = list(_find_replacements(deployment, values))
-    storable = _drop_foreign(deployment, values, replacements)
-    secrets = [
-        replacement for replacement in replacements if replacement.kind is Kind.SECRET and replacement.is_certain
-    ]
-    for secret in secrets:
-        author = f", set by {secret.updated_by}" if secret.updated_by else ""
-        warn(
-            f"the local value of secret {secret.name} differs from the value in the cluster (version "
-            f"{secret.version}{author})"
-        )
-    if secrets and not (assume_yes or deployment.update_secrets):
-        names = ", ".join(secret.name for secret in secrets)
-        confirmation = Confirmation(
-            namespace=deployment.namespace,
-            problem=f"secret {names} would be replaced with a different value",
-            remedy="to keep the value in the cluster, set `external: true` in the Compose file",
-            question=f"Replace secret {names} and restart the services that use it?",
-            replaces_secrets=True,
-        )
-        deployment.hooks.confirm(deployment.client, confirmation)
-    return storable
+    risks = [_build_risk(entry) for entry in replacements if entry.kind is Kind.SECRET and entry.is_certain]
+    return _drop_foreign(deployment, values, replacements), risks
 
 
-def check_foreign_values(deployment: Deployment, values: Values) -> Values:
-    """Check that a deployment does not overwrite secrets or configs that workloads outside the project use. Return the
-    secrets and configs that `up` would store.
-
-    Raises Conflict if a workload outside the project uses a value that would be replaced.
-    """
-    values = _drop_kept_secrets(deployment, values)
-    return _drop_foreign(deployment, values, list(_find_replacements(deployment, values, only_foreign=True)))
+def _build_risk(secret: Replacement) -> Risk:
+    author = f", set by {secret.updated_by}" if secret.updated_by else ""
+    return Risk(
+        RiskKind.SECRET,
+        f"the local value of secret {secret.name} differs from the value in the cluster (version {secret.version}"
+        f"{author}), which would be replaced",
+        "to keep it, add --keep-secrets, or set `external: true` in the Compose file",
+    )
 
 
 def _drop_kept_secrets(deployment: Deployment, values: Values) -> Values:
@@ -102,12 +83,12 @@ def _drop_foreign(deployment: Deployment, values: Values, replacements: list[Rep
     return storable
 
 
-def _find_replacements(deployment: Deployment, values: Values, *, only_foreign: bool = False) -> Iterator[Replacement]:
+def _find_replacements(deployment: Deployment, values: Values) -> Iterator[Replacement]:
     foreign = {workload.record.name for workload in deployment.deployed.foreign}
     for kind in dict.fromkeys(kind for kind, _ in values):
         for stored in list_stored(deployment.client, deployment.namespace, kind):
             users = tuple(user.workload for user in stored.used_by if user.workload in foreign)
-            if (kind, stored.name) not in values or not (users or (kind is Kind.SECRET and not only_foreign)):
+            if (kind, stored.name) not in values or not (users or kind is Kind.SECRET):
                 continue
             is_equal = compare_value(deployment, kind, stored.name, values[kind, stored.name])
             if not is_equal:

@@ -1,41 +1,18 @@
-"""Request a confirmation before a service starts on an empty volume instead of its existing data."""
+"""Collect the inputs for detecting that a service would start on an empty volume instead of its existing data."""
 
 from __future__ import annotations
 
 from contextlib import suppress
-from functools import cache, partial
+from functools import partial
 
 from cloudless.client.compose.deployed_project import list_tasks, list_volumes
 from cloudless.client.compose.deployment import Deployment
-from cloudless.client.compose.hooks import Confirmation
 from cloudless.client.compose.identity.project_metadata import list_records
 from cloudless.client.compose.local_docker import docker_cli
-from cloudless.client.progress import warn
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.compose.plan.volume_changes import VolumeInputs, find_stranded_data
+from cloudless.core.compose.plan.volume_changes import VolumeInputs
 from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.errors import Denied
-
-
-def review_volumes(deployment: Deployment, *, assume_yes: bool) -> None:
-    """Request a confirmation if a deployment would disconnect a service from its volume data."""
-    stranded = find_stranded_data(collect_volume_inputs(deployment))
-    if assume_yes or deployment.preview or not stranded:
-        for data in stranded:
-            warn(str(data))
-        return
-    read_volumes = cache(partial(list_volumes, deployment.client))
-    volumes = (read_volumes(namespace).get(name) for data in stranded for namespace, name in data.volumes)
-    confirmation = Confirmation(
-        namespace=deployment.namespace,
-        problem="\n".join(data.problem for data in stranded),
-        remedy="; ".join(dict.fromkeys(data.remedy for data in stranded)),
-        question="Continue without this data? The data will not be deleted.",
-        details=[f"warning: {data}" for data in stranded],
-        volumes=[volume for volume in volumes if volume is not None],
-        abandons_data=True,
-    )
-    deployment.hooks.confirm(deployment.client, confirmation)
 
 
 def collect_volume_inputs(deployment: Deployment) -> VolumeInputs:

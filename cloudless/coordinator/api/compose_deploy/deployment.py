@@ -16,6 +16,7 @@ from typing import Any
 from cloudless.coordinator.api.compose_deploy import project_store
 from cloudless.coordinator.api.compose_deploy.values import PLACEHOLDER_HINT, ValuePlanner
 from cloudless.coordinator.api.compose_plan.observation import list_outdated, observe_volumes
+from cloudless.coordinator.api.compose_plan.risks import find_variable_risks
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.plan_preview import list_overwritten_edits
 from cloudless.coordinator.api.workloads import WorkloadHandlers
@@ -30,9 +31,11 @@ from cloudless.core.compose.plan.up import build_manifests, list_removals, merge
 from cloudless.core.compose.plan.view_observation import observe_project
 from cloudless.core.compose.project import Origin
 from cloudless.core.compose.project_record import RECORD_CONFIG, encode_record
-from cloudless.core.compose.releases.history import plan_deployment_release
+from cloudless.core.compose.releases.history import find_deployed_source, plan_deployment_release
 from cloudless.core.compose.releases.services import get_service_name, list_services
-from cloudless.core.compose.self_contained.cluster_problems import locate_problems
+from cloudless.core.compose.safeguards.release_source import build_source
+from cloudless.core.compose.safeguards.risk import Risk
+from cloudless.core.compose.self_contained.cluster_problems import find_binding_problems, locate_problems
 from cloudless.core.compose.self_contained.inputs_and_outputs import (
     ConvertedProject,
     DeploymentContents,
@@ -44,7 +47,7 @@ from cloudless.core.compose.self_contained.stored_source import StoredSource, en
 from cloudless.core.compose_labels import EDITS_ANNOTATION, SOURCE_CONFIG
 from cloudless.core.keys import Kind
 from cloudless.core.manifest import WorkloadManifest, parse_manifest, to_manifest
-from cloudless.core.model import ExecutorKind, ReleaseKind, WorkloadRecord
+from cloudless.core.model import ExecutorKind, ReleaseKind, ReleaseSource, WorkloadRecord
 from cloudless.core.plan import Change
 from cloudless.core.redaction import REDACTED
 from cloudless.core.secrets import list_secrets
@@ -66,6 +69,7 @@ class Submission:
     contents: DeploymentContents
     manifests: Manifests
     source_version: int | None
+    database_risks: Sequence[Risk] = ()
 
 
 class Deployment:
@@ -90,6 +94,7 @@ class Deployment:
         self._is_edit = any(origin.directory for origin in self._record.origins)
         self.manifests = tuple(map(self._keep_edits, submission.manifests))
         self.problems = [*find_blockers(desired, self.observed, self._record), *self.values.problems]
+        self.problems += find_binding_problems(view, desired)
         self.problems += _find_missing_docker(view, submission.manifests)
         if self.problems:
             return
@@ -100,8 +105,12 @@ class Deployment:
         else:
             self.problems += _find_placeholders(desired, self._applied)
 
+    def list_risks(self) -> list[str]:
+        risks = (*find_variable_risks(self._view, self._submission.desired), *self._submission.database_risks)
+        return [str(risk) for risk in risks]
+
     def list_confirmations(self) -> list[str]:
-        confirmations = []
+        confirmations = self.list_risks() if self._record.confirms_risks(self._submission.desired.project) else []
         stored = project_store.find_source(self._view, self._namespace)
         if stored is not None and self._submission.source_version not in (None, stored[1].number):
             confirmations.append(
@@ -149,8 +158,17 @@ class Deployment:
         """Return the transaction and the fields of the response. Raises TooLarge."""
         access, view, namespace, contents = self._access, self._view, self._namespace, self._submission.contents
         services = {**list_services(self._pending, namespace), **self._applied}
+        last_source = find_deployed_source(view, namespace) or ReleaseSource()
+        desired = self._submission.desired
         history = plan_deployment_release(
-            view, namespace, services, current_actor(), access.clock.wall_ms(), is_up=True, applied=services.keys()
+            view,
+            namespace,
+            services,
+            current_actor(),
+            access.clock.wall_ms(),
+            is_up=True,
+            applied=services.keys(),
+            source=build_source(desired.project.inputs, desired.conversion.manifests, last_source),
         )
         project = history.project if history else find_project(view, namespace)
         source = StoredSource(contents.compose_file, contents.env_file, project.releases[-1].number if project else 0)
@@ -208,7 +226,7 @@ class Deployment:
             submission.contents.images,
             submission.converted.claims,
             facts.taken_volumes,
-            facts.deployment.host_path_node,
+            facts.deployment,
         )
         record = record_removal(self._record, desired.project.name, self._removals)
         value = encode_record(merge_records(record, addition, desired.conversion.manifests))

@@ -19,7 +19,8 @@ from cloudless.coordinator.api.compose_deploy.project_store import (
     get_record,
     is_outdated,
 )
-from cloudless.coordinator.api.compose_plan.observation import observe_namespace
+from cloudless.coordinator.api.compose_plan.database_changes import find_database_risks
+from cloudless.coordinator.api.compose_plan.observation import observe_namespace, observe_volumes
 from cloudless.coordinator.api.compose_plan.response import PROBLEMS_MAX, add_services, finish_response
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.registry_images.resolver import with_resolved
@@ -86,6 +87,8 @@ class ComposeDeployHandler:
         submission = await self._convert(request, namespace, context)
         if isinstance(submission, Submission):
             submission = await self._resolve_images(submission, context, dry_run=request.dry_run)
+        if isinstance(submission, Submission):
+            submission = await self._check_databases(submission, context)
         if request.dry_run:
             response = pb.DeployComposeResponse(plan=pb.PlanComposeResponse(namespace=namespace))
             problems = await self._add_plan(response, submission) if isinstance(submission, Submission) else submission
@@ -146,6 +149,13 @@ class ComposeDeployHandler:
             submission, manifests=manifests, converted=replace(submission.converted, warnings=tuple(warnings))
         )
 
+    async def _check_databases(self, submission: Submission, context: Any) -> Submission:
+        view, desired = self._access.view, submission.desired
+        observed = observe_project(view, desired.conversion.namespace)
+        volumes = observe_volumes(view, desired, observed, submission.converted.claims)
+        risks = await find_database_risks(self._context, submission.manifests, volumes, deadline_s(context) / 2)
+        return replace(submission, database_risks=risks)
+
     def _decide(
         self, view: View, request: pb.DeployComposeRequest, submission: Submission | Sequence[SourceProblem]
     ) -> WriteDecision:
@@ -174,6 +184,7 @@ class ComposeDeployHandler:
         deployment.build_transaction()
         response.plan_token = deployment.compute_token()
         response.confirmations.extend(map(escape_controls, deployment.list_confirmations()))
+        response.plan.risks.extend(deployment.list_risks())
         response.plan.warnings.extend((*submission.contents.warnings, *converted.warnings))
         response.plan.notes.extend((*converted.notes, *describe_adoptions(deployment.volumes)))
         response.plan.notes.extend(

@@ -12,6 +12,7 @@ from typing import Any
 
 from cloudless.adapters.manifest_reader.compose_process import convert_in_subprocess
 from cloudless.adapters.yaml_documents import TEXT_BYTES_MAX
+from cloudless.coordinator.api.compose_plan.database_changes import find_database_risks
 from cloudless.coordinator.api.compose_plan.observation import (
     compare_configs,
     list_foreign_users,
@@ -20,7 +21,9 @@ from cloudless.coordinator.api.compose_plan.observation import (
     observe_volumes,
 )
 from cloudless.coordinator.api.compose_plan.response import add_services, finish_response
+from cloudless.coordinator.api.compose_plan.risks import find_variable_risks
 from cloudless.coordinator.api.handler_context import HandlerContext
+from cloudless.coordinator.api.state_access import deadline_s
 from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.identity.caller import current_actor, is_viewer
 from cloudless.coordinator.workers.fair_queue import FairQueue
@@ -29,6 +32,7 @@ from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.observed_state import ObservedProject
 from cloudless.core.compose.plan.view_observation import observe_project
 from cloudless.core.compose.plan.volume_changes import find_stranded_data
+from cloudless.core.compose.safeguards.risk import Risk
 from cloudless.core.compose.self_contained.cluster_problems import find_conflicts, locate_problems
 from cloudless.core.compose.self_contained.inputs_and_outputs import (
     MAIN_FILE,
@@ -50,6 +54,7 @@ _PROJECT_NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,254}")
 
 class ComposePlanHandler:
     def __init__(self, context: HandlerContext, workloads: WorkloadHandlers) -> None:
+        self._context = context
         self._access = context.access
         self._workloads = workloads
         self._queue = FairQueue("Compose planning")
@@ -69,6 +74,7 @@ class ComposePlanHandler:
             problems += (*rejections, *find_conflicts(self._access.view, desired, is_complete=not problems))
             if not problems:
                 self._add_steps(response, converted, desired, plans)
+                response.risks.extend(map(str, await self._find_risks(converted, desired, context)))
         finish_response(response, problems)
         response.header.CopyFrom(self._access.header())
         return response
@@ -87,6 +93,16 @@ class ComposePlanHandler:
         except (InvalidSpec, Conflict, Denied) as error:
             return {}, list(locate_problems(desired, error))
         return dict(zip(manifests, response.workloads, strict=True)), []
+
+    async def _find_risks(self, converted: ConvertedProject, desired: DesiredProject, context: Any) -> list[Risk]:
+        view = self._access.view
+        risks = find_variable_risks(view, desired)
+        volumes = observe_volumes(view, desired, observe_project(view, desired.conversion.namespace), converted.claims)
+        if volumes.volumes and converted.checked_manifests:
+            text = "---\n".join(converted.checked_manifests.values())
+            manifests = await self._context.read_manifests(text, current_actor())
+            risks += await find_database_risks(self._context, manifests, volumes, deadline_s(context) / 2)
+        return risks
 
     def _add_steps(
         self,

@@ -60,7 +60,7 @@ def finish_response(response: pb.PlanComposeResponse, problems: Sequence[SourceP
     """Add the problems, and escape control characters in the text that comes from the Compose file."""
     warned = [service for service in response.services if service.plan.warnings]
     response.warnings.extend(merge_warnings({service.service: service.plan.warnings for service in warned}))
-    for texts in (response.notes, response.warnings):
+    for texts in (response.notes, response.warnings, response.risks):
         texts[:] = [escape_controls(text, lines=True) for text in texts]
     response.problems.extend(_to_messages(problems))
 

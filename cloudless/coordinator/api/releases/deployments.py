@@ -14,7 +14,7 @@ from cloudless.core.compose.releases.history import join_restarts, plan_adoption
 from cloudless.core.compose.releases.services import list_services
 from cloudless.core.compose.releases.startup import Restart, add_pending_starts, add_restarts
 from cloudless.core.manifest import WorkloadManifest
-from cloudless.core.model import ReleaseKind
+from cloudless.core.model import ReleaseKind, ReleaseSource
 from cloudless.core.orchestration import SpecChange
 from cloudless.core.plan import Change
 from cloudless.core.registry_images.lookups import record_pulls
@@ -22,9 +22,11 @@ from cloudless.core.state import View
 from cloudless.core.state.releases import is_compose_service, stores_releases
 from cloudless.core.tasks.registry_digests import Digests
 from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.rpc import codec
 from cloudless.rpc.v1 import workload_pb2 as pb
 
 STEPS_MAX = 1_000
+SOURCE_BYTES_MAX = 32 * 1024
 
 
 def require_releases(view: View) -> None:
@@ -33,6 +35,12 @@ def require_releases(view: View) -> None:
             f"the releases of Compose projects require feature level {feature_gates.RELEASES}",
             hint="run `cloudless cluster upgrade --finish` to complete the upgrade",
         )
+
+
+def read_source(request: pb.ApplyWorkloadRequest) -> ReleaseSource | None:
+    if request.source.ByteSize() > SOURCE_BYTES_MAX:
+        raise InvalidSpec([Problem("source", f"must have at most {SOURCE_BYTES_MAX} bytes")])
+    return codec.from_message(request.source, ReleaseSource) if request.HasField("source") else None
 
 
 def add_startup(
@@ -71,6 +79,7 @@ def add_releases(
     applied: Collection[str] = (),
     removed_orphans: Collection[str] = (),
     pulled: Digests | None = None,
+    source: ReleaseSource | None = None,
 ) -> tuple[Change, dict[str, Any]]:
     """Add a release for each project that an apply changes. Also return the response fields that describe it.
 
@@ -92,6 +101,7 @@ def add_releases(
             is_up=is_up,
             applied=applied,
             removed_orphans=removed_orphans,
+            source=source,
         )
         if update is None:
             continue

@@ -9,14 +9,14 @@ from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.releases.deployments import require_releases
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
 from cloudless.coordinator.api.workload_admission import authorize_updates
-from cloudless.coordinator.identity.caller import current_actor, may_see
+from cloudless.coordinator.identity.caller import current_actor, is_viewer, may_see
 from cloudless.coordinator.state.release_transactions import build_rollback, merge
-from cloudless.core.compose.releases.history import plan_adoption, plan_history_deletion
+from cloudless.core.compose.releases.history import list_removed_services, plan_adoption, plan_history_deletion
 from cloudless.core.compose.releases.rollback import RollbackOptions, RollbackPlan, plan_rollback
 from cloudless.core.compose.releases.services import as_started, get_service_name, is_stopped, list_services
 from cloudless.core.compose.releases.status import evaluate_release
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
-from cloudless.core.manifest import diff_values
+from cloudless.core.manifest import diff_values, redact_record
 from cloudless.core.model import ComposeProjectRecord
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change
@@ -46,11 +46,15 @@ class ReleaseHandlers:
             )
         # The leader stores a new status after a short delay.
         releases = (evaluate_release(view, namespace, project.releases[-1], now_ms), *reversed(project.releases[:-1]))
+        removed = list_removed_services(view, namespace) if request.with_removed_services else []
+        if is_viewer():
+            removed = [redact_record(record) for record in removed]
         return pb.ListReleasesResponse(
             header=self._access.header(),
             project=project.name,
             safe_releases=project.safe_releases,
             releases=[codec.to_message(release, objects_pb2.ReleaseSummary) for release in releases],
+            removed_services=[codec.to_message(record, objects_pb2.WorkloadRecord) for record in removed],
         )
 
     async def RestoreRelease(self, request: pb.RestoreReleaseRequest, context: Any) -> pb.RestoreReleaseResponse:

@@ -1,4 +1,4 @@
-"""Convert the top-level `x-cloudless: {safeReleases: …}`, which overrides the project's default."""
+"""Convert the top-level `x-cloudless`, whose settings make the releases of a project safer."""
 
 from __future__ import annotations
 
@@ -11,6 +11,8 @@ from cloudless.core.compose.project import Project
 
 
 def apply_safe_releases(root: ComposeSetting, facts: DeploymentFacts) -> DeploymentFacts:
+    root["x-cloudless"]["confirmRisks"].accept("decides whether a risky change stops a deployment without a terminal")
+    root["x-cloudless"]["cluster"].accept("refuses the project in other clusters")
     setting = root["x-cloudless"]["safeReleases"]
     if setting.value and not facts.supports(feature_gates.SAFE_RELEASES):
         setting.mark_different("this setting has no effect until you run `cloudless cluster upgrade --finish`")
@@ -21,7 +23,8 @@ def apply_safe_releases(root: ComposeSetting, facts: DeploymentFacts) -> Deploym
 
 def suggest_safe_releases(project: Project, facts: DeploymentFacts) -> str:
     """Return a note for a project that could use safe releases but has not chosen yet, or ""."""
-    if facts.safe_releases or "x-cloudless" in project.document or not facts.supports(feature_gates.SAFE_RELEASES):
+    has_chosen = "safeReleases" in project.document.get("x-cloudless", {})
+    if facts.safe_releases or has_chosen or not facts.supports(feature_gates.SAFE_RELEASES):
         return ""
     return (
         "to start new versions before the old versions stop, and to roll back failed releases automatically, add "

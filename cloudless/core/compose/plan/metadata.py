@@ -25,7 +25,7 @@ def build_deployment_record(
     images: Mapping[str, str],
     claims: Mapping[str, str],
     taken_volumes: Collection[str],
-    host_path_node: str,
+    facts: DeploymentFacts,
 ) -> ProjectRecord:
     """Return the metadata of a single deployment. Claims and a node that the deployment does not use are omitted."""
     manifests = desired.conversion.manifests.values()
@@ -42,7 +42,8 @@ def build_deployment_record(
         claims={name: claim for name, claim in claims.items() if claim in volumes or claim in taken_volumes},
         volumes=frozenset(volumes),
         folders=frozenset(folders),
-        host_path_node=host_path_node if host_path_node in pinned_nodes else "",
+        host_path_node=facts.host_path_node if facts.host_path_node in pinned_nodes else "",
+        confirm_risks=desired.project.inputs.confirm_risks if facts.supports(feature_gates.RELEASE_SOURCES) else None,
     )
 
 
@@ -57,6 +58,7 @@ def merge_records(record: ProjectRecord, deployment: ProjectRecord, services: Co
         folders=record.folders | deployment.folders,
         bind_mounts=deployment.bind_mounts or record.bind_mounts,
         host_path_node=record.host_path_node or deployment.host_path_node,
+        confirm_risks=record.confirm_risks if deployment.confirm_risks is None else deployment.confirm_risks or None,
         removed_bind_mounts={
             service: checkout for service, checkout in record.removed_bind_mounts.items() if service not in services
         },

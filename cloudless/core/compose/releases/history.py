@@ -25,9 +25,11 @@ from cloudless.core.model import (
     ComposeProjectRecord,
     ReleaseKind,
     ReleaseRecord,
+    ReleaseSource,
     ReleaseStatus,
     ReleaseSummary,
     ServiceChange,
+    WorkloadRecord,
 )
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.registry_images.rollbacks import reject_pulls
@@ -88,11 +90,13 @@ def plan_deployment_release(
     is_up: bool,
     applied: Collection[str] = (),
     removed_orphans: Collection[str] = (),
+    source: ReleaseSource | None = None,
 ) -> HistoryUpdate | None:
     """Plan the history update for an apply, after which the project consists of `services`.
 
     A release is added if the apply changes a service. `compose up` removes orphans before its apply, so for `is_up`, a
     release is also added if a service of the newest release no longer exists. `applied` names the applied workloads.
+    A change that does not come from Compose files, such as an image update, keeps the deployed source.
     """
     if keys.project(namespace) in view.quarantined:
         return None
@@ -103,13 +107,39 @@ def plan_deployment_release(
         return adoption
     # After `down`, it is more useful to list the differences from the previous release than to list every service.
     removed = {name: record for name, record in released.items() if name not in deployed}
+    if source is None and not is_up:
+        source = find_deployed_source(view, namespace)
     summary = ReleaseSummary(
         number=0,
         created_at_ms=now_ms,
         created_by=actor,
         changes=list_changes({**deployed, **removed}, services) or changes,
+        source=source if has_reached(feature_level_of(view), feature_gates.RELEASE_SOURCES) else None,
     )
     return add_release(view, namespace, services, summary, adoption, removed_orphans)
+
+
+def find_deployed_source(view: View, namespace: str) -> ReleaseSource | None:
+    project = find_project(view, namespace)
+    return project.releases[-1].source if project is not None else None
+
+
+def list_removed_services(view: View, namespace: str) -> list[WorkloadRecord]:
+    """Return the services of the newest release that are no longer deployed."""
+    deployed = list_services(view, namespace)
+    return [record for name, record in _list_newest_services(view, namespace).items() if name not in deployed]
+
+
+def require_no_later_release(view: View, namespace: str, number: int) -> None:
+    """Raise Conflict if a user has submitted a release after release `number`."""
+    project = find_project(view, namespace)
+    for release in project.releases if project is not None else ():
+        is_automatic = release.kind is ReleaseKind.ROLLBACK and release.auto_rollback is not None
+        if release.number > number and not is_automatic:
+            raise Conflict(
+                f"nothing was deployed, because release {release.number} was submitted in the meantime",
+                hint="run `cloudless compose history` to see the new release, and then deploy again",
+            )
 
 
 def _ends_failure(view: View, namespace: str, applied: Collection[str]) -> bool:

@@ -126,6 +126,7 @@ def plan_rollback(
         created_by=actor,
         restored_number=target.number,
         changes=changes,
+        source=target.source,
     )
     is_current = not changes and target.number in (newest.number, newest.restored_number)
     return RollbackPlan(

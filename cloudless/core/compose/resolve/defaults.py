@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 
+from cloudless.core.compose.resolve.diagnostics import Diagnostics
 from cloudless.core.compose.resolve.document_tree import Node
 from cloudless.core.compose.resolve.project_discovery import Scope
 from cloudless.core.compose.resolve.schema import RESOURCES
@@ -21,11 +23,15 @@ def map_services(document: Node, transform: Callable[[str, Node], Node]) -> Node
     return _map_entries(document, "services", transform)
 
 
-def add_scope_defaults(document: Node, scope: Scope) -> Node:
+def add_scope_defaults(document: Node, scope: Scope, findings: Diagnostics) -> Node:
     """Add the service defaults that depend on the project's directory and variables."""
 
     def inherit(name: str, variable: Node) -> Node:
-        return variable.with_value(scope.variables.get(name)) if variable.value is None else variable
+        if variable.value is not None:
+            return variable
+        if value := scope.variables.get(name):
+            findings.set_variables.add(name)
+        return replace(variable, value=value, empty_variables=() if value else (name,))
 
     def complete(_: str, service: Node) -> Node:
         build = service["build"]

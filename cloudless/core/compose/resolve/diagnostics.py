@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from cloudless.core.compose.project import KeyPath, SourceLocation, format_path
+from cloudless.core.compose.resolve.document_tree import Node
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.errors import InvalidSpec, Problem
 
@@ -16,9 +17,13 @@ class Diagnostics:
 
     The same message for the same line is reported only once, even if several YAML aliases refer to that line. A
     warning is reported once for the whole project.
+
+    `set_variables` are the referenced variables that have a value. `definitions` are those of the project's env files.
     """
 
     def __init__(self) -> None:
+        self.set_variables: set[str] = set()
+        self.definitions: dict[str, Node] = {}
         self._errors: dict[tuple[SourceLocation, KeyPath, str], tuple[SourceLocation, KeyPath, str]] = {}
         self._warnings: dict[str, list[tuple[SourceLocation, KeyPath]]] = {}
         self._unset_variables: dict[str, SourceLocation] = {}

@@ -21,6 +21,7 @@ from cloudless.core.compose.resolve.service_inheritance import CHAIN_LENGTH_MAX,
 from cloudless.core.compose.resolve.validators import ValidationContext
 
 INCLUDES_MAX = 1000
+_PROJECT_SETTING = re.compile("safe|release|confirm|risk|clust", re.IGNORECASE)
 _VERSION_1_UNSUPPORTED = (
     "top-level services (Compose file format version 1) are not supported; move them under `services:`"
 )
@@ -44,7 +45,7 @@ class Assembler:
             for raw in self._sources.read_documents(file, ("include",)) or ():
                 if self._is_compose(raw):
                     merged = finalize_merge(merge(merged, self._read(raw, file.value, scope, (*includers, file.value))))
-        return add_scope_defaults(merged, scope)
+        return add_scope_defaults(merged, scope, self._findings)
 
     def _is_compose(self, raw: Node) -> bool:
         start = SourceLocation(raw.place.file, 0)
@@ -121,10 +122,14 @@ class Assembler:
 
 
 def _select_project_settings(section: Node) -> Node:
-    """Keep `safeReleases` and its misspellings, which the conversion rejects.
+    """Keep the project's settings and their misspellings, which the conversion rejects.
 
     Other keys are ignored, because the top-level section can also be an anchor for the sections of services.
     """
     if not isinstance(section.value, dict):
-        return section if isinstance(section.value, str) and "safeReleases" in section.value else Node({})
-    return section.without(*(key for key in section.entries if not re.search("safe|release", key, re.IGNORECASE)))
+        return (
+            section
+            if isinstance(section.value, str) and re.search("safeReleases|confirmRisks|cluster", section.value)
+            else Node({})
+        )
+    return section.without(*(key for key in section.entries if not _PROJECT_SETTING.search(key)))

@@ -40,6 +40,7 @@ class Node:
     - `is_plain`: whether the scalar is unquoted.
     - `relative`: the original path, before it was made absolute.
     - `is_unknown`: whether the key is missing from the schema, in which case the value is passed through unchanged.
+    - `empty_variables`: the variables that were replaced with an empty string in the value.
     """
 
     value: Any
@@ -49,6 +50,7 @@ class Node:
     mark: MergeMark | None = None
     relative: str = ""
     is_unknown: bool = False
+    empty_variables: tuple[str, ...] = ()
 
     def __getitem__(self, key: str) -> Node:
         """Return the child node for `key`, or a node with the value None if the key is absent."""
@@ -70,7 +72,7 @@ class Node:
 
     def derive(self, value: Any) -> Node:
         """Return a copy of this YAML node with a different value. The source location and source text are preserved."""
-        return Node(value, self.place, self.source_text)
+        return Node(value, self.place, self.source_text, empty_variables=self.empty_variables)
 
     def expand(self, **parts: Any) -> Node:
         """Expand a short-syntax value to a mapping of the given fields. Fields that are None are omitted."""

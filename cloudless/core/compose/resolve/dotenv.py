@@ -61,11 +61,15 @@ def read_dotenv(
     file_values = {name: node.value for name, node in nodes.items()}
     variables = ChainMap(dict(environment), file_values)
     for place, name, template, _ in _list_entries(_normalize_newlines(text), file, findings):
-        value = environment.get(name)
-        if template is not None:
-            value = interpolate_string(Node(template, place), variables, findings, (name,), is_secret=True)
-        if value is not None:
-            file_values[name], nodes[name] = value, Node(value, place)
+        node: Node | None
+        if template is None:
+            node = Node(environment[name], place) if name in environment else None
+        elif template:
+            node = interpolate_string(Node(template, place), variables, findings, (name,), is_secret=True)
+        else:
+            node = Node("", place, empty_variables=(name,))
+        if node is not None:
+            file_values[name], nodes[name] = node.value, node
     return nodes
 
 

@@ -57,6 +57,10 @@ class FileLoader:
         relative = relpath(path, self.machine.directory)
         return path if relative.startswith("../../") else relative
 
+    def list_read_files(self) -> tuple[str, ...]:
+        """Return the display names of the Compose files that were read, followed by those of the env files."""
+        return tuple(map(self.name, dict.fromkeys((*self._documents, *self._contents))))
+
     def read_text(self, file: Node, key: KeyPath = (), hint: str = "") -> str | None:
         """Return the text of a file. If the file cannot be read, report an error and return None.
 

@@ -55,26 +55,37 @@ def interpolate(node: Node, variables: Mapping[str, str], findings: Diagnostics,
     if not isinstance(node.value, str) or "$" not in node.value:
         return node
     result = interpolate_string(node, variables, findings, path)
-    return replace(node, mark=MergeMark.RESET) if result is None else node.with_value(result)
+    return replace(node, mark=MergeMark.RESET) if result is None else result
 
 
 def interpolate_string(
     node: Node, variables: Mapping[str, str], findings: Diagnostics, path: KeyPath, *, is_secret: bool = False
-) -> str | None:
+) -> Node | None:
     """Substitute variables in a YAML string value. Return the result, or None if the substitution fails."""
     text, place = node.value, node.place
+    empty: list[str] = []
 
-    def warn(name: str) -> None:
-        if is_secret and f"${{{name}}}" not in text:  # The name may be part of a secret, as in `pa$sword`.
+    def record(name: str, replacement: str, has_operator: bool) -> None:
+        is_unset = name not in variables and not has_operator
+        if is_unset and is_secret and f"${{{name}}}" not in text:  # The name may be part of a secret, as in `pa$sword`.
             findings.warn(place, path, _DOLLAR_IN_VALUE)
-        else:
+            return
+        if is_unset:
             findings.add_unset_variable(place, name)
+        if variables.get(name):
+            findings.set_variables.add(name)
+            definition = findings.definitions.get(name)
+            if definition is not None and definition.value == replacement:
+                empty.extend(definition.empty_variables)
+        elif not replacement:
+            empty.append(name)
 
     try:
-        return _substitute(text, variables, warn, DEPTH_MAX)
+        value = _substitute(text, variables, record, DEPTH_MAX)
     except ValueError as error:
         findings.add_error(place, path, str(error))
         return None
+    return replace(node, value=value, empty_variables=tuple(dict.fromkeys(empty)))
 
 
 def list_references(text: str) -> set[str]:
@@ -91,7 +102,7 @@ def escape_values(value: Any) -> Any:
     return value.replace("$", "$$") if isinstance(value, str) else value
 
 
-def _substitute(text: str, variables: Mapping[str, str], warn: Callable[[str], None], depth: int) -> str:
+def _substitute(text: str, variables: Mapping[str, str], record: Callable[[str, str, bool], None], depth: int) -> str:
     if not depth:
         raise ValueError(f"variables are nested more than {DEPTH_MAX} levels deep; reduce the nesting")
     result, position = "", 0
@@ -103,14 +114,16 @@ def _substitute(text: str, variables: Mapping[str, str], warn: Callable[[str], N
         elif not name:
             raise ValueError(_MALFORMED)
         elif operator in (None, "}"):
-            if name not in variables:
-                warn(name)
+            record(name, variables.get(name, ""), False)
             result += variables.get(name, "")
         else:
             end = _find_closing_brace(text, position)
             operand, position = text[position:end], end + 1
             value = _evaluate_operator(name, operator, operand, variables)
-            result += _substitute(operand, variables, warn, depth - 1) if value is None else value
+            if value is None:
+                value = _substitute(operand, variables, record, depth - 1)
+            record(name, value, True)
+            result += value
         if len(result) > LENGTH_MAX:
             raise ValueError(
                 f"the value is longer than {LENGTH_MAX} characters after interpolation; store it in a file instead"

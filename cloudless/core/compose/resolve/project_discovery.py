@@ -46,6 +46,7 @@ class Scope:
     files: Sequence[Node]
     directory: str
     variables: Mapping[str, str]
+    has_default_override: bool = False
 
 
 def find_scope(request: ProjectOptions, sources: FileLoader) -> Scope:
@@ -67,7 +68,8 @@ def find_scope(request: ProjectOptions, sources: FileLoader) -> Scope:
     if any(map(is_remote, files)):
         sources.findings.add_error(NO_LOCATION, ("-f" if request.files else "COMPOSE_FILE",), REMOTE_FILE_UNSUPPORTED)
     sources.findings.raise_problems()
-    return Scope([sources.locate(file) for file in files], directory, variables)
+    has_default_override = len(files) > 1 and not (request.files or listed)
+    return Scope([sources.locate(file) for file in files], directory, variables, has_default_override)
 
 
 def find_name(request: ProjectOptions, scope: Scope, sources: FileLoader) -> Node:
@@ -115,6 +117,7 @@ def add_env_files(variables: Mapping[str, str], files: Sequence[Node], sources: 
     for file in files:
         text = sources.read_text(file, ("include", "env_file")) or ""
         from_files = read_dotenv(text, sources.name(file.value), variables, sources.findings, from_files)
+    sources.findings.definitions = {**from_files, **sources.findings.definitions}
     return {**{name: node.value for name, node in from_files.items()}, **variables}
 
 

@@ -29,6 +29,7 @@ from cloudless.core.compose.resolve.project_discovery import (
     find_scope,
     split_list,
 )
+from cloudless.core.compose.resolve.project_inputs import collect_inputs, warn_about_context_variable
 from cloudless.errors import NotFound
 
 _MISSING_ENV_FILE_HINT = "create the file, or make it optional with `{path: …, required: false}`"
@@ -43,6 +44,7 @@ def resolve_project(request: ProjectOptions, machine: LocalMachine, findings: Di
     sources = FileLoader(machine, findings)
     findings, assembler = sources.findings, Assembler(sources)
     scope = find_scope(request, sources)
+    warn_about_context_variable(findings)
     name = find_name(request, scope, sources)
     variables = {**scope.variables, NAME_VARIABLE: name.value}
     files = tuple(sources.name(file.value) for file in scope.files)
@@ -55,6 +57,7 @@ def resolve_project(request: ProjectOptions, machine: LocalMachine, findings: Di
             (),
             "the file has no `services:` section, so there is nothing to run; add at least one service",
         )
+    assembled = document
     document = drop_empty(document).put("name", name)
     disabled = _list_disabled(document["services"], request, variables)
     document = document.put("services", document["services"].without(*disabled))
@@ -72,6 +75,7 @@ def resolve_project(request: ProjectOptions, machine: LocalMachine, findings: Di
         local_paths=_list_local_paths(document),
         variables={**assembler.included_variables, **variables},
         warnings=findings.warnings,
+        inputs=collect_inputs(assembled, document, scope, sources),
     )
 
 

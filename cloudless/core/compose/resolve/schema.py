@@ -17,6 +17,7 @@ from cloudless.core.compose.resolve.validators import (
     choice,
     count,
     flag,
+    identifier,
     integer,
     list_of,
     local_path,
@@ -215,6 +216,6 @@ FILE = record(
         "include": list_of(or_short("path", _INCLUDE)),
         "name": text,
         "version": lambda node, _: node.with_value(node.source_text),
-        "x-cloudless": record({"safeReleases": flag}),
+        "x-cloudless": record({"safeReleases": flag, "confirmRisks": flag, "cluster": identifier}),
     }
 )

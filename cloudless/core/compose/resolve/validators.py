@@ -82,6 +82,11 @@ def text(node: Node, _: ValidationContext) -> Node:
     return node
 
 
+def identifier(node: Node, context: ValidationContext) -> Node:
+    """Read a hexadecimal ID as it is written, even if YAML takes it for a number."""
+    return node.with_value(node.source_text) if isinstance(node.value, int | float) else text(node, context)
+
+
 def scalar_text(node: Node, context: ValidationContext) -> Node:
     """Validate a string, number or boolean, and convert it to a string."""
     if not isinstance(node.value, str | int | float):

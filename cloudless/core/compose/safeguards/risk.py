@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum
+
+from cloudless.errors import InvalidSpec, Problem
+
+OPT_IN_LINE = "x-cloudless: {confirmRisks: true}"
 
 
 class RiskKind(StrEnum):
@@ -17,6 +22,8 @@ class RiskKind(StrEnum):
     EMPTY_VOLUME = "empty-volume"
     CONCURRENT_RELEASE = "concurrent-release"
     OLDER_COMMIT = "older-commit"
+    DETACHED_DATA = "detached-data"
+    NEW_DIRECTORY = "new-directory"
     OTHER_PROJECT = "other-project"
 
 
@@ -25,8 +32,20 @@ class Risk:
     """A change that needs a confirmation. The texts never contain the value of a variable or secret.
 
     `remedy` says how to avoid the change or how to prepare for it. The caller adds how to accept it.
+    `volumes` has the namespace and name of the volumes whose sizes a prompt shows.
     """
 
     kind: RiskKind
     problem: str
     remedy: str
+    volumes: tuple[tuple[str, str], ...] = ()
+
+    def __str__(self) -> str:
+        return f"{self.problem}; {self.remedy}"
+
+
+def parse_kinds(names: Iterable[str]) -> tuple[RiskKind, ...]:
+    try:
+        return tuple(map(RiskKind, names))
+    except ValueError as error:
+        raise InvalidSpec([Problem("accept", f"must contain only these kinds: {', '.join(RiskKind)}")]) from error

@@ -10,6 +10,7 @@ from cloudless.core.compose.plan.project_workloads import require_no_foreign_wor
 from cloudless.core.compose.plan.view_observation import observe_project
 from cloudless.core.compose.plan.write_conflicts import require_no_write_conflict
 from cloudless.core.compose.problem_locations import describe_problem, find_cause
+from cloudless.core.compose.safeguards.cluster_binding import require_bound_cluster
 from cloudless.core.compose.self_contained.inputs_and_outputs import SourceProblem
 from cloudless.core.state.cluster_view import View
 from cloudless.errors import Conflict, Problem, UserError
@@ -20,6 +21,7 @@ def find_conflicts(view: View, desired: DesiredProject, *, is_complete: bool) ->
 
     `is_complete` is false if `desired` omits services that have problems. These services would look like orphans.
     """
+    yield from find_binding_problems(view, desired)
     try:
         observed = observe_project(view, desired.conversion.namespace, desired.project.name)
         if is_complete:
@@ -33,6 +35,13 @@ def find_conflicts(view: View, desired: DesiredProject, *, is_complete: bool) ->
         except Conflict as error:
             path = ("services", service)
             yield SourceProblem(error.message, desired.project.find_location(path), path, error.hint)
+
+
+def find_binding_problems(view: View, desired: DesiredProject) -> Iterator[SourceProblem]:
+    try:
+        require_bound_cluster(desired.project.inputs.bindings, view.cluster.id if view.cluster else "")
+    except Conflict as error:
+        yield SourceProblem(error.message, hint="deploy the project to its own cluster, or correct the ID")
 
 
 def locate_problems(desired: DesiredProject, error: UserError) -> Iterator[SourceProblem]:

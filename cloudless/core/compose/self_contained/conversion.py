@@ -132,6 +132,7 @@ def _build_desired(project: Project, conversion: Conversion) -> DesiredProject:
         document={"volumes": project.document.get("volumes", {})},
         places=places,
         disabled=project.disabled,
+        inputs=project.inputs,
     )
     return DesiredProject(project=outline, conversion=reduced, full_conversion=reduced)
 

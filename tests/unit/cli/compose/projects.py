@@ -123,6 +123,8 @@ class Cluster:
         workload = workload_pb2.Workload(record={**metadata, "uid": metadata["name"]})
         ParseDict({"replicas": spec.get("replicas", 1), "volumes": spec.get("volumes", [])}, workload.record.spec)
         workload.record.spec.image = spec.get("image", "")
+        workload.record.spec.env.update(spec.get("env", {}))
+        workload.record.spec.args.extend(spec.get("args", ()))
         return workload
 
     def _get_workload(self, request):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cloudless.cli.compose import prompts
+from cloudless.cli.compose import terminal_hooks
 from cloudless.cli.options.client_options import Options
 from cloudless.client.transport import rpc_catalog
 from cloudless.errors import MethodNotAllowed
@@ -55,7 +55,7 @@ def test_a_user_at_a_terminal_confirms_the_replacement_of_a_secret(compose, clus
     compose("up", "-d")
     compose("up", "-d")
     write_project(folder, "secrets", "dev")
-    assert "Namespace: shop\nReplace secret pw" in compose("up", "-d", stdin="n\n", code=130).stderr
+    assert "Namespace: shop\nContinue anyway?" in compose("up", "-d", stdin="n\n", code=130).stderr
     compose("up", "-d", "--yes")
     assert cluster.secrets[KEY] == [b"production", b"dev"]
 
@@ -68,7 +68,7 @@ def test_a_config_cannot_overwrite_the_project_record(compose, cluster):
 def test_a_ci_job_replaces_a_secret_only_with_consent(compose, cluster, folder, monkeypatch):
     write_project(folder, "secrets", "rotated")
     compose("up", "-d")
-    monkeypatch.setattr(prompts, "current", lambda: Options(ci_credential="clci1.value"))
+    monkeypatch.setattr(terminal_hooks, "current", lambda: Options(ci_credential="clci1.value"))
     compose("up", "-d")
     write_project(folder, "secrets", "stale")
     stderr = compose("up", "-d", code=5).stderr

@@ -117,7 +117,7 @@ def test_another_signal_is_sent_without_stopping_the_service(compose, coordinato
         ("web-0", "SIGHUP")
     ]
     assert list_writes(coordinator) == []
-    assert compose("kill", "job").stderr == "no service is running\n"
+    assert compose("kill", "job").stderr.endswith("\nno service is running\n")
 
 
 def test_a_signal_that_cannot_reach_a_task_is_an_error(compose, deploy):

@@ -1,0 +1,70 @@
+"""Detect a checkout that is behind the cluster, or that contains a developer's private override file."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.identity.git_checkout import is_ignored, is_older_commit
+from cloudless.client.compose.releases.history import format_commit, get_newest_number, list_releases, read_source
+from cloudless.core import feature_gates
+from cloudless.core.compose.safeguards.risk import Risk, RiskKind
+from cloudless.rpc.v1.objects_pb2 import ReleaseSummary
+
+
+def find_private_override(deployment: Deployment, *, changes_manifests: bool) -> Iterator[Risk]:
+    project = deployment.project
+    if not project.inputs.has_default_override or not deployment.supports(feature_gates.RELEASE_SOURCES):
+        return
+    main, override = project.inputs.compose_files
+    last_files = deployment.last_source.files
+    if override in last_files or not (last_files or changes_manifests):
+        return
+    if is_ignored(project.directory, override) and not is_ignored(project.directory, main):
+        yield Risk(
+            RiskKind.OVERRIDE_FILE,
+            f"{override} would be deployed, although Git ignores it and the project's last release does not list it",
+            f"to leave it out, add `-f {project.files[0]}`",
+        )
+
+
+def find_older_commit(deployment: Deployment, newest: ReleaseSummary) -> Iterator[Risk]:
+    commit = deployment.source.commit
+    if is_older_commit(deployment.project.directory, commit, read_source(newest)):
+        yield Risk(
+            RiskKind.OLDER_COMMIT,
+            f"your commit {format_commit(commit)} is older than commit {format_commit(newest.source.commit)} of "
+            f"{_describe_release(newest)}, so the changes between them would be undone",
+            "update your checkout, for example with `git pull`",
+        )
+
+
+def review_concurrent_releases(deployment: Deployment) -> bool:
+    """Request a confirmation if the project has new releases, and return whether it has any.
+
+    An automatic rollback does not count, because this deployment may be the fix for the release that failed.
+    """
+    if deployment.reviewed_release is None:
+        return False
+    releases = list_releases(deployment.client, deployment.namespace)
+    submitted = [
+        release
+        for release in releases
+        if release.number > deployment.reviewed_release
+        and not (release.restored_number and release.HasField("auto_rollback"))
+    ]
+    if not submitted:
+        return False
+    risk = Risk(
+        RiskKind.CONCURRENT_RELEASE,
+        f"{_describe_release(submitted[0])} was submitted while this command was running, and would be replaced",
+        "check it with `cloudless compose history`, update your checkout, and run the command again",
+    )
+    deployment.review.confirm([risk, *find_older_commit(deployment, releases[0])])
+    deployment.reviewed_release = get_newest_number(releases)
+    return True
+
+
+def _describe_release(release: ReleaseSummary) -> str:
+    author = f" (by {release.created_by})" if release.created_by else ""
+    return f"release {release.number}{author}"

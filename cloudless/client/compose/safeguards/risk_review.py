@@ -1,0 +1,85 @@
+"""Decide whether a list of risks stops a command, needs an answer, or only causes warnings."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from functools import cache, partial
+
+from cloudless.client.compose.deployed_project import list_volumes
+from cloudless.client.compose.hooks import Confirmation, Hooks
+from cloudless.client.progress import report, warn
+from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.safeguards.risk import OPT_IN_LINE, Risk, RiskKind
+from cloudless.errors import Conflict
+
+
+class RiskReview:
+    """The decisions of one command. A risk that has been reviewed once is not reported again.
+
+    `is_enforced` is the project's `confirmRisks`, or None for a preview.
+    """
+
+    def __init__(
+        self, client: Client, hooks: Hooks, namespace: str, accepted: Collection[str], *, is_enforced: bool | None
+    ) -> None:
+        self._client = client
+        self._hooks = hooks
+        self._namespace = namespace
+        self._accepted = set(accepted)
+        self._is_enforced = is_enforced
+        self._reviewed: set[Risk] = set()
+
+    def accept(self, *kinds: RiskKind) -> None:
+        self._accepted.update(kinds)
+
+    def show(self, risks: Iterable[Risk]) -> None:
+        """Report the risks of a plan."""
+        for risk in risks:
+            warn(str(risk) if risk.kind in self._accepted else self._describe(risk))
+
+    def confirm(self, risks: Iterable[Risk]) -> None:
+        """Return if the command may continue. Raises Conflict, or whatever the hook raises for a refusal."""
+        new = [risk for risk in dict.fromkeys(risks) if risk not in self._reviewed]
+        self._reviewed.update(new)
+        for risk in new:
+            if risk.kind in self._accepted:
+                warn(f"accepted: {risk}")
+        pending = [risk for risk in new if risk.kind not in self._accepted]
+        if pending and self._hooks.is_interactive():
+            self._ask(pending)
+        elif pending:
+            self._decide_unattended(pending)
+
+    def _ask(self, risks: Sequence[Risk]) -> None:
+        read_volumes = cache(partial(list_volumes, self._client))
+        volumes = (read_volumes(namespace).get(name) for risk in risks for namespace, name in risk.volumes)
+        confirmation = Confirmation(
+            namespace=self._namespace,
+            problem="\n".join(risk.problem for risk in risks),
+            question="Continue anyway? No volume will be deleted.",
+            details=[f"warning: {risk}" for risk in risks],
+            volumes=[volume for volume in volumes if volume is not None],
+        )
+        self._hooks.confirm(self._client, confirmation)
+
+    def _decide_unattended(self, risks: Sequence[Risk]) -> None:
+        refused = [risk for risk in risks if self._is_refused(risk.kind)]
+        for risk in risks:
+            if risk not in refused:
+                warn(str(risk))
+        if refused:
+            entries = "".join(f"\n- {risk}" for risk in refused)
+            option = self._hooks.describe_acceptance(list(dict.fromkeys(risk.kind for risk in refused)))
+            raise Conflict(f"stopped before changes that may be mistakes:{entries}", hint=f"to continue, {option}")
+        if self._is_enforced is False and any(risk.kind is not RiskKind.NEW_DIRECTORY for risk in risks):
+            report(
+                "note: the command continues, because there is no terminal; to make it stop in such cases, add "
+                f"`{OPT_IN_LINE}` at the top level of the Compose file"
+            )
+
+    def _is_refused(self, kind: RiskKind) -> bool:
+        # A CI job without a Git remote may use a new directory for each deployment.
+        return self._hooks.always_refuses(kind) or (bool(self._is_enforced) and kind is not RiskKind.NEW_DIRECTORY)
+
+    def _describe(self, risk: Risk) -> str:
+        return f"{risk}; to deploy anyway, {self._hooks.describe_acceptance([risk.kind])}"

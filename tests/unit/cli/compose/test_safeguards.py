@@ -1,0 +1,253 @@
+"""An ordinary mistake stops `up` before any change, and an ordinary release raises no question."""
+
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from cloudless.client.compose import deployment
+from cloudless.client.compose.identity import git_checkout
+from cloudless.client.transport import rpc_catalog
+from cloudless.errors import Conflict
+from cloudless.rpc.v1.objects_pb2 import ReleaseSummary
+from tests.unit.cli.compose.projects import write
+
+GIT = shutil.which("git")
+CLUSTER_ID = "0123456789012e45"
+OPT_IN = {"x-cloudless": {"confirmRisks": True}}
+DATABASE = {"db": {"image": "x", "environment": {"POSTGRES_PASSWORD": "${PW}"}}}
+
+
+@pytest.fixture(autouse=True)
+def releases(cluster, coordinator):
+    """Make the coordinator record a release for each apply. The list has the newest release first."""
+    recorded = []
+
+    def apply(request):
+        if request.HasField("if_newest_release") and request.if_newest_release < len(recorded):
+            raise Conflict("a later release exists")
+        if not request.dry_run:
+            recorded.insert(0, ReleaseSummary(number=len(recorded) + 1, source=request.source))
+        return cluster._apply(request)
+
+    status = rpc_catalog.GET_STATUS.response(feature_level="0.13", header={"cluster_id": CLUSTER_ID})
+    coordinator.answer(rpc_catalog.GET_STATUS, status)
+    coordinator.answer(rpc_catalog.APPLY_WORKLOAD, apply)
+    coordinator.answer(rpc_catalog.LIST_RELEASES, lambda _: rpc_catalog.LIST_RELEASES.response(releases=recorded))
+    return recorded
+
+
+@pytest.fixture
+def up(compose):
+    def run(env, *options, **expectations):
+        Path(".env").write_text(env)
+        return compose("up", "-d", *options, **expectations).stderr
+
+    return run
+
+
+@pytest.fixture
+def git(folder, monkeypatch):
+    if GIT is None:
+        pytest.skip("git is not installed")
+    (folder.parent / "bin/git").symlink_to(GIT)
+    monkeypatch.setenv("GIT_CONFIG_GLOBAL", "/dev/null")
+
+    def run(*arguments):
+        identity = ("-c", "user.name=test", "-c", "user.email=test@example.com")
+        return subprocess.check_output([GIT, *identity, *arguments], text=True).strip()
+
+    run("init", "-q")
+    write({"web": {"image": "x"}}, **OPT_IN)
+    run("add", ".")
+    run("commit", "-qm", "first")
+    return run
+
+
+@pytest.mark.parametrize("command", [["up", "-d"], ["plan"], ["down"], ["down", "-v"]])
+def test_the_first_line_names_the_cluster_the_project_and_all_files(compose, command):
+    write({"web": {"image": "x", "env_file": "web.env"}})
+    for name, text in {".env": "", "web.env": "A=1", "compose.override.yaml": "services: {}"}.items():
+        Path(name).write_text(text)
+    first = compose(*command).stderr.splitlines()[0]
+    assert first.endswith(f"(ID {CLUSTER_ID}), project shop, files: compose.yaml, compose.override.yaml, .env, web.env")
+
+
+@pytest.mark.parametrize("command", ["up -d -y", "plan", "down -y", "down -p shop", "ps", "history", "up --preview a"])
+@pytest.mark.parametrize(
+    ("settings", "env"), [({"cluster": "other"}, ""), ({"cluster": CLUSTER_ID}, "CLOUDLESS_CLUSTER_ID=other")]
+)
+def test_a_bound_project_is_refused_elsewhere(compose, command, settings, env):
+    write({"web": {"image": "x"}}, **{"x-cloudless": settings})
+    Path(".env").write_text(env)
+    assert f"to cluster ID other, but this is cluster {CLUSTER_ID}" in compose(*command.split(), code=5).stderr
+
+
+def test_a_cluster_id_may_look_like_a_number_but_must_not_be_empty(up):
+    text = "services: {web: {image: x}}\nx-cloudless:\n  cluster: "
+    Path("compose.yaml").write_text(text + CLUSTER_ID)
+    up("")
+    Path("compose.yaml").write_text(text + "${ID}")
+    assert "the cluster ID in compose.yaml:3 is empty" in up("", code=5)
+
+
+@pytest.mark.parametrize("is_recorded", [True, False], ids=["current-client", "older-client"])
+@pytest.mark.parametrize("env", ["", "KEY="])
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"environment": {"A": "${KEY}"}},
+        {"environment": ["A=https://${KEY:-}@api"]},
+        {"environment": ["KEY"]},
+        {"environment": {"A": "$DERIVED"}},
+        {"command": "serve --key=$KEY"},
+    ],
+)
+def test_a_missing_variable_does_not_erase_a_value(up, releases, settings, env, is_recorded):
+    write({"web": {"image": "x", **settings}}, **OPT_IN)
+    derived = "\nDERIVED=key-${KEY}"
+    up("KEY=hunter2" + derived)
+    if not is_recorded:
+        releases[0].ClearField("source")
+    stderr = up(env + derived, code=5)
+    assert "variable KEY is unset or empty" in stderr
+    assert "hunter2" not in stderr
+    up(env + derived, "--accept", "empty-value")
+    up(env + derived)
+
+
+def test_a_variable_of_an_unselected_service_stays_protected(up):
+    write({"web": {"image": "x", "working_dir": "${DIRECTORY}"}, "cache": {"image": "x"}}, **OPT_IN)
+    up("DIRECTORY=/app")
+    up("", "cache")
+    assert "in web.working_dir" in up("", code=5)
+
+
+def test_a_missing_optional_env_file_does_not_erase_its_variables(up):
+    write({"web": {"image": "x", "env_file": [{"path": "web.env", "required": False}]}}, **OPT_IN)
+    Path("web.env").write_text("KEY=1")
+    up("")
+    Path("web.env").unlink()
+    assert "service web would lose KEY" in up("", code=5)
+
+
+def test_inputs_that_were_always_missing_raise_nothing(up):
+    optional = [{"path": "local.env", "required": False}]
+    for environment in ({"FLAGS": "-a -b ${MORE}", "OLD": "1"}, {"FLAGS": "-a ${MORE}", "NEW": "${NEW}"}):
+        write({"web": {"image": "x", "env_file": optional, "environment": environment}}, **OPT_IN)
+        assert "would" not in up("")
+
+
+@pytest.mark.parametrize(
+    ("variable", "code"),
+    [
+        ("POSTGRES_PASSWORD=$PW", 5),
+        ("PGPASSWORD=$PW", 5),
+        ("WORDPRESS_DB_PASSWORD=$PW", 5),
+        ("GITEA__database__PASSWD=$PW", 5),
+        ("RABBITMQ_DEFAULT_PASS=$PW", 5),
+        ("URL=postgresql+asyncpg://app:$PW@db/shop", 5),
+        ("URL=postgres://app:same@$PW/shop", 0),
+        ("POSTGRES_PASSWORD_FILE=/$PW", 0),
+        ("SMTP_PASSWORD=$PW", 0),
+    ],
+)
+def test_only_a_database_password_needs_a_confirmation(up, variable, code):
+    write({"web": {"image": "x", "environment": [variable]}}, **OPT_IN)
+    up("PW=hunter1")
+    assert "hunter" not in up("PW=hunter2", code=code)
+
+
+@pytest.mark.parametrize("option", ["--accept=password", "--yes"])
+def test_plan_shows_a_risk_and_only_its_own_kind_accepts_it(up, compose, option):
+    write(DATABASE, **OPT_IN)
+    up("PW=1")
+    assert "add --accept password" in up("PW=2", "--accept=empty-value", "--update-secrets", code=5)
+    assert "POSTGRES_PASSWORD of service db differs" in compose("plan").stderr
+    up("PW=2", option)
+
+
+def test_the_opt_in_lasts_until_it_is_set_to_false(up):
+    write(DATABASE)
+    up("PW=1")
+    assert "`x-cloudless: {confirmRisks: true}`" in up("PW=2")
+    write(DATABASE, **OPT_IN)
+    up("PW=2")
+    write(DATABASE)
+    up("PW=2")
+    up("PW=3", code=5)
+    write(DATABASE, **{"x-cloudless": {"confirmRisks": False}})
+    up("PW=3")
+    write(DATABASE)
+    up("PW=4")
+
+
+def test_a_terminal_asks_one_question_in_any_project(up, terminal):
+    web = {"image": "x", "environment": ["KEY"], "secrets": ["token"]}
+    write({**DATABASE, "web": web}, secrets={"token": {"environment": "PW"}})
+    up("PW=1\nKEY=1")
+    up("PW=2", stdin="n\n", code=130)
+    stderr = up("PW=2", stdin="y\n")
+    assert stderr.count("[y/N]") == 1
+    assert all(cause in stderr for cause in ("variable KEY", "POSTGRES_PASSWORD", "secret token differs"))
+
+
+@pytest.mark.parametrize(("option", "value"), [("--keep-secrets", b"1"), ("--update-secrets", b"2")])
+def test_a_secret_is_kept_until_the_user_chooses(up, cluster, option, value):
+    write({"web": {"image": "x", "secrets": ["token"]}}, secrets={"token": {"environment": "PW"}}, **OPT_IN)
+    up("PW=1")
+    assert option in up("PW=2", code=5)
+    up("PW=2", option)
+    assert cluster.secrets["shop", "token"][-1] == value
+
+
+def test_an_ignored_override_file_is_confirmed_once(up, git):
+    Path("compose.override.yaml").write_text("services: {web: {environment: [DEBUG=1]}}")
+    up("")
+    Path(".gitignore").write_text("*.override.yaml")
+    up("", "-f", "compose.yaml")
+    assert "to leave it out, add `-f compose.yaml`" in up("", code=5)
+    up("", "--accept=override-file")
+    up("")
+
+
+@pytest.mark.parametrize("is_fetched", [True, False])
+def test_an_older_commit_needs_a_confirmation(up, compose, git, releases, monkeypatch, is_fetched):
+    monkeypatch.setattr(git_checkout, "ANCESTORS_MAX", 0 if is_fetched else 1)
+    git("commit", "--allow-empty", "-qm", "second")
+    up("")
+    assert git("rev-parse", "--short=9", "HEAD") in compose("history").stdout
+    if not is_fetched:
+        releases[0].source.commit = "a" * 40
+    git("checkout", "-q", "HEAD~")
+    assert "--accept older-commit" in up("", code=5)
+    up("", "--accept=older-commit")
+    up("")
+
+
+@pytest.mark.parametrize("commit", ["", "a" * 40, "--help"])
+def test_unknown_ancestry_raises_nothing(up, git, releases, commit):
+    releases.append(ReleaseSummary(number=1, source={"commit": commit}))
+    assert "older" not in up("")
+
+
+@pytest.mark.parametrize(("step", "code"), [("report_lost_images", 5), ("create_bound_directories", 0)])
+def test_a_release_that_is_submitted_meanwhile_is_reported(up, releases, monkeypatch, step, code):
+    write({"web": {"image": "x"}}, **(OPT_IN if code else {}))
+    monkeypatch.setattr(deployment, step, lambda *_: releases.append(ReleaseSummary(number=1, created_by="ci")))
+    assert "release 1 (by ci) was submitted while this command was running" in up("", code=code)
+    assert len(releases) == (1 if code else 2)
+
+
+@pytest.mark.parametrize("selection", [[], ["-p", "shop"]])
+def test_down_keeps_the_volumes_of_another_project_with_the_same_name(up, compose, cluster, monkeypatch, selection):
+    services = {"db": {"image": "x", "volumes": ["data:/data"]}}
+    write(services, volumes={"data": None}, **OPT_IN)
+    up("")
+    Path("../other/shop").mkdir(parents=True)
+    monkeypatch.chdir("../other/shop")
+    write(services, volumes={"data": None})
+    assert "its volume data would be deleted" in compose("down", "-v", *selection, code=5).stderr
+    compose("down", "-v", "--accept=other-project", *selection)
+    assert cluster.volume_names() == []

@@ -1,0 +1,77 @@
+"""The coordinator's part of the safeguards: the console's list, release sources, and concurrent releases."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from cloudless.coordinator.api.releases.handlers import ReleaseHandlers
+from cloudless.core.model import Role
+from cloudless.core.state.releases import find_project
+from cloudless.errors import Conflict
+from cloudless.rpc.v1.release_pb2 import ListReleasesRequest, RestoreReleaseRequest
+from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest, DeleteWorkloadRequest
+from tests.unit.coordinator.identity.serving import CLUSTER_ID, context
+
+FILE = "services: {db: {image: x, restart: always, environment: [POSTGRES_PASSWORD=$PW]}}\n"
+
+
+@pytest.fixture(autouse=True)
+async def releases(shop):
+    await shop.set_level("0.13")
+    await shop.deploy(FILE, "PW=hunter1")
+    return ReleaseHandlers(SimpleNamespace(access=shop.service.access))
+
+
+async def apply(shop, password, **fields):
+    manifest = (await shop.plan(FILE, f"PW={password}")).plan.services[0].manifest
+    return await shop.workloads.ApplyWorkload(ApplyWorkloadRequest(manifest=manifest, **fields), context())
+
+
+def list_commits(shop):
+    return [release.source and release.source.commit for release in find_project(shop.view, "shop").releases]
+
+
+@pytest.mark.parametrize(("env", "cause"), [("", "variable PW is unset"), ("PW=hunter2", "the database password")])
+async def test_a_risk_is_always_listed_but_needs_a_confirmation_only_after_the_opt_in(shop, env, cause):
+    (risk,) = (await shop.plan(FILE, env)).plan.risks
+    assert risk.startswith(cause)
+    with pytest.raises(Conflict, match=cause):
+        await shop.deploy(FILE + "x-cloudless: {confirmRisks: true}", env)
+    assert (await shop.deploy(FILE, env)).release == 2
+
+
+async def test_a_file_for_another_cluster_is_refused(shop):
+    (problem,) = (await shop.plan(FILE, "CLOUDLESS_CLUSTER_ID=other")).plan.problems
+    assert problem.message == f".env:1 binds the project to cluster ID other, but this is cluster {CLUSTER_ID}"
+    assert not (await shop.plan(FILE, f"CLOUDLESS_CLUSTER_ID={CLUSTER_ID}")).plan.problems
+
+
+async def test_an_apply_is_refused_after_a_later_release_but_its_own_retry_is_not(shop):
+    fields = {"compose": {}, "if_newest_release": 1}
+    for _ in range(2):
+        assert (await apply(shop, "a", options={"request_id": "first"}, **fields)).release == 2
+    with pytest.raises(Conflict, match="release 2 was submitted"):
+        await apply(shop, "b", **fields)
+    assert shop["db"].spec.env["POSTGRES_PASSWORD"] == "a"
+
+
+async def test_edits_and_rollbacks_keep_a_commit_but_an_older_client_does_not(shop, releases):
+    await apply(shop, "a", compose={}, source={"commit": "abc"})
+    await apply(shop, "b")
+    await apply(shop, "c", compose={})
+    await releases.RestoreRelease(RestoreReleaseRequest(namespace="shop", number=2), context())
+    assert list_commits(shop) == ["", "abc", "abc", None, "abc"]
+
+
+async def test_no_source_is_stored_before_the_upgrade_is_finished(shop):
+    await shop.set_level("0.12")
+    await apply(shop, "a", compose={}, source={"commit": "abc"})
+    assert list_commits(shop)[-1] is None
+
+
+@pytest.mark.parametrize(("role", "password"), [(Role.OPERATOR, "hunter1"), (Role.VIEWER, "[redacted]")])
+async def test_the_services_can_be_compared_after_down(shop, releases, role, password):
+    await shop.workloads.DeleteWorkload(DeleteWorkloadRequest(namespace="shop", name="db"), context())
+    shop.sign_in(role)
+    response = await releases.ListReleases(ListReleasesRequest(namespace="shop", with_removed_services=True), context())
+    assert response.removed_services[0].spec.env["POSTGRES_PASSWORD"] == password
