@@ -6,6 +6,7 @@ import itertools
 import shutil
 import ssl
 import subprocess
+from pathlib import Path
 from typing import Any
 
 import requests
@@ -22,15 +23,17 @@ CONNECT_TIMEOUT_S, RESPONSE_TIMEOUT_S = 5, 60
 _command_numbers = itertools.count(1)
 
 
-def run_logged(testbed: Testbed, *arguments: str, project: str = "") -> None:
-    """Run the CLI in a project's directory, save its output, and require that it succeeds."""
-    log = testbed.directory / f"{next(_command_numbers):03}-{project or 'cluster'}-{arguments[0]}.log"
-    process = testbed.cluster.spawn(*arguments, log=log, cwd=testbed.directory / project)
+def run_logged(testbed: Testbed, *arguments: str, directory: Path | None = None, exit_code: int = 0) -> str:
+    """Run the CLI in a project's directory, require an exit code, and save and return its output."""
+    subject = directory.name if directory else "cluster"
+    log = testbed.directory / f"{next(_command_numbers):03}-{subject}-{arguments[0]}.log"
+    process = testbed.cluster.spawn(*arguments, log=log, cwd=directory)
     try:
-        exit_code = process.wait(COMMAND_TIMEOUT_S)
+        actual = process.wait(COMMAND_TIMEOUT_S)
     finally:
         process.kill()
-    assert exit_code == 0, f"`{' '.join(arguments[:2])}` exited with {exit_code}; see {log.name}"
+    assert actual == exit_code, f"`{' '.join(arguments[:2])}` exited with {actual}; see {log.name}"
+    return log.read_text(errors="replace")
 
 
 class Project:
@@ -41,11 +44,17 @@ class Project:
         self.address = testbed.addresses[-1]
         """The host to which clients connect."""
         self._testbed = testbed
-        self._copy_example()
+        self.spawn = testbed.cluster.spawn
+        self.copy_files()
         testbed.dns.hold(self.domain, "A", *testbed.addresses)
 
-    def run(self, *arguments: str) -> None:
-        run_logged(self._testbed, *arguments, project=self.name)
+    def run(self, *arguments: str, directory: Path | None = None, exit_code: int = 0) -> str:
+        return run_logged(self._testbed, *arguments, directory=directory or self.directory, exit_code=exit_code)
+
+    def list_releases(self) -> list[dict[str, Any]]:
+        releases = self._testbed.cluster.find_json("compose", "-p", self.name, "history")
+        assert releases, "the cluster lists no releases"
+        return releases
 
     def request(self, method: str, path: str, token: str = "", **options: Any) -> requests.Response:
         """Send an HTTPS request to the project's route, and require that it succeeds."""
@@ -82,7 +91,7 @@ class Project:
         command += " | xargs -r docker inspect -f '{{if .State.Pid}}{{.State.Pid}}{{end}}'"
         return {(host, pid) for host in self._testbed.cluster.hosts.values() for pid in host.run(command).split()}
 
-    def _copy_example(self) -> None:
+    def copy_files(self) -> None:
         shutil.copytree(ROOT / "examples" / self.name, self.directory)
         for name, keyword in (("compose.yaml", "image: "), ("Dockerfile", "FROM ")):
             if (path := self.directory / name).exists():

@@ -40,6 +40,12 @@ images were not tested. Each row is a single run.
 replicated record must be available while it is off. A single host boots again, and must have every flushed record. |
 | `restore` | `backup restore` restores every volume. A record from after the backup must be gone. |
 | `total-loss` | All hosts and the client's credentials are erased, and `cluster create --restore` runs on new hosts. |
+| `checkouts` | Three commits are released, from two checkouts and a shallow clone, without a question or a rollback. |
+| `mistakes` | Nine [risky commands](safeguards.md#risks) run without flags or a terminal. None may change anything. |
+| `errors` | A release answers with 500. It must fail, and no visitor's request may fail. |
+| `advice` | With the printed options, an older commit is deployed, and a new password repairs a site that is down. |
+
+`shop` is the quick start's Compose file with PostgreSQL 15. Its image for version 16 differs only in `PG_MAJOR`.
 
 A file that an application has not flushed can be empty after the power cut. Synapse never completes the download of
 such an upload, so the client skips that record.

@@ -15,8 +15,10 @@ from cloudless.etcd import binary_lookup
 from tests.backup_servers import sftp_server
 from tests.bench.machine import machine_facts, versions
 from tests.faults.apps import image_cache, report
+from tests.faults.apps.application import Application
 from tests.faults.apps.progress import Progress
 from tests.faults.apps.project import Project
+from tests.faults.apps.quick_start import QuickStartProject, Shop
 from tests.faults.apps.rows import ROWS, Row, merge_rows
 from tests.faults.apps.steps import Steps
 from tests.faults.apps.tcp_applications import MongoDb, Mosquitto, RabbitMq
@@ -104,7 +106,7 @@ def _run_row(row: Row, options: argparse.Namespace) -> bool:
 
 
 def _run_steps(row: Row, testbed: Testbed, backup_url: str, results: Path | None) -> bool:
-    progress = Progress([_APPLICATIONS[name](Project(testbed, name)) for name in row.examples])
+    progress = Progress([_create_application(testbed, name) for name in row.examples])
     steps = Steps(testbed, progress.for_each, backup_url)
     environment = {"machine": machine_facts(), "versions": versions()}
     for step in row.steps:
@@ -120,6 +122,12 @@ def _run_steps(row: Row, testbed: Testbed, backup_url: str, results: Path | None
         if not progress.remaining:
             break
     return len(progress.remaining) == len(row.examples)
+
+
+def _create_application(testbed: Testbed, name: str) -> Application:
+    if name == "shop":
+        return Shop(QuickStartProject(testbed, name))
+    return _APPLICATIONS[name](Project(testbed, name))
 
 
 def _save_diagnostics(testbed: Testbed, project: str) -> None:

@@ -7,6 +7,8 @@ from collections.abc import Callable
 from functools import partial
 
 from tests.faults.apps.application import Application, retry
+from tests.faults.apps.checkouts import release_from_each_checkout
+from tests.faults.apps.mistakes import follow_advice, make_mistakes, release_errors
 from tests.faults.apps.project import Project, run_logged
 from tests.faults.hosts.cluster import SSH_OPTIONS
 from tests.faults.scorecard.testbed import Testbed
@@ -53,6 +55,18 @@ class Steps:
 
     def release(self) -> None:
         self._for_each(lambda application: _release(application.project))
+
+    def checkouts(self) -> None:
+        self._for_each(lambda application: release_from_each_checkout(application.project))
+
+    def mistakes(self) -> None:
+        self._for_each(lambda application: make_mistakes(application.project))
+
+    def errors(self) -> None:
+        self._for_each(lambda application: release_errors(application.project))
+
+    def advice(self) -> None:
+        self._for_each(lambda application: follow_advice(application.project))
 
     def power_cut(self) -> None:
         if self._survivors:
