@@ -198,6 +198,7 @@ class AsyncCompose:
         remove_orphans: bool = False,
         assume_yes: bool = False,
         update_secrets: bool | None = None,
+        accept: Sequence[str] = (),
         timeout: float = 600.0,
     ) -> tuple[ComposeChange, ...]:
         """Build, upload and deploy a project, and wait until its services are running, like `cloudless compose up -d`.
@@ -221,10 +222,10 @@ class AsyncCompose:
                 or `False` for a new project.
             recreate: Replace the tasks even if nothing has changed.
             remove_orphans: Remove the services that are no longer in the Compose files.
-            assume_yes: Continue where the CLI would ask for confirmation: if a secret would get a different value, a
-                service would start without its existing data, or the project was never deployed from this location.
+            assume_yes: Continue where the CLI would ask for confirmation, which accepts every kind of risk.
             update_secrets: `True` replaces the secrets that have a different value in the cluster, and confirms
                 nothing else. `False` keeps the values in the cluster. Default: a replacement needs `assume_yes`.
+            accept: The [kinds of risk](safeguards.md#risks) to accept, such as `password`.
 
         Raises:
             InvalidSpec: A Compose file is invalid, or contains a setting that cloudless does not support.
@@ -248,6 +249,7 @@ class AsyncCompose:
                 remove_orphans=remove_orphans,
                 assume_yes=assume_yes,
                 update_secrets=update_secrets,
+                accept=accept,
                 timeout=timeout,
             )
         )

@@ -48,6 +48,7 @@ from cloudless.client.compose.releases.previews import resolve_preview
 from cloudless.client.compose.safeguards.risk_review import RiskReview
 from cloudless.client.compose.service_lifecycle import describe_offline_nodes
 from cloudless.client.compose.stopwatch import Stopwatch
+from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
 from cloudless.client.operations.artifacts.docker_socket import reuse_inspections
 from cloudless.client.transport.pagination import pages
 from cloudless.client.transport.rpc_catalog import LIST_NODES
@@ -130,6 +131,7 @@ class Deployment:
         self.hooks = hooks
         self.selection = selection
         self.release = 0
+        self.uploads: list[PushedArtifact] = []
         self.is_submitted = False
         self._choice = choice
         self.update_secrets = choice.update_secrets
@@ -313,7 +315,7 @@ class Deployment:
         with self.stopwatch.measure("push"):
             report_shadowed_images(self.conversion, self.inventory, images)
             warn_about_unavailable_images(self.conversion, self.inventory, images)
-            push_folders(self.client, self.namespace, folders, self.inventory)
+            self.uploads += push_folders(self.client, self.namespace, folders, self.inventory)
         create_bound_directories(self.conversion)
         existing = {key: value for key, value in values.items() if key not in new}
         store_values(self.client, self.namespace, existing, self.inventory)
@@ -351,7 +353,7 @@ class Deployment:
                 platforms.check_pushed(self.client, self.conversion.manifests, replaced=images)
                 platforms.check_local(pusher, images)
                 before_push()
-                push_images(pusher, images)
+                self.uploads += push_images(pusher, images)
         return images
 
     def _needs_build(self, build: Build) -> bool:

@@ -13,7 +13,7 @@ from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.manifest_apply import Manifests, apply_manifests, apply_project
 from cloudless.client.compose.observation import read_observed_project
 from cloudless.client.compose.project_resources import Values, list_outdated
-from cloudless.client.compose.safeguards.checkout_changes import review_concurrent_releases
+from cloudless.client.compose.safeguards.checkout_changes import review_concurrent_releases, review_replaced_uploads
 from cloudless.client.compose.service_startup import execute_restarts, report_reruns
 from cloudless.client.progress import report, warn
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
@@ -91,12 +91,17 @@ def _submit(
         source=codec.to_message(deployment.source, ReleaseSource),
         if_newest_release=deployment.reviewed_release,
     )
+    if deployment.reviewed_release is not None:
+        options.if_newest_digests.extend(upload.digest for upload in deployment.uploads)
     try:
         return apply_project(deployment.client, conversion, manifests, options)
     except Conflict:
-        if not review_concurrent_releases(deployment):
+        has_new_release = review_concurrent_releases(deployment)
+        has_replaced_upload = review_replaced_uploads(deployment)
+        if not (has_new_release or has_replaced_upload):
             raise
     options.ClearField("if_newest_release")
+    options.ClearField("if_newest_digests")
     return apply_project(deployment.client, conversion, manifests, options)
 
 

@@ -17,6 +17,7 @@ from cloudless.client.compose.hooks import Hooks
 from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.compose.local_docker.local_images import ImageOrigin, detect_origin
 from cloudless.client.operations.artifacts.artifact_push import (
+    PushedArtifact,
     list_pushed,
     push_folder_tree,
     report_push_warnings,
@@ -111,7 +112,10 @@ def list_outdated(client: Client, namespace: str, values: Values) -> set[str]:
     return {user.workload for entry in stored for user in entry.used_by if user.version != entry.version}
 
 
-def push_folders(client: Client, namespace: str, folders: Iterable[Folder], inventory: Inventory) -> None:
+def push_folders(
+    client: Client, namespace: str, folders: Iterable[Folder], inventory: Inventory
+) -> list[PushedArtifact]:
+    uploads = []
     for folder in folders:
         if is_push_skipped(client, namespace, folder):
             warn(
@@ -123,6 +127,8 @@ def push_folders(client: Client, namespace: str, folders: Iterable[Folder], inve
                 tree = read_version(client, namespace, folder, inventory)
                 pushed = push_folder_tree(client, namespace, folder.name, tree)
             report_push_warnings(pushed)
+            uploads.append(pushed)
+    return uploads
 
 
 def is_push_skipped(client: Client, namespace: str, folder: Folder) -> bool:
@@ -239,11 +245,14 @@ def report_shadowed_images(conversion: Conversion, inventory: Inventory, supplie
             report(f"note: the service uses the copy of image {image} that was pushed to the cluster; {hint}")
 
 
-def push_images(pusher: ImagePusher, images: Iterable[str]) -> None:
+def push_images(pusher: ImagePusher, images: Iterable[str]) -> list[PushedArtifact]:
+    uploads = []
     for image in images:
         with report_step(f"push {image}"):
             pushed = pusher.push(image)
         report_push_warnings(pushed)
+        uploads.append(pushed)
+    return uploads
 
 
 def _list_unpulled(conversion: Conversion) -> list[str]:

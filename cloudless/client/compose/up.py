@@ -135,7 +135,7 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
         deployment.save_record()
         with deployment.stopwatch.measure("push"):
             writable = [folder for name, folder in folders.items() if name in claims]
-            push_folders(client, namespace, writable, deployment.inventory)
+            deployment.uploads += push_folders(client, namespace, writable, deployment.inventory)
         with (
             deployment.stopwatch.measure("rollout"),
             renew_volumes(deployment, renewed, options.timeout_s),

@@ -17,7 +17,13 @@ from cloudless.coordinator.api.network.workload_addresses import ExposureBuilder
 from cloudless.coordinator.api.plan_preview import ManifestChange, list_overwritten_edits, plan_manifests, to_diagnoses
 from cloudless.coordinator.api.registry_images.requests import resolve_for_apply
 from cloudless.coordinator.api.registry_images.resolver import ImageResolver
-from cloudless.coordinator.api.releases.deployments import add_adoption, add_releases, add_startup, read_source
+from cloudless.coordinator.api.releases.deployments import (
+    add_adoption,
+    add_releases,
+    add_startup,
+    check_preconditions,
+    read_source,
+)
 from cloudless.coordinator.api.state_access import (
     StateAccess,
     WriteDecision,
@@ -39,7 +45,6 @@ from cloudless.coordinator.workers.planner_thread import MakePlan, check_task_li
 from cloudless.core import keys
 from cloudless.core.artifacts.replica_placement import describe_unavailable_artifacts
 from cloudless.core.compose.console_edits import record_edits
-from cloudless.core.compose.releases.history import require_no_later_release
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION, PROJECT_LABEL
 from cloudless.core.external_access.change_warnings import diff_defaults, list_interruption_warnings
 from cloudless.core.external_access.endpoint_reservations import guard_claims
@@ -296,8 +301,8 @@ class WorkloadHandlers:
         events = [self._build_applied_event(before, after) for before, after in pairs]
         change, release = build_write(view, updates, events, "apply", guard), dict[str, Any]()
         projects = sorted({manifest.namespace for manifest in manifests if PROJECT_LABEL in manifest.labels})
-        for namespace in projects if request.HasField("if_newest_release") else ():
-            require_no_later_release(view, namespace, request.if_newest_release)
+        for namespace in projects:
+            check_preconditions(view, namespace, request)
         if projects and stores_releases(view) and not request.dry_run:
             applied = {manifest.name for manifest in manifests}
             change, release = add_releases(

@@ -246,6 +246,7 @@ class ApplyWorkloadRequest(_message.Message):
     IMAGES_FIELD_NUMBER: _builtins.int
     SOURCE_FIELD_NUMBER: _builtins.int
     IF_NEWEST_RELEASE_FIELD_NUMBER: _builtins.int
+    IF_NEWEST_DIGESTS_FIELD_NUMBER: _builtins.int
     manifest: _builtins.str
     """One or more YAML or JSON documents, up to 1 MiB in total."""
     dry_run: _builtins.bool
@@ -280,6 +281,12 @@ class ApplyWorkloadRequest(_message.Message):
     def source(self) -> _objects_pb2.ReleaseSource:
         """Recorded in the release of a Compose project. Since 0.13."""
 
+    @_builtins.property
+    def if_newest_digests(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The digests of the images and folders that the caller has pushed for a Compose project. The request fails with a
+        conflict if one of them is no longer the newest version of its image or folder. Since 0.13.
+        """
+
     def __init__(
         self,
         *,
@@ -293,10 +300,11 @@ class ApplyWorkloadRequest(_message.Message):
         images: Global___ResolvedImages | None = ...,
         source: _objects_pb2.ReleaseSource | None = ...,
         if_newest_release: _builtins.int | None = ...,
+        if_newest_digests: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_if_newest_release", b"_if_newest_release", "compose", b"compose", "if_newest_release", b"if_newest_release", "images", b"images", "options", b"options", "source", b"source"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_if_newest_release", b"_if_newest_release", "compose", b"compose", "dry_run", b"dry_run", "if_newest_release", b"if_newest_release", "images", b"images", "manifest", b"manifest", "new_defaults", b"new_defaults", "options", b"options", "planned_revisions", b"planned_revisions", "record_edits", b"record_edits", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_if_newest_release", b"_if_newest_release", "compose", b"compose", "dry_run", b"dry_run", "if_newest_digests", b"if_newest_digests", "if_newest_release", b"if_newest_release", "images", b"images", "manifest", b"manifest", "new_defaults", b"new_defaults", "options", b"options", "planned_revisions", b"planned_revisions", "record_edits", b"record_edits", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__if_newest_release: _TypeAlias = _typing.Literal["if_newest_release"]  # noqa: Y015
     _WhichOneofArgType__if_newest_release: _TypeAlias = _typing.Literal["_if_newest_release", b"_if_newest_release"]  # noqa: Y015

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.identity.git_checkout import is_ignored, is_older_commit
 from cloudless.client.compose.releases.history import format_commit, get_newest_number, list_releases, read_source
+from cloudless.client.operations.artifacts.artifact_push import list_pushed
 from cloudless.core import feature_gates
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.rpc.v1.objects_pb2 import ReleaseSummary
@@ -63,6 +64,21 @@ def review_concurrent_releases(deployment: Deployment) -> bool:
     deployment.review.confirm([risk, *find_older_commit(deployment, releases[0])])
     deployment.reviewed_release = get_newest_number(releases)
     return True
+
+
+def review_replaced_uploads(deployment: Deployment) -> bool:
+    """Request a confirmation if the release would pin another command's uploads, and return whether it would."""
+    if deployment.reviewed_release is None or not deployment.uploads:
+        return False
+    newest = {artifact.digest for artifact in list_pushed(deployment.client, deployment.namespace)}
+    if replaced := ", ".join(upload.name for upload in deployment.uploads if upload.digest not in newest):
+        risk = Risk(
+            RiskKind.CONCURRENT_RELEASE,
+            f"another deployment or a rollback has replaced your upload of {replaced}, so its version would be deployed",
+            "wait until it has finished, and run the command again",
+        )
+        deployment.review.confirm([risk])
+    return bool(replaced)
 
 
 def _describe_release(release: ReleaseSummary) -> str:

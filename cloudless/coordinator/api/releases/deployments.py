@@ -10,7 +10,13 @@ from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.state.release_transactions import add_history, fits
 from cloudless.core import feature_gates
-from cloudless.core.compose.releases.history import join_restarts, plan_adoption, plan_deployment_release
+from cloudless.core.artifacts.artifact_catalog import list_artifacts
+from cloudless.core.compose.releases.history import (
+    join_restarts,
+    plan_adoption,
+    plan_deployment_release,
+    require_no_later_release,
+)
 from cloudless.core.compose.releases.services import list_services
 from cloudless.core.compose.releases.startup import Restart, add_pending_starts, add_restarts
 from cloudless.core.manifest import WorkloadManifest
@@ -34,6 +40,20 @@ def require_releases(view: View) -> None:
         raise Conflict(
             f"the releases of Compose projects require feature level {feature_gates.RELEASES}",
             hint="run `cloudless cluster upgrade --finish` to complete the upgrade",
+        )
+
+
+def check_preconditions(view: View, namespace: str, request: pb.ApplyWorkloadRequest) -> None:
+    """Raise Conflict if another deployment has added a release, or has replaced what the caller pushed."""
+    if request.HasField("if_newest_release"):
+        require_no_later_release(view, namespace, request.if_newest_release)
+    if not request.if_newest_digests:
+        return
+    newest = {stored.record.versions[-1].digest for stored in list_artifacts(view, namespace)}
+    if not newest.issuperset(request.if_newest_digests):
+        raise Conflict(
+            "nothing was deployed, because an image or folder of this deployment was replaced in the meantime",
+            hint="wait until the other deployment has finished, and then deploy again",
         )
 
 

@@ -19,6 +19,7 @@ from cloudless.coordinator.api.secrets.service import SecretHandlers
 from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
 from cloudless.coordinator.identity.request_attributes import find_facts
+from cloudless.coordinator.workers.manifest_cache import parse_inline
 from cloudless.core import keys
 from cloudless.core.compose.self_contained.conversion import convert_submitted
 from cloudless.core.identity.authorization import Allowed, Caller, authorize
@@ -67,7 +68,8 @@ class Coordinator:
     def __init__(self, service):
         self.service = service
         self.workloads = WorkloadHandlers(service.access)
-        self._plan = ComposePlanHandler(SimpleNamespace(access=service.access), self.workloads).PlanCompose
+        parts = SimpleNamespace(access=service.access, read_manifests=parse_inline)
+        self._plan = ComposePlanHandler(parts, self.workloads).PlanCompose
 
     async def plan(self, text, *, caller=None, project="shop", **fields):
         revision = self.service.view.revision

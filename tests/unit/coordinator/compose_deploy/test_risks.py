@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from cloudless.coordinator.api.releases.handlers import ReleaseHandlers
-from cloudless.core.model import Role
+from cloudless.core.model import ArtifactKind, Role
 from cloudless.core.state.releases import find_project
 from cloudless.errors import Conflict
 from cloudless.rpc.v1.release_pb2 import ListReleasesRequest, RestoreReleaseRequest
@@ -53,6 +53,13 @@ async def test_an_apply_is_refused_after_a_later_release_but_its_own_retry_is_no
     with pytest.raises(Conflict, match="release 2 was submitted"):
         await apply(shop, "b", **fields)
     assert shop["db"].spec.env["POSTGRES_PASSWORD"] == "a"
+
+
+async def test_an_apply_does_not_pin_the_upload_of_another_deployment(shop):
+    await shop.push(ArtifactKind.FOLDER, "site", "b" * 64)
+    with pytest.raises(Conflict, match="was replaced in the meantime"):
+        await apply(shop, "a", if_newest_digests=["a" * 64])
+    assert (await apply(shop, "a", if_newest_digests=["b" * 64])).release == 2
 
 
 async def test_edits_and_rollbacks_keep_a_commit_but_an_older_client_does_not(shop, releases):
