@@ -1,4 +1,4 @@
-"""Name the release, and suggest its rollback, if an outage begins soon after a deployment."""
+"""Name the release, and suggest its rollback, if an outage starts soon after a deployment."""
 
 from __future__ import annotations
 
@@ -43,5 +43,5 @@ def _name_release(view: View, problem: ClusterProblem) -> ClusterProblem:
     if release.kind is not ReleaseKind.DEPLOYMENT or not release.changes or not is_recent:
         return problem
     rollback = build_rollback_action(workload.record)
-    advice = f"This began soon after release {release.number} of {namespace}. To undo that release, run {rollback}."
+    advice = f"This started soon after release {release.number} of {namespace}. To undo that release, run {rollback}."
     return replace(problem, fix=f"{advice} {problem.fix}", actions=(rollback, *problem.actions))
