@@ -48,7 +48,7 @@ from cloudless.client.compose.releases.previews import resolve_preview
 from cloudless.client.compose.safeguards.risk_review import RiskReview
 from cloudless.client.compose.service_lifecycle import describe_offline_nodes
 from cloudless.client.compose.stopwatch import Stopwatch
-from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
+from cloudless.client.operations.artifacts.artifact_push import PushedArtifact, list_pushed
 from cloudless.client.operations.artifacts.docker_socket import reuse_inspections
 from cloudless.client.transport.pagination import pages
 from cloudless.client.transport.rpc_catalog import LIST_NODES
@@ -70,7 +70,7 @@ from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.compose.safeguards.release_source import build_source
 from cloudless.core.compose.safeguards.risk import RiskKind
 from cloudless.core.compose.volume_claims import assign_claims
-from cloudless.core.model import ExecutorKind, ReleaseSource
+from cloudless.core.model import ArtifactKind, ExecutorKind, ReleaseSource
 from cloudless.core.tasks.hostnames import INITIAL_HOSTNAMES_ANNOTATION
 from cloudless.errors import Conflict, InvalidSpec, NotFound, UserError
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
@@ -304,7 +304,7 @@ class Deployment:
         """Build the project's images, and upload its images, mounted directories, secrets and configs to the cluster.
 
         The folders listed in `later` are skipped. The ports that newly built images expose may change the manifests.
-        `before_push` runs after the builds, while nothing that a service uses has been replaced.
+        `before_push` runs after the builds, and again before existing secrets and configs are replaced.
         """
         # No workload uses the new values yet, so store them first. If the cluster rejects them, the error is reported
         # before the build, which may also fail.
@@ -318,7 +318,22 @@ class Deployment:
             self.uploads += push_folders(self.client, self.namespace, folders, self.inventory)
         create_bound_directories(self.conversion)
         existing = {key: value for key, value in values.items() if key not in new}
+        if existing:
+            before_push()
         store_values(self.client, self.namespace, existing, self.inventory)
+
+    def restore_uploads(self) -> bool:
+        """Push again what another deployment or a rollback has replaced, and return whether there was anything."""
+        newest = {artifact.digest for artifact in list_pushed(self.client, self.namespace)}
+        replaced = [upload for upload in self.uploads if upload.digest not in newest]
+        self.uploads = [upload for upload in self.uploads if upload.digest in newest]
+        names = (upload.name for upload in replaced if upload.kind is ArtifactKind.FOLDER)
+        folders = [self.conversion.prerequisites.folders[name] for name in names]
+        self.uploads += push_folders(self.client, self.namespace, folders, self.inventory)
+        if images := [upload.name for upload in replaced if upload.kind is ArtifactKind.IMAGE]:
+            with self.hooks.clean_up_before_termination(), self._read_platforms().create_pusher(self.client) as pusher:
+                self.uploads += push_images(pusher, images)
+        return bool(replaced)
 
     def convert_variant(self, project: Project) -> Conversion:
         """Convert a modified copy of the project for the same cluster. The deployment does not change."""
@@ -335,8 +350,7 @@ class Deployment:
         `--build` would deploy a mix of old and new images.
         """
         report_lost_images(self.builds, self.inventory)
-        specs = parse_specs(self.full_conversion)
-        platforms = ImagePlatforms(specs, self._nodes, self.observed, self._facts, self.inventory)
+        platforms = self._read_platforms()
         builds = platforms.add_to_builds(self.builds)
         with (
             reuse_inspections(),
@@ -355,6 +369,10 @@ class Deployment:
                 before_push()
                 self.uploads += push_images(pusher, images)
         return images
+
+    def _read_platforms(self) -> ImagePlatforms:
+        specs = parse_specs(self.full_conversion)
+        return ImagePlatforms(specs, self._nodes, self.observed, self._facts, self.inventory)
 
     def _needs_build(self, build: Build) -> bool:
         if self.selection.build is False:

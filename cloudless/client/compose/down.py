@@ -60,7 +60,7 @@ def remove_project(client: Client, choice: ProjectOptions, options: DownOptions,
     facts = collect_file_facts(choice, project) if project else DeploymentFacts()
     plan = plan_down(deployed, record, project, replace(facts, volumes=frozenset(volumes)), options)
     send_stop_timeout(client, plan.removals, options.stop_timeout, dry_run=True)
-    local = project or choice.find_local_project(record.name)
+    local = project or choice.find_outline()
     if unknown_origin := describe_unknown_origin(client, choice, local, record):
         if plan.deletions and not (options.dry_run or options.assume_yes or hooks.is_interactive()):
             is_enforced = bool(record.confirm_risks or (local and local.inputs.confirm_risks))

@@ -13,7 +13,6 @@ from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.manifest_apply import Manifests, apply_manifests, apply_project
 from cloudless.client.compose.observation import read_observed_project
 from cloudless.client.compose.project_resources import Values, list_outdated
-from cloudless.client.compose.safeguards.checkout_changes import review_concurrent_releases, review_replaced_uploads
 from cloudless.client.compose.service_startup import execute_restarts, report_reruns
 from cloudless.client.progress import report, warn
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
@@ -30,7 +29,6 @@ from cloudless.core.compose.plan.up import (
     plan_startup,
 )
 from cloudless.core.reason_codes import ReasonCode
-from cloudless.errors import Conflict
 from cloudless.rpc import codec
 from cloudless.rpc.compose_startup import build_startup
 from cloudless.rpc.v1.objects_pb2 import ReleaseSource
@@ -84,7 +82,7 @@ def _submit(
     startup: ComposeStartup | None,
     images: ResolvedImages | None,
 ) -> ApplyWorkloadResponse:
-    """Apply the manifests. If another release was submitted first, the request is repeated after a confirmation."""
+    """Apply the manifests. Raises Conflict if another deployment has interfered."""
     options = ApplyWorkloadRequest(
         compose=startup,
         images=images,
@@ -93,15 +91,6 @@ def _submit(
     )
     if deployment.reviewed_release is not None:
         options.if_newest_digests.extend(upload.digest for upload in deployment.uploads)
-    try:
-        return apply_project(deployment.client, conversion, manifests, options)
-    except Conflict:
-        has_new_release = review_concurrent_releases(deployment)
-        has_replaced_upload = review_replaced_uploads(deployment)
-        if not (has_new_release or has_replaced_upload):
-            raise
-    options.ClearField("if_newest_release")
-    options.ClearField("if_newest_digests")
     return apply_project(deployment.client, conversion, manifests, options)
 
 

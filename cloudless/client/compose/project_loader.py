@@ -11,7 +11,7 @@ from cloudless.client.environment import copy_environment
 from cloudless.core.compose.project import Project
 from cloudless.core.compose.resolve.file_loader import STDIN, LocalMachine
 from cloudless.core.compose.resolve.project_discovery import ProjectOptions
-from cloudless.core.compose.resolve.project_resolver import resolve_project
+from cloudless.core.compose.resolve.project_resolver import resolve_outline, resolve_project
 from cloudless.errors import NotFound
 
 FILE_BYTES_MAX = 8 << 20
@@ -27,12 +27,13 @@ def load_project(
     services: Sequence[str] = (),
     variables: Mapping[str, str] | None = None,
     read_stdin: Callable[[int], bytes] | None = None,
+    is_outline: bool = False,
 ) -> Project:
     """Load a project and resolve it the same way as Docker Compose.
 
     If `files` is empty, search the working directory and its parents. The profiles of `services` are enabled, but other
     services are not excluded. `variables` override the environment. `read_stdin` reads up to the given number of bytes
-    of the file `-`.
+    of the file `-`. See `resolve_outline` for `is_outline`.
 
     Raises InvalidSpec with a list of all problems. Raises NotFound if there is no Compose file or a service does not
     exist.
@@ -49,7 +50,7 @@ def load_project(
         is_file=lambda path: os.path.exists(path) and not os.path.isdir(path),
         parse=parse_documents,
     )
-    return resolve_project(request, machine)
+    return resolve_outline(request, machine) if is_outline else resolve_project(request, machine)
 
 
 def _find_working_directory() -> str:

@@ -44,7 +44,7 @@ class ProjectOptions:
     variables: Mapping[str, str] = field(default_factory=dict, repr=False)
     read_stdin: Callable[[int], bytes] | None = None
 
-    def load(self, services: Sequence[str] = ()) -> Project:
+    def load(self, services: Sequence[str] = (), *, is_outline: bool = False) -> Project:
         """Load the project from its Compose files and enable the profiles of `services`. Raises UserError."""
         from cloudless.client.compose.project_loader import load_project
 
@@ -57,6 +57,7 @@ class ProjectOptions:
             services=services,
             variables={**self.variables, **self._build_preview_variables()},
             read_stdin=self.read_stdin,
+            is_outline=is_outline,
         )
 
     def find_project(self) -> Project | None:
@@ -84,6 +85,19 @@ class ProjectOptions:
         with suppress(UserError):
             project = replace(self, name="", files=()).load()
             return project if project.name == name else None
+        return None
+
+    def find_outline(self) -> Project | None:
+        """Return the outline of the local project if it applies to a command that has only `-p` or `-n`.
+
+        It applies if it has the same name or namespace, or if the user has selected an env file.
+        """
+        from cloudless.core.compose.names import to_object_name
+
+        with suppress(UserError):
+            outline = replace(self, name="").load(is_outline=True)
+            is_same = outline.name == self.name or to_object_name(outline.name) == self.namespace
+            return outline if is_same or self.env_files else None
         return None
 
     def _build_preview_variables(self) -> dict[str, str]:

@@ -34,7 +34,7 @@ from cloudless.client.compose.releases.images import select_images
 from cloudless.client.compose.releases.production_links import warn_about_production_links
 from cloudless.client.compose.releases.release_wait import ReleaseWait
 from cloudless.client.compose.safeguards.anonymous_volumes import confirm_renewal, renew_volumes
-from cloudless.client.compose.safeguards.checkout_changes import review_concurrent_releases
+from cloudless.client.compose.safeguards.checkout_changes import review_concurrent_releases, submit_with_retries
 from cloudless.client.compose.safeguards.common_ports import check_deployment
 from cloudless.client.compose.safeguards.deployment_confirmation import review_after_build, review_deployment
 from cloudless.client.compose.safeguards.docker_writers import require_no_docker_writer
@@ -57,6 +57,7 @@ from cloudless.core.compose.plan.up import (
 from cloudless.core.compose.plan.write_conflicts import (
     require_no_write_conflict,
 )
+from cloudless.core.compose.safeguards.risk import RiskKind
 from cloudless.errors import TooLarge
 from cloudless.rpc.v1.workload_pb2 import ApplyResult, ResolvedImages
 
@@ -121,8 +122,10 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
     deployment.upload_resources(
         values, claims, partial(predict_image_nodes, deployment), partial(review_after_build, deployment, renewed)
     )
-    if orphans:
+    if orphans or renewed:  # Once services are removed or stopped, a refusal would leave the project incomplete.
         review_concurrent_releases(deployment)
+        deployment.review.accept(RiskKind.CONCURRENT_RELEASE, RiskKind.OLDER_COMMIT)
+    if orphans:
         remove_workloads(client, orphans, options.timeout_s)
         report(f"removed {_join_names(orphans)}")
     folders = deployment.conversion.prerequisites.folders
@@ -170,16 +173,17 @@ def apply_and_start(
     are not reported again.
     """
     client, namespace = deployment.client, deployment.namespace
+    inputs = (deployment, desired, values, dry_run, images)
     if not any(result.HasField("starts_rollout") for result in dry_run.values()):  # The feature level is below 0.6.
-        results, current, plan = apply_then_restart(deployment, desired, values, dry_run, images)
+        results, current, plan = submit_with_retries(deployment, partial(apply_then_restart, *inputs))
         deployment.is_submitted = not plan.starts
         run_services(client, current, plan, timeout_s)
         return results
     try:
-        results, plan = apply_with_startup(deployment, desired, values, dry_run, images)
+        results, plan = submit_with_retries(deployment, partial(apply_with_startup, *inputs))
     except TooLarge:
         warn("the deployment does not fit in one transaction, so stay connected while the restarts are sent separately")
-        results, current, plan = apply_then_restart(deployment, desired, values, dry_run, images)
+        results, current, plan = submit_with_retries(deployment, partial(apply_then_restart, *inputs))
     else:
         current, plan = read_observed_project(client, namespace), replace(plan, starts=())
     deployment.is_submitted = not plan.starts

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
-
 from cloudless.client.compose.project_options import ProjectOptions
 from cloudless.client.transport.rpc_catalog import GET_STATUS
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.names import to_object_name
 from cloudless.core.compose.project import Project
 from cloudless.core.compose.safeguards.cluster_binding import require_bound_cluster
-from cloudless.errors import UserError
 from cloudless.rpc.v1.cluster_pb2 import GetStatusRequest
 
 
@@ -18,7 +15,7 @@ def verify_target(client: Client, choice: ProjectOptions, project: Project | Non
     """Raise Conflict if the project belongs to another cluster. Only the first call for `choice` has an effect."""
     if choice.is_verified:
         return
-    local = project or _find_binding_project(choice)
+    local = project or choice.find_outline()
     bindings = local.inputs.bindings if local else ()
     if bindings or choice.announce:
         cluster_id = client.call(GET_STATUS, GetStatusRequest()).header.cluster_id
@@ -26,14 +23,6 @@ def verify_target(client: Client, choice: ProjectOptions, project: Project | Non
             choice.announce(cluster_id, _describe_project(choice, project))
         require_bound_cluster(bindings, cluster_id)
     choice.is_verified = True
-
-
-def _find_binding_project(choice: ProjectOptions) -> Project | None:
-    """With only `-p`, the local files apply if they have that name, or if the user has selected an env file."""
-    if choice.env_files:
-        with suppress(UserError):
-            return choice.load()
-    return choice.find_local_project(choice.name)
 
 
 def _describe_project(choice: ProjectOptions, project: Project | None) -> str:

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
+from typing import TypeVar
 
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.identity.git_checkout import is_ignored, is_older_commit
 from cloudless.client.compose.releases.history import format_commit, get_newest_number, list_releases, read_source
-from cloudless.client.operations.artifacts.artifact_push import list_pushed
 from cloudless.core import feature_gates
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
+from cloudless.errors import Conflict
 from cloudless.rpc.v1.objects_pb2 import ReleaseSummary
+
+_RETRIES_MAX = 3
+_Result = TypeVar("_Result")
 
 
 def find_private_override(deployment: Deployment, *, changes_manifests: bool) -> Iterator[Risk]:
@@ -29,7 +33,8 @@ def find_private_override(deployment: Deployment, *, changes_manifests: bool) ->
         )
 
 
-def find_older_commit(deployment: Deployment, newest: ReleaseSummary) -> Iterator[Risk]:
+def find_older_commit(deployment: Deployment, releases: Sequence[ReleaseSummary]) -> Iterator[Risk]:
+    newest = next(iter(_list_affected(deployment, releases)), ReleaseSummary())
     commit = deployment.source.commit
     if is_older_commit(deployment.project.directory, commit, read_source(newest)):
         yield Risk(
@@ -56,29 +61,36 @@ def review_concurrent_releases(deployment: Deployment) -> bool:
     ]
     if not submitted:
         return False
-    risk = Risk(
-        RiskKind.CONCURRENT_RELEASE,
-        f"{_describe_release(submitted[0])} was submitted while this command was running, and would be replaced",
-        "check it with `cloudless compose history`, update your checkout, and run the command again",
-    )
-    deployment.review.confirm([risk, *find_older_commit(deployment, releases[0])])
+    if affected := _list_affected(deployment, submitted):
+        risk = Risk(
+            RiskKind.CONCURRENT_RELEASE,
+            f"{_describe_release(affected[0])} was submitted while this command was running, and would be replaced",
+            "check it with `cloudless compose history`, update your checkout, and run the command again",
+        )
+        deployment.review.confirm([risk, *find_older_commit(deployment, releases)])
     deployment.reviewed_release = get_newest_number(releases)
     return True
 
 
-def review_replaced_uploads(deployment: Deployment) -> bool:
-    """Request a confirmation if the release would pin another command's uploads, and return whether it would."""
-    if deployment.reviewed_release is None or not deployment.uploads:
-        return False
-    newest = {artifact.digest for artifact in list_pushed(deployment.client, deployment.namespace)}
-    if replaced := ", ".join(upload.name for upload in deployment.uploads if upload.digest not in newest):
-        risk = Risk(
-            RiskKind.CONCURRENT_RELEASE,
-            f"another deployment or a rollback has replaced your upload of {replaced}, so its version would be deployed",
-            "wait until it has finished, and run the command again",
-        )
-        deployment.review.confirm([risk])
-    return bool(replaced)
+def submit_with_retries(deployment: Deployment, submit: Callable[[], _Result]) -> _Result:
+    """Submit the release again if another deployment was first and the user accepts that, or has replaced an upload."""
+    for _ in range(_RETRIES_MAX):
+        try:
+            return submit()
+        except Conflict:
+            has_new_release = review_concurrent_releases(deployment)
+            has_pushed_again = deployment.restore_uploads()
+            if not (has_new_release or has_pushed_again):
+                raise
+    return submit()
+
+
+def _list_affected(deployment: Deployment, releases: Sequence[ReleaseSummary]) -> Sequence[ReleaseSummary]:
+    """Return the releases that the deployment could undo. Jobs in a monorepo deploy their services independently."""
+    if not deployment.selection.services:
+        return releases
+    selected = deployment.conversion.manifests
+    return [release for release in releases if any(change.service in selected for change in release.changes)]
 
 
 def _describe_release(release: ReleaseSummary) -> str:

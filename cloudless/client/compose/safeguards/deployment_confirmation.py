@@ -80,8 +80,7 @@ def find_risks(deployment: Deployment, actions: Mapping[str, str], renewed: Sequ
     if is_one_off and not changes_manifests and not deployment.builds:
         return
     yield from find_private_override(deployment, changes_manifests=changes_manifests)
-    if deployment.history.releases:
-        yield from find_older_commit(deployment, deployment.history.releases[0])
+    yield from find_older_commit(deployment, deployment.history.releases)
 
 
 def _find_new_directory(deployment: Deployment, actions: Mapping[str, str]) -> Iterator[Risk]:

@@ -96,7 +96,6 @@ def plan_deployment_release(
 
     A release is added if the apply changes a service. `compose up` removes orphans before its apply, so for `is_up`, a
     release is also added if a service of the newest release no longer exists. `applied` names the applied workloads.
-    A change that does not come from Compose files, such as an image update, keeps the deployed source.
     """
     if keys.project(namespace) in view.quarantined:
         return None
@@ -107,8 +106,7 @@ def plan_deployment_release(
         return adoption
     # After `down`, it is more useful to list the differences from the previous release than to list every service.
     removed = {name: record for name, record in released.items() if name not in deployed}
-    if source is None and not is_up:
-        source = find_deployed_source(view, namespace)
+    source = source or _inherit_source(view, namespace, is_up=is_up)
     summary = ReleaseSummary(
         number=0,
         created_at_ms=now_ms,
@@ -122,6 +120,12 @@ def plan_deployment_release(
 def find_deployed_source(view: View, namespace: str) -> ReleaseSource | None:
     project = find_project(view, namespace)
     return project.releases[-1].source if project is not None else None
+
+
+def _inherit_source(view: View, namespace: str, *, is_up: bool) -> ReleaseSource | None:
+    """An edit or an image update keeps the deployed source. After `up` by an older client, the commit is unknown."""
+    source = find_deployed_source(view, namespace)
+    return replace(source, commit="", is_modified=False, ancestors=()) if source is not None and is_up else source
 
 
 def list_removed_services(view: View, namespace: str) -> list[WorkloadRecord]:

@@ -67,7 +67,8 @@ def interpolate_string(
 
     def record(name: str, replacement: str, has_operator: bool) -> None:
         is_unset = name not in variables and not has_operator
-        if is_unset and is_secret and f"${{{name}}}" not in text:  # The name may be part of a secret, as in `pa$sword`.
+        may_be_literal = is_unset and f"${{{name}}}" not in text  # The name may be part of a secret, as in `pa$sword`.
+        if may_be_literal and is_secret:
             findings.warn(place, path, _DOLLAR_IN_VALUE)
             return
         if is_unset:
@@ -77,7 +78,7 @@ def interpolate_string(
             definition = findings.definitions.get(name)
             if definition is not None and definition.value == replacement:
                 empty.extend(definition.empty_variables)
-        elif not replacement:
+        elif not replacement and (name.isupper() or not may_be_literal):
             empty.append(name)
 
     try:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from posixpath import relpath
 
 from cloudless.core.compose.project import ClusterBinding, EmptyInput, ProjectInputs
@@ -20,16 +21,20 @@ def collect_inputs(assembled: Node, resolved: Node, scope: Scope, sources: FileL
     """`assembled` still has the empty settings and `env_file`, and only `resolved` has the contents of these files."""
     empty_variables = (*_list_empty_variables(assembled), *_list_empty_variables(resolved))
     services = {name: assembled["services"][name] for name in resolved["services"].entries}
-    return ProjectInputs(
+    return replace(
+        read_settings(resolved, scope, sources.findings),
         read_files=sources.list_read_files(),
         compose_files=tuple(relpath(file.value, scope.directory) for file in scope.files if file.value != STDIN),
         has_default_override=scope.has_default_override,
         set_variables=tuple(sorted(sources.findings.set_variables)),
         empty_variables=tuple(dict.fromkeys(empty_variables)),
         empty_env_files=tuple(_list_empty_env_files(services, scope, sources)),
-        bindings=tuple(_list_bindings(resolved, scope, sources.findings)),
-        confirm_risks=resolved["x-cloudless"]["confirmRisks"].value,
     )
+
+
+def read_settings(document: Node, scope: Scope, findings: Diagnostics) -> ProjectInputs:
+    bindings = tuple(_list_bindings(document, scope, findings))
+    return ProjectInputs(bindings=bindings, confirm_risks=document["x-cloudless"]["confirmRisks"].value)
 
 
 def warn_about_context_variable(findings: Diagnostics) -> None:
@@ -43,7 +48,9 @@ def _list_empty_variables(document: Node) -> Iterator[EmptyInput]:
         if path[2:3] == ("build",) and path[3:4] != ("args",):
             continue  # Settings such as `cache_from` are not deployed.
         for name in node.empty_variables:
-            yield EmptyInput(name, path)
+            is_optional = f"${{{name}:-" in node.source_text or f"${{{name}-" in node.source_text
+            if not (is_optional and path[2:3] in (("build",), ("labels",))):  # Often, only a CI job sets these.
+                yield EmptyInput(name, path)
 
 
 def _list_empty_env_files(services: dict[str, Node], scope: Scope, sources: FileLoader) -> Iterator[EmptyInput]:

@@ -29,7 +29,7 @@ from cloudless.core.compose.resolve.project_discovery import (
     find_scope,
     split_list,
 )
-from cloudless.core.compose.resolve.project_inputs import collect_inputs, warn_about_context_variable
+from cloudless.core.compose.resolve.project_inputs import collect_inputs, read_settings, warn_about_context_variable
 from cloudless.errors import NotFound
 
 _MISSING_ENV_FILE_HINT = "create the file, or make it optional with `{path: …, required: false}`"
@@ -77,6 +77,15 @@ def resolve_project(request: ProjectOptions, machine: LocalMachine, findings: Di
         warnings=findings.warnings,
         inputs=collect_inputs(assembled, document, scope, sources),
     )
+
+
+def resolve_outline(request: ProjectOptions, machine: LocalMachine) -> Project:
+    """Return a project's name, directory and top-level settings, even if its services have errors. Raises UserError."""
+    sources = FileLoader(machine)
+    scope = find_scope(request, sources)
+    name = find_name(request, scope, sources)
+    inputs = read_settings(Assembler(sources).assemble(scope), scope, sources.findings)
+    return Project(name=name.value, directory=scope.directory, files=(), document={}, inputs=inputs)
 
 
 def _reject_missing_values(document: Node, findings: Diagnostics) -> None:

@@ -16,10 +16,12 @@ from cloudless.core.redaction import REDACTED
 
 _DATABASE_WORDS = frozenset(
     "amqp amqps cassandra clickhouse couchdb database datasource db elastic elasticsearch influxdb mariadb mongo "
-    "mongodb mssql mysql neo4j opensearch oracle pg postgis postgres postgresql rabbitmq redis rediss valkey".split()
+    "mongodb mssql mysql mysql2 neo4j opensearch oracle pg postgis postgres postgresql rabbitmq redis rediss "
+    "valkey".split()
 )
-_PASSWORD_SUFFIX = re.compile(r"(?:password|passwd|pass|pwd|(?<=neo4j_)auth)$")
-_URL = re.compile(r"(?P<scheme>[a-z0-9]++)(?:\+\w++)?://[^:/]*+:(?P<password>[^/]*)@")
+_SWITCH_WORDS = frozenset(("empty", "onetime", "random"))
+_PASSWORD_SUFFIX = re.compile(r"(?:password|passwd|(?<!by)pass|pwd|(?<=neo4j_)auth)$")
+_URL = re.compile(r"(?P<scheme>[a-z0-9]++)(?:\+\w++)?://[^:/]*+:(?P<password>[^?]*)@")
 
 
 def find_changed_passwords(
@@ -29,19 +31,32 @@ def find_changed_passwords(
     erased = {empty.path for empty in inputs.empty_variables}
     changed = []
     for service in sorted(manifests.keys() & deployed.keys()):
-        for name, value in (manifests[service]["spec"].get("env") or {}).items():
-            old = _find_password(name, deployed[service].env.get(name, ""))
-            new = _find_password(name, str(value))
+        for name, value in sorted(deployed[service].env.items()):
+            old = _find_password(name, value)
+            if not old or old == REDACTED:
+                continue
+            new = _read_new_password(name, old, manifests[service])
             is_erased = not new and ("services", service, "environment", name) in erased
-            if old and new not in (None, old) and REDACTED not in (old, new) and not is_erased:
+            if new not in (None, old, REDACTED) and not is_erased:
                 changed.append(f"{name} of service {service}")
     if changed:
         yield Risk(
             RiskKind.PASSWORD,
-            f"the database password in {', '.join(changed)} differs from the deployed one",
+            f"the database password in {', '.join(changed)} would be changed or removed",
             "use the env file of this deployment; for a new password, first change it inside the database (for "
             "example with ALTER USER), because a database with data ignores the variable",
         )
+
+
+def _read_new_password(name: str, old: str, manifest: Manifest) -> str | None:
+    """Return "" if the password is removed, and None if it may have moved to a secret or another variable."""
+    env = manifest["spec"].get("env") or {}
+    if name in env:
+        return _find_password(name, str(env[name]))
+    secrets = manifest["spec"].get("secrets") or ()
+    is_secret = f"{name}_FILE" in env or any(isinstance(item, dict) and item.get("env") == name for item in secrets)
+    is_renamed = any(_find_password(other, str(value)) == old for other, value in env.items())
+    return None if is_secret or is_renamed else ""
 
 
 def _find_password(name: str, value: str) -> str | None:
@@ -50,4 +65,5 @@ def _find_password(name: str, value: str) -> str | None:
     if url and url["scheme"] in _DATABASE_WORDS:
         return url["password"]
     prefix, has_suffix = _PASSWORD_SUFFIX.subn("", name.lower())
-    return value if has_suffix and _DATABASE_WORDS.intersection(re.split(r"[_.]", prefix)) else None
+    words = set(re.split(r"[_.]", prefix))
+    return value if has_suffix and words & _DATABASE_WORDS and not words & _SWITCH_WORDS else None

@@ -6,9 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.client.compose import deployment
+from cloudless.client.compose import deployment, project_resources
 from cloudless.client.compose.identity import git_checkout
+from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
 from cloudless.client.transport import rpc_catalog
+from cloudless.core.model import ArtifactKind
 from cloudless.errors import Conflict
 from cloudless.rpc.v1.objects_pb2 import ReleaseSummary
 from tests.unit.cli.compose.projects import write
@@ -150,6 +152,9 @@ def test_inputs_that_were_always_missing_raise_nothing(up):
         ("URL=postgresql+asyncpg://app:$PW@db/shop", 5),
         ("URL=postgres://app:same@$PW/shop", 0),
         ("POSTGRES_PASSWORD_FILE=/$PW", 0),
+        ("URL=mysql2://app:a/$PW@db/shop", 5),
+        ("DB_CACHE_BYPASS=$PW", 0),
+        ("MYSQL_RANDOM_ROOT_PASSWORD=$PW", 0),
         ("SMTP_PASSWORD=$PW", 0),
     ],
 )
@@ -164,7 +169,7 @@ def test_plan_shows_a_risk_and_only_its_own_kind_accepts_it(up, compose, option)
     write(DATABASE, **OPT_IN)
     up("PW=1")
     assert "add --accept password" in up("PW=2", "--accept=empty-value", "--update-secrets", code=5)
-    assert "POSTGRES_PASSWORD of service db differs" in compose("plan").stderr
+    assert "POSTGRES_PASSWORD of service db would be changed" in compose("plan").stderr
     up("PW=2", option)
 
 
@@ -251,3 +256,48 @@ def test_down_keeps_the_volumes_of_another_project_with_the_same_name(up, compos
     assert "its volume data would be deleted" in compose("down", "-v", *selection, code=5).stderr
     compose("down", "-v", "--accept=other-project", *selection)
     assert cluster.volume_names() == []
+
+
+@pytest.mark.parametrize(("env", "code"), [("A=1", 5), ("DB_PASSWORD_FILE=/key", 0), ("PGPASSWORD=hunter2", 0)])
+def test_a_password_may_move_but_not_disappear(up, env, code):
+    write({"web": {"image": "x", "env_file": ".env"}}, **OPT_IN)
+    up("A=1\nDB_PASSWORD=hunter2")
+    assert ("--accept password" in up(env, code=code)) == bool(code)
+
+
+@pytest.mark.parametrize("option", ["-p", "-n"])
+def test_a_binding_applies_although_a_required_variable_is_missing(compose, option):
+    write({"web": {"image": "${IMAGE:?}"}}, **{"x-cloudless": {"cluster": "other"}})
+    assert "cluster ID other" in compose("down", "-v", option, "shop", code=5).stderr
+
+
+def test_a_release_records_neither_part_of_a_password_nor_an_optional_label(up, releases):
+    write({"web": {"image": "x", "environment": ["A=pa$sword", "B=$B"], "labels": ["commit=${SHA:-}"]}})
+    up("")
+    assert releases[0].source.empty_inputs == ["B"]
+
+
+@pytest.mark.parametrize(("service", "code"), [("web", 5), ("other", 0)])
+def test_a_selected_service_is_compared_only_with_its_own_releases(up, git, releases, service, code):
+    source = {"commit": "a" * 40, "ancestors": [git("rev-parse", "--short=12", "HEAD")]}
+    releases.append(ReleaseSummary(number=1, source=source, changes=[{"service": service}]))
+    assert ("older-commit" in up("", "web", code=code)) == bool(code)
+
+
+def test_an_upload_that_was_replaced_is_pushed_again(up, cluster, coordinator, monkeypatch):
+    digests = ["second", "replaced"]
+
+    def push(client, namespace, name, tree):
+        return PushedArtifact(kind=ArtifactKind.FOLDER, namespace=namespace, name=name, digest=digests.pop())
+
+    def apply(request):
+        if "replaced" in request.if_newest_digests:
+            raise Conflict("the folder was replaced")
+        return cluster._apply(request)
+
+    monkeypatch.setattr(project_resources, "push_folder_tree", push)
+    coordinator.answer(rpc_catalog.APPLY_WORKLOAD, apply)
+    Path("site").mkdir()
+    write({"web": {"image": "x", "volumes": ["./site:/site:ro"]}}, **OPT_IN)
+    up("")
+    assert (digests, list(cluster.workloads)) == ([], [("shop", "web")])

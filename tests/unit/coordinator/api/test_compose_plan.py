@@ -14,6 +14,7 @@ from cloudless.adapters.manifest_reader import compose_process, process
 from cloudless.adapters.yaml_documents import TEXT_BYTES_MAX, dump_yaml
 from cloudless.coordinator.api.compose_plan import handler
 from cloudless.coordinator.api.compose_plan.handler import ComposePlanHandler
+from cloudless.coordinator.api.registry_images.resolver import ImageResolver
 from cloudless.coordinator.api.secrets.configs import ConfigHandlers
 from cloudless.coordinator.api.secrets.service import SecretHandlers
 from cloudless.coordinator.api.workloads import WorkloadHandlers
@@ -39,6 +40,7 @@ from cloudless.rpc.v1.secret_pb2 import SetConfigRequest, SetSecretRequest
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest
 from tests.harness.builders import build_node
 from tests.unit.coordinator.identity.serving import CLUSTER_ID, context, serving
+from tests.unit.coordinator.releases.fake_nodes import FakeNodeImages
 from tests.waiting import DEADLINE_S
 
 CANARY = "canary-7f3a"
@@ -68,7 +70,8 @@ class Coordinator:
     def __init__(self, service):
         self.service = service
         self.workloads = WorkloadHandlers(service.access)
-        parts = SimpleNamespace(access=service.access, read_manifests=parse_inline)
+        resolver = ImageResolver(service.access, FakeNodeImages())
+        parts = SimpleNamespace(access=service.access, read_manifests=parse_inline, image_resolver=resolver)
         self._plan = ComposePlanHandler(parts, self.workloads).PlanCompose
 
     async def plan(self, text, *, caller=None, project="shop", **fields):

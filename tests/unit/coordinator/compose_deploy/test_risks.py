@@ -67,7 +67,7 @@ async def test_edits_and_rollbacks_keep_a_commit_but_an_older_client_does_not(sh
     await apply(shop, "b")
     await apply(shop, "c", compose={})
     await releases.RestoreRelease(RestoreReleaseRequest(namespace="shop", number=2), context())
-    assert list_commits(shop) == ["", "abc", "abc", None, "abc"]
+    assert list_commits(shop) == ["", "abc", "abc", "", "abc"]
 
 
 async def test_no_source_is_stored_before_the_upgrade_is_finished(shop):
