@@ -71,7 +71,9 @@ class Coordinator:
         self.service = service
         self.workloads = WorkloadHandlers(service.access)
         resolver = ImageResolver(service.access, FakeNodeImages())
-        parts = SimpleNamespace(access=service.access, read_manifests=parse_inline, image_resolver=resolver)
+        parts = SimpleNamespace(
+            access=service.access, read_manifests=parse_inline, image_resolver=resolver, dialer=None
+        )
         self._plan = ComposePlanHandler(parts, self.workloads).PlanCompose
 
     async def plan(self, text, *, caller=None, project="shop", **fields):

@@ -43,6 +43,7 @@ class Shop:
         parts = SimpleNamespace(
             access=service.access,
             issuer=service.issuer,
+            dialer=None,
             read_manifests=parse_inline,
             planner=RequestPlanner(),
             image_resolver=ImageResolver(service.access, self.images),
