@@ -47,27 +47,28 @@ def publish(shell, registry, source, mark):
     return {"image": f"{registry.address}/{name}", "pull_policy": "always" if source == "always-pulled" else "missing"}
 
 
-def write_project(shell, api, *, safe_releases=True):
+def write_project(shell, api):
     services = {"api": SERVICE | api, "tool": {"image": IMAGE, "depends_on": ["api"], "profiles": ["tools"]}}
-    shell.write("compose.yaml", json.dumps({"x-cloudless": {"safeReleases": safe_releases}, "services": services}))
+    shell.write("compose.yaml", json.dumps({"services": services}))
 
 
 @pytest.mark.parametrize(("source", "rollback"), CASES)
 def test_run_keeps_the_restored_image(shell, registry, source, rollback):
     def deploy(mark):
-        policy = {"deploy": {"update_config": {"failure_action": "rollback"}}} if rollback == "per-service" else {}
-        write_project(shell, publish(shell, registry, source, mark) | policy, safe_releases=not policy)
+        write_project(shell, publish(shell, registry, source, mark))
         option = "--pull=always" if source == "pulled" else "--build"
         shell.compose("up", "-d", option, code=10 if mark == "broken" else 0)
 
     def is_restored():
         return shell.cloudless("exec", "api", "cat", "/etc/mark").stdout == "good"
 
-    failed = "wrong" if rollback == "manual" else "broken"
+    failed = "broken" if rollback == "automatic" else "wrong"
     deploy("good")
     deploy(failed)
     if rollback == "manual":
         shell.compose("rollback", "--yes")
+    elif rollback == "per-service":
+        assert shell.cloudless("workload", "rollout", "undo", "run/api").returncode == 0
     shell.cluster.until(is_restored, "the earlier image runs")
 
     assert "api was rolled back, and keeps its version" in shell.compose("run", "tool", "true").stderr
@@ -78,6 +79,7 @@ def test_run_keeps_the_restored_image(shell, registry, source, rollback):
     assert ("was rolled back to image" in one_off.stderr) == (source == "retagged")
     assert shell.compose("exec", "api", "cat", "/etc/mark", "/etc/hostname").stdout == container
     shell.compose("restart", "api")
+    shell.compose("run", "tool", "true")
     assert shell.compose("exec", "api", "cat", "/etc/mark").stdout == "good"
 
     if source != "retagged":

@@ -6,9 +6,13 @@ from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.releases.history import list_reverted_images
 from cloudless.client.compose.service_startup import start_services
 from cloudless.client.progress import report, warn
+from cloudless.client.transport.rpc_catalog import LIST_REVISIONS
+from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.manifests import Manifest
 from cloudless.core.compose_labels import ROLLED_BACK_ANNOTATION
 from cloudless.core.model import WorkloadRecord
+from cloudless.core.orchestration.revisions import RESTARTED, UNFINISHED
+from cloudless.rpc.v1.workload_pb2 import ListRevisionsRequest
 
 
 def start_rolled_back_dependencies(deployment: Deployment, service: str, timeout_s: float) -> list[str]:
@@ -53,5 +57,17 @@ def _map_rolled_back(deployment: Deployment) -> dict[str, WorkloadRecord]:
     return {
         service: workload.record
         for service, workload in deployment.observed.services.items()
-        if service in reverted or workload.record.rollback_of
+        if service in reverted or _has_restored_template(deployment.client, workload.record)
     }
+
+
+def _has_restored_template(client: Client, record: WorkloadRecord) -> bool:
+    """The rollback of a single service creates no release, and after a restart only its revisions show it."""
+    if record.rollback_of:
+        return True
+    if not record.history or record.deleted_at_ms:
+        return False
+    response = client.call(LIST_REVISIONS, ListRevisionsRequest(namespace=record.namespace, name=record.name))
+    reasons = (revision.reason for revision in response.revisions if not revision.current)
+    latest = next((reason for reason in reasons if reason != RESTARTED), "")
+    return latest not in ("", UNFINISHED)
