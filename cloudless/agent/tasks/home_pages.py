@@ -87,6 +87,9 @@ class BaselineProber:
 
     async def _measure(self, task: LocalTask, request: BaselineRequest) -> None:
         statuses = await fetch_statuses(self._host, task, request.routes, RESPONSE_TIMEOUT_S)
+        if failed := [route for route in request.routes if not _is_working(statuses.get(route.home_page, 0))]:
+            # A single error must not turn off the check.
+            statuses |= await fetch_statuses(self._host, task, failed, RESPONSE_TIMEOUT_S)
         working = tuple(page for page, status in statuses.items() if _is_working(status))
         self._measurements[task.id].result = PageBaseline(rollout=request.rollout, working_pages=working)
         self._report(task.id)

@@ -47,9 +47,11 @@ from cloudless.core.orchestration.rollout_limits import (
 from cloudless.core.orchestration.runs.status import record_failed_step
 from cloudless.core.orchestration.slot_selection import is_blocked_by_replica
 from cloudless.core.orchestration.start_first.home_page_check import (
+    BASELINE_POLL_S,
     BASELINE_TIMEOUT_S,
     build_baseline_requests,
     find_working_pages,
+    is_baseline_pending,
 )
 from cloudless.core.orchestration.start_order.conditions import UnmetDependency
 from cloudless.core.orchestration.task_inventory import Slot, TaskInventory
@@ -124,12 +126,16 @@ def plan_rollout(
     """
     record = workload.record
     if not record.rollout_generation:
+        is_new = not inventory.slots and 0 <= stamp.now_ms - record.updated_at_ms < BASELINE_TIMEOUT_S * 1000
+        if is_new and is_baseline_pending(view, record):
+            return _hold_for_baseline(RolloutLimits(awaits_dependencies=True))
         return RolloutStep(limits=RolloutLimits(awaits_dependencies=bool(awaited)))
     counts = count_rollout_progress(record, inventory, kept, replicas)
     stored = find_rollout(view, record)
     if stored is None or stored.record.rollout != record.rollout_generation:
         status = _build_initial_status(record, inventory, stored, counts, stamp)
-        status = replace(status, awaits_baseline=bool(build_baseline_requests(view, record)))
+        if build_baseline_requests(view, record) or is_baseline_pending(view, record):
+            status = replace(status, awaits_baseline=True)
         if awaited:
             status = replace(status, awaits_others=True, reason=_describe_wait(awaited))
         return RolloutStep(
@@ -186,14 +192,18 @@ def plan_rollout(
 def _await_baseline(
     view: View, workload: Workload, status: RolloutRecord, inventory: TaskInventory, stamp: DecisionStamp
 ) -> RolloutStep:
-    """Keep the old tasks until their home pages have been probed. The progress deadline starts afterward."""
+    """Keep the old tasks until the project's home pages have been probed. The progress deadline starts afterward."""
     remaining_s = BASELINE_TIMEOUT_S - (stamp.now_ms - status.progress_at_ms) / 1000
     pages = find_working_pages(view, workload.record, is_overdue=remaining_s <= 0)
-    if pages is None:
+    if pages is None or (remaining_s > 0 and is_baseline_pending(view, workload.record)):
         limits = RolloutLimits(0, _find_fallback(workload.record, status, inventory), awaits_dependencies=True)
-        return RolloutStep(None, limits, (_AWAITING_BASELINE,), remaining_s, awaits_baseline=True)
+        return _hold_for_baseline(limits)
     measured = replace(status, awaits_baseline=False, working_pages=pages, progress_at_ms=stamp.now_ms)
     return RolloutStep(_write_status(view, workload, measured, stamp, f"working home pages: {len(pages)}"))
+
+
+def _hold_for_baseline(limits: RolloutLimits) -> RolloutStep:
+    return RolloutStep(None, limits, (_AWAITING_BASELINE,), BASELINE_POLL_S, awaits_baseline=True)
 
 
 def _describe_wait(awaited: Sequence[UnmetDependency]) -> str:

@@ -23,7 +23,8 @@ async def serve(world, desired, statuses):
     async def respond(reader, writer):
         words = (await reader.read(4096)).decode().split()
         if words and words[1] in statuses:
-            writer.write(f"HTTP/1.0 {statuses[words[1]]} Status\r\n\r\n".encode())
+            status = statuses[words[1]]
+            writer.write(f"HTTP/1.0 {status.pop(0) if isinstance(status, list) else status} Status\r\n\r\n".encode())
         writer.close()
 
     world.runner.assign(desired)
@@ -31,10 +32,11 @@ async def serve(world, desired, statuses):
     return await asyncio.start_server(respond, "127.0.0.1", world.task().ports["http"])
 
 
-async def test_the_baseline_lists_the_pages_below_500(tmp_path):
+async def test_the_baseline_lists_the_pages_below_500_after_one_retry(tmp_path):
     old = replace(NEW_TASK, required_pages=())
     routes = tuple(replace(ROUTE, paths=(path,)) for path in ("/a", "/b", "/c", "/d"))
-    async with living(tmp_path, FakeMachine()) as world, await serve(world, old, {"/a": 200, "/b": 401, "/c": 500}):
+    statuses = {"/a": [500, 200], "/b": 401, "/c": 500}
+    async with living(tmp_path, FakeMachine()) as world, await serve(world, old, statuses):
         world.runner.assign(replace(old, baseline_request=BaselineRequest(rollout=2, routes=routes)))
         await until(lambda: world.runner.baselines.find_result(old.id))
         expected = PageBaseline(rollout=2, working_pages=("shop.test/a", "shop.test/b"))

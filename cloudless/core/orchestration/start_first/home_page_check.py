@@ -30,8 +30,10 @@ from cloudless.core.tasks.probes import is_port_check
 from cloudless.core.tasks.task_template import same_task_template
 from cloudless.core.versions import has_reached
 
-BASELINE_TIMEOUT_S = 20.0
-"""Allows for a probe that times out, and for the restart of an agent."""
+BASELINE_TIMEOUT_S = 30.0
+"""Allows for two probes that time out, and for the restart of an agent."""
+BASELINE_POLL_S = 0.25
+"""A report does not trigger a plan for the other services of the project."""
 BASELINE_TASKS_MAX = 10
 PAGES_MAX = 8
 
@@ -59,6 +61,14 @@ def find_working_pages(view: View, record: WorkloadRecord, *, is_overdue: bool) 
             return None
     pages = [route.home_page for route in _select_routes(record.spec.service)] if results else []
     return tuple(page for page in pages if all(page in result for result in results))
+
+
+def is_baseline_pending(view: View, record: WorkloadRecord) -> bool:
+    """Return whether any service of the project awaits a report. Other updates could break its old tasks."""
+    if not record.spec.rollout.rollback_release:
+        return False
+    services = (workload.record for ref, workload in view.workloads.items() if ref[0] == record.namespace)
+    return any(find_working_pages(view, service, is_overdue=False) is None for service in services)
 
 
 def list_required_pages(view: View, record: WorkloadRecord, generation: int) -> tuple[Route, ...]:

@@ -132,6 +132,18 @@ async def test_a_pre_deploy_step_waits_for_the_baseline(tmp_path):
 
 
 @virtually
+async def test_changed_and_added_services_wait_for_the_baseline(tmp_path):
+    async with run_shop(tmp_path, "0.13") as shop:
+        await shop.up(web(1, "silent"), service("db"))
+        await shop.up(web(2), service("db", 2), service("added", 2), wait_s=25)
+        assert map_versions(shop) == {"web": 1, "db": 1}
+        await CLOCK.sleep(40)
+        assert map_versions(shop) == {"web": 2, "db": 2, "added": 2}
+        await shop.up(web(3), service("db", 3), wait_s=15)
+        assert map_versions(shop) == {"web": 3, "db": 3, "added": 2}
+
+
+@virtually
 async def test_a_dry_run_does_not_wait_for_the_baseline(tmp_path):
     async with run_shop(tmp_path, "0.13") as shop:
         await shop.up(web(1), service("worker", 1, "crash"))
