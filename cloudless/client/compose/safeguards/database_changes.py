@@ -14,6 +14,7 @@ from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.compose.local_docker.local_images import ImageOrigin, detect_origin
 from cloudless.client.compose.manifest_text import dump_manifests
 from cloudless.client.compose.safeguards.stranded_data import collect_volume_inputs
+from cloudless.client.progress import warn
 from cloudless.client.transport.rpc_catalog import CHECK_DATABASES
 from cloudless.core.compose.plan.manifests import Manifest, list_values
 from cloudless.core.compose.safeguards.database_changes import DatabaseRisk, omit_stranded_data
@@ -21,7 +22,7 @@ from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.core.volumes.database_detection import DATA_MARKERS
 from cloudless.core.volumes.image_layout import ImageLayout, parse_image_layout
 from cloudless.core.volumes.names import parse_name
-from cloudless.errors import CloudlessError
+from cloudless.errors import CloudlessError, Unavailable
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import database_check_pb2 as pb
 
@@ -42,8 +43,13 @@ def find_database_risks(deployment: Deployment, *, is_built: bool = False, renew
     request = _build_request(deployment, selected, unbuilt=() if is_built else built)
     try:
         response = deployment.client.call(CHECK_DATABASES, request, timeout_s=CHECK_TIMEOUT_S)
+    except Unavailable as error:
+        warn(f"cannot check whether the project's databases can still use their data: {error.message}")
+        return []
     except CloudlessError:  # The cluster is older, or the deployment itself will report the error.
         return []
+    for warning in response.warnings:
+        warn(warning)
     discarded = {manifests[service]["metadata"]["name"] for service in renewed if service in manifests}
     found = [
         DatabaseRisk(Risk(RiskKind(risk.kind), risk.problem, risk.remedy), risk.volume)

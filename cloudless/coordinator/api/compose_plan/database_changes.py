@@ -7,7 +7,7 @@ of a viewer, who could otherwise make a node contact any host.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any
@@ -26,6 +26,7 @@ from cloudless.core.compose.safeguards.database_changes import (
     ServiceChange,
     find_database_risk,
     infer_contents,
+    infer_image,
     omit_stranded_data,
 )
 from cloudless.core.compose.safeguards.risk import Risk
@@ -53,16 +54,21 @@ class DatabaseCheckHandler:
         manifests = await read_image_request(self._context.read_manifests, request.manifest, request.pull or "policy")
         await self._context.access.read_view(ReadOptions(), context)
         response = pb.CheckDatabasesResponse(header=self._context.access.header())
-        for risk, volume in await _DatabaseCheck(self._context, manifests, request).run(deadline_s(context)):
+        check = _DatabaseCheck(self._context, manifests, request)
+        for risk, volume in await check.run(deadline_s(context), response.warnings.append):
             response.risks.add(kind=risk.kind, problem=risk.problem, remedy=risk.remedy, volume=volume)
         return response
 
 
 async def find_database_risks(
-    context: HandlerContext, manifests: Sequence[WorkloadManifest], volumes: VolumeInputs, timeout_s: float
+    context: HandlerContext,
+    manifests: Sequence[WorkloadManifest],
+    volumes: VolumeInputs,
+    timeout_s: float,
+    warn: Callable[[str], None] = lambda message: None,
 ) -> list[Risk]:
-    """Check a project that needs no local files. A service whose check exceeds the timeout has no risk."""
-    found = await _DatabaseCheck(context, manifests, pb.CheckDatabasesRequest()).run(timeout_s)
+    """Check a project that needs no local files. `warn` receives a message for each database that was not checked."""
+    found = await _DatabaseCheck(context, manifests, pb.CheckDatabasesRequest()).run(timeout_s, warn)
     return omit_stranded_data(found, volumes)
 
 
@@ -76,8 +82,10 @@ class _DatabaseCheck:
         self._request = request
         self._pull = request.pull or "policy"
         self._client_images = {*request.local_images, *request.unbuilt_images}
+        self._unchecked: set[str] = set()
+        """The services with PostgreSQL data whose image has not been compared with that data yet."""
 
-    async def run(self, timeout_s: float) -> list[DatabaseRisk]:
+    async def run(self, timeout_s: float, warn: Callable[[str], None]) -> list[DatabaseRisk]:
         slots = asyncio.Semaphore(CONCURRENT_SERVICES)
 
         async def check(manifest: WorkloadManifest) -> DatabaseRisk | None:
@@ -88,7 +96,13 @@ class _DatabaseCheck:
 
         names = self._request.workloads
         selected = [item for item in self._manifests if item.spec.image and (not names or item.name in names)]
-        return list(filter(None, await asyncio.gather(*map(check, selected))))
+        results = await asyncio.gather(*map(check, selected))
+        for service in sorted(self._unchecked):
+            warn(
+                f"cannot compare the image of service {service} with its PostgreSQL data, because the image or the "
+                "volume could not be read; make sure that their major versions match"
+            )
+        return list(filter(None, results))
 
     def _pin_image(self, manifest: WorkloadManifest) -> WorkloadManifest:
         manifest = replace(manifest, spec=replace(manifest.spec, pre_deploy=()))
@@ -101,17 +115,37 @@ class _DatabaseCheck:
         has_new_mounts = before is not None and not service_history.has_same_mounts(before, change.after)
         if not has_new_mounts and self._keeps_program(manifest, change):
             return None
+        if change.has_new_image and service_history.has_reported_postgresql(
+            self._view, manifest.namespace, change.after
+        ):
+            self._mark_unchecked(change)
         facts = DatabaseFacts(self._context, manifest, before)
         contents = await facts.read_contents(self._request.folders_without_database, with_sqlite=has_new_mounts)
         if before is not None and any(contents.get(storage) != [] for storage in before.list_storages()):
             before = replace(before, image=await facts.read_layout(before.spec, LOCAL_TIMEOUT_S))
         change = replace(change, before=before, contents=contents)
         has_version = any(database.version for databases in contents.values() for database in databases)
-        if not (has_version or infer_contents(change) or (has_new_mounts and any(contents.values()))):
+        if has_version or infer_contents(change):
+            self._mark_unchecked(change)
+        elif not (has_new_mounts and any(contents.values())):
             return None
-        after = replace(change.after, image=await self._read_new_layout(manifest, facts))
+        return await self._check_new_version(manifest, change, facts)
+
+    async def _check_new_version(
+        self, manifest: WorkloadManifest, change: ServiceChange, facts: DatabaseFacts
+    ) -> DatabaseRisk | None:
+        image = await self._read_new_layout(manifest, facts)
+        if image is None and not (manifest.spec.image_digest or manifest.spec.image in self._client_images):
+            image = infer_image(change.before, manifest.spec.image)
+        if image is not None:
+            self._unchecked.discard(change.service)
+        after = replace(change.after, image=image)
         shared = service_history.list_shared_storages(self._view, manifest, self._manifests)
         return find_database_risk(replace(change, after=after, shared=shared))
+
+    def _mark_unchecked(self, change: ServiceChange) -> None:
+        if change.after.spec.image not in self._request.unbuilt_images:  # It is checked after the build.
+            self._unchecked.add(change.service)
 
     def _describe_change(self, manifest: WorkloadManifest) -> ServiceChange:
         previous = service_history.find_previous_version(self._view, manifest)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection
 from contextlib import suppress
-from pathlib import PurePosixPath
 
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.coordinator.api.handler_context import HandlerContext
@@ -108,7 +107,7 @@ class DatabaseFacts:
 
 def _parse_databases(storage: Storage, response: FindDatabasesResponse) -> list[StoredDatabase]:
     return [
-        StoredDatabase(found.kind, Location(storage, PurePosixPath(found.path)), parse_major_version(found.version))
+        StoredDatabase(found.kind, Location(storage, found.path), parse_major_version(found.version))
         for found in response.databases
     ]
 

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from enum import Enum
-from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from cloudless.core.model import Volume, WorkloadSpec
-from cloudless.core.tasks.image_volume_paths import find_enclosing_mount, is_mounted, normalize_paths
+from cloudless.core.tasks.image_volume_paths import find_enclosing_mount, is_mounted
 from cloudless.core.volumes.database_detection import POSTGRESQL
 from cloudless.core.volumes.database_server_identity import find_started_servers
 from cloudless.core.volumes.image_layout import ImageLayout
@@ -35,7 +35,7 @@ class Location(NamedTuple):
     """`path` is relative to the top of the storage."""
 
     storage: Storage
-    path: PurePosixPath
+    path: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,28 +51,27 @@ class ServiceLayout:
         mounts = (mount for mount in self.spec.volumes if mount.persistent or mount.host_path or mount.on_drive)
         return [*(self._to_storage(mount) for mount in mounts if not mount.read_only), self._image_volume]
 
-    def locate(self, path: PurePosixPath) -> Location | None:
+    def locate(self, path: str) -> Location | None:
         """Return where the data at a container path is stored, or None if it is discarded with the task."""
         mounts = tuple(replace(mount, persistent=mount.persistent or mount.on_drive) for mount in self.spec.volumes)
-        if cover := find_enclosing_mount(replace(self.spec, volumes=mounts), str(path)):
-            return Location(self._to_storage(cover.volume), PurePosixPath(cover.path))
-        for directory in map(str, (path, *path.parents)):
-            if is_mounted(self.spec, directory):
-                break
+        if cover := find_enclosing_mount(replace(self.spec, volumes=mounts), path):
+            return Location(self._to_storage(cover.volume), cover.path)
+        directory = path
+        while directory != "/" and not is_mounted(self.spec, directory):
             if directory in self._declared_paths:
-                return Location(self._image_volume, build_subdirectory_name(directory) / path.relative_to(directory))
+                return Location(self._image_volume, _rebase(path, directory, build_subdirectory_name(directory)))
+            directory = posixpath.dirname(directory)
         return None
 
-    def find_path(self, location: Location) -> PurePosixPath | None:
+    def find_path(self, location: Location) -> str | None:
         """Return the container path at which the service can write to a location, or None."""
         for mount_path, sub_path in self._list_mount_points():
-            if location.path.is_relative_to(sub_path):
-                path = mount_path / location.path.relative_to(sub_path)
-                if self.locate(path) == location:
-                    return path
+            path = _to_absolute(_rebase(location.path, sub_path, mount_path))
+            if self.locate(path) == location:
+                return path
         return None
 
-    def find_pg_data(self) -> PurePosixPath | None:
+    def find_pg_data(self) -> str | None:
         """Return the data directory, or None if it is unknown or the service does not run PostgreSQL."""
         if self.image is None or not self.image.pg_major or not self._starts_postgresql():
             return None
@@ -82,7 +81,7 @@ class ServiceLayout:
         directory = self.spec.env.get("PGDATA", self.image.pg_data)
         if has_option or is_secret or not directory.startswith("/"):
             return None
-        return PurePosixPath("/", *normalize_paths([directory]))
+        return _to_absolute(directory)
 
     def _starts_postgresql(self) -> bool:
         """Backup jobs and other clients use the server's image with another command."""
@@ -108,3 +107,12 @@ class ServiceLayout:
         if mount.on_drive:
             return Storage(StorageKind.DOCKER_VOLUME, mount.volume_name or mount.name)
         return Storage(StorageKind.VOLUME, build_volume_name(self.workload, mount, 0))
+
+
+def _rebase(path: str, old_parent: str, new_parent: str) -> str:
+    relative = posixpath.relpath(_to_absolute(path), _to_absolute(old_parent))
+    return posixpath.normpath(posixpath.join(new_parent, relative))
+
+
+def _to_absolute(path: str) -> str:
+    return posixpath.normpath("/" + path.lstrip("/"))

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from pathlib import PurePosixPath
 from typing import NamedTuple
 
+from cloudless.core.compose.convert.local_paths import is_within
 from cloudless.core.compose.plan.volume_changes import VolumeInputs, find_stranded_data
 from cloudless.core.compose.safeguards.data_locations import Location, ServiceLayout, Storage
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
@@ -16,6 +17,7 @@ from cloudless.core.volumes.database_server_identity import starts_database_serv
 from cloudless.core.volumes.image_layout import ImageLayout
 
 UPGRADE_GUIDE = "docs/guides/upgrade-postgresql.md"
+_VERSIONED_IMAGE = re.compile(r"(?P<repository>[^@]+):(?:pg)?(?P<major>[1-9][0-9])(?:[.@-][^/]*)?")
 _POSTGRESQL_HOME = "/var/lib/postgresql"
 """Contains the default data directory of all official images: `data` up to version 17, and then `MAJOR/docker`."""
 
@@ -75,6 +77,17 @@ def infer_contents(change: ServiceChange) -> Contents:
     return {location.storage: [StoredDatabase(POSTGRESQL, location, before.image.pg_major)]} if location else {}
 
 
+def infer_image(before: ServiceLayout | None, image: str) -> ImageLayout | None:
+    """Derive the layout of an unreadable image from its tag, if the previous tag has named its major version."""
+    if before is None or before.image is None:
+        return None
+    old, new = _VERSIONED_IMAGE.fullmatch(before.spec.image), _VERSIONED_IMAGE.fullmatch(image)
+    if not (old and new) or old["repository"] != new["repository"] or old["major"] != before.image.pg_major:
+        return None
+    directory = before.image.pg_data.replace(f"/{old['major']}/", f"/{new['major']}/")
+    return replace(before.image, pg_major=new["major"], pg_data=directory)
+
+
 def omit_stranded_data(found: Sequence[DatabaseRisk], inputs: VolumeInputs) -> list[Risk]:
     """Return the risks, except those that `find_stranded_data` already reports."""
     if not found:
@@ -85,7 +98,7 @@ def omit_stranded_data(found: Sequence[DatabaseRisk], inputs: VolumeInputs) -> l
     return [risk for risk, volume in found if risk.kind is not RiskKind.EMPTY_VOLUME or volume not in reported]
 
 
-def _check_postgresql(change: ServiceChange, image: ImageLayout, directory: PurePosixPath) -> DatabaseRisk | None:
+def _check_postgresql(change: ServiceChange, image: ImageLayout, directory: str) -> DatabaseRisk | None:
     target = change.after.locate(directory)
     if target is not None and target.storage not in change.contents:
         return None
@@ -105,12 +118,12 @@ def _check_postgresql(change: ServiceChange, image: ImageLayout, directory: Pure
     return _build_empty_risk(change, database)
 
 
-def _find_misplaced(change: ServiceChange, directory: PurePosixPath) -> StoredDatabase | None:
+def _find_misplaced(change: ServiceChange, directory: str) -> StoredDatabase | None:
     """Find data that was written with another layout. A copy in an unrelated mount, such as a backup, is ignored."""
     for layout in filter(None, (change.after, change.before)):
         for database, path in _list_mounted(change, layout):
-            is_nested = path.is_relative_to(directory) or directory.is_relative_to(path)
-            if database.kind == POSTGRESQL and (is_nested or path.is_relative_to(_POSTGRESQL_HOME)):
+            is_nested = is_within(path, directory) or is_within(directory, path)
+            if database.kind == POSTGRESQL and (is_nested or is_within(path, _POSTGRESQL_HOME)):
                 return database
     return None
 
@@ -131,15 +144,15 @@ def _check_mounts(change: ServiceChange, before: ServiceLayout) -> DatabaseRisk 
     return None
 
 
-def _is_read_only(layout: ServiceLayout, path: PurePosixPath) -> bool:
-    return any(mount.read_only and path.is_relative_to(mount.mount_path) for mount in layout.spec.volumes)
+def _is_read_only(layout: ServiceLayout, path: str) -> bool:
+    return any(mount.read_only and is_within(path, mount.mount_path) for mount in layout.spec.volumes)
 
 
-def _may_follow_mount(change: ServiceChange, before: ServiceLayout, path: PurePosixPath) -> bool:
+def _may_follow_mount(change: ServiceChange, before: ServiceLayout, path: str) -> bool:
     """Return whether a new image or setting may point the database to the new path of its data."""
     old, new = before.spec, change.after.spec
     settings = {*new.env.values(), *new.command, *new.args} - {*old.env.values(), *old.command, *old.args}
-    mount_paths = [mount.mount_path for mount in new.volumes if path.is_relative_to(mount.mount_path)]
+    mount_paths = [mount.mount_path for mount in new.volumes if is_within(path, mount.mount_path)]
     return change.has_new_image or any(mount_path in text for mount_path in mount_paths for text in settings)
 
 
@@ -153,7 +166,7 @@ def _find_at(change: ServiceChange, location: Location | None) -> StoredDatabase
     return next((database for database in databases if database.location == location), None)
 
 
-def _list_mounted(change: ServiceChange, layout: ServiceLayout) -> Iterator[tuple[StoredDatabase, PurePosixPath]]:
+def _list_mounted(change: ServiceChange, layout: ServiceLayout) -> Iterator[tuple[StoredDatabase, str]]:
     for storage in layout.list_storages():
         for database in change.contents.get(storage, ()):
             if path := layout.find_path(database.location):
@@ -178,5 +191,5 @@ def _build_empty_risk(change: ServiceChange, database: StoredDatabase) -> Databa
     else:
         setting = "PGDATA" if database.kind == POSTGRESQL else "the path of the database"
         problem += ", which would be outside its data directory"
-        remedy = f"to keep using the data, revert your change, or set {setting} to {escape_controls(str(path))}"
+        remedy = f"to keep using the data, revert your change, or set {setting} to {escape_controls(path)}"
     return DatabaseRisk(Risk(RiskKind.EMPTY_VOLUME, problem, remedy), database.location.storage.name)

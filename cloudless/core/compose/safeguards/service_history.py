@@ -10,6 +10,7 @@ from cloudless.core.model import TaskState, WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration.revisions import is_rollout_complete
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import find_project, find_release
+from cloudless.core.volumes.database_detection import POSTGRESQL
 
 
 def find_previous_version(view: View, manifest: WorkloadManifest) -> WorkloadRecord | None:
@@ -29,6 +30,14 @@ def is_running(view: View, record: WorkloadRecord) -> bool:
     tasks = (view.tasks[task_id] for task_id in view.tasks_of(record.namespace, record.name))
     reports = (task.observed for task in tasks if task.observed and task.state is TaskState.RUNNING)
     return any(report.ready and not report.crash_history for report in reports)
+
+
+def has_reported_postgresql(view: View, namespace: str, layout: ServiceLayout) -> bool:
+    """Return whether a node, which may now be offline, has found PostgreSQL data in one of the service's volumes."""
+    names = {storage.name for storage in layout.list_storages()}
+    volumes = (volume for node in view.nodes.values() if node.info for volume in node.info.volumes)
+    databases = (volume for volume in volumes if volume.database == POSTGRESQL)
+    return any(volume.namespace == namespace and volume.name in names for volume in databases)
 
 
 def list_shared_storages(view: View, manifest: WorkloadManifest, applied: Sequence[WorkloadManifest]) -> set[Storage]:

@@ -45,6 +45,7 @@ async def run_database(directory, monkeypatch):
 async def check(shop, claim="data", **fields):
     request = CheckDatabasesRequest(manifest=json.dumps(service("db", volumes=mount(claim))), **fields)
     response = await database_changes.DatabaseCheckHandler(shop.parts).CheckDatabases(request, context())
+    shop.warnings = list(response.warnings)
     return [risk.kind for risk in response.risks]
 
 
@@ -52,6 +53,7 @@ async def check(shop, claim="data", **fields):
 async def test_a_moved_tag_is_checked_only_if_it_is_pulled(tmp_path, monkeypatch):
     async with run_database(tmp_path, monkeypatch) as shop:
         assert await check(shop, pull="always") == ["database-version"]
+        assert shop.warnings == []
         assert await check(shop) == []
         assert (shop.search.call_count, shop.images.registry_queries) == (1, [TAG])
         with pytest.raises(InvalidSpec, match="pull"):
@@ -76,6 +78,7 @@ async def test_an_unreachable_registry_or_node_causes_no_risk(tmp_path, monkeypa
     async with run_database(tmp_path, monkeypatch) as shop:
         shop.images.registry.clear()
         assert await check(shop, pull="always") == []
+        assert "cannot compare the image of service db" in shop.warnings[0]
         shop.search.side_effect = shop.images.find_layout.side_effect = hang
         started_ms = CLOCK.wall_ms()
         assert await check(shop, "renamed") == []

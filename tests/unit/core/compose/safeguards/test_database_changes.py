@@ -1,7 +1,6 @@
 """Which changes make a database reject its data or start without it."""
 
 from dataclasses import replace
-from pathlib import PurePosixPath
 
 import pytest
 
@@ -12,6 +11,7 @@ from cloudless.core.compose.safeguards.database_changes import (
     ServiceChange,
     StoredDatabase,
     find_database_risk,
+    infer_image,
     omit_stranded_data,
 )
 from cloudless.core.compose.safeguards.risk import RiskKind
@@ -39,7 +39,7 @@ def postgres(major, *mounts, upgrades_data=False, **spec):
 
 
 def stored(version="16", volume="data", path=".", kind="PostgreSQL"):
-    return StoredDatabase(kind, Location(Storage(StorageKind.VOLUME, volume), PurePosixPath(path)), version)
+    return StoredDatabase(kind, Location(Storage(StorageKind.VOLUME, volume), path), version)
 
 
 def check(before, after, *databases, **fields):
@@ -107,6 +107,21 @@ def test_a_change_to_postgresql_16_is_compared_with_its_data(after, kind):
 )
 def test_the_files_take_precedence_over_the_previous_image(before, after, databases, kind):
     assert find_kind(before, after, *databases) == kind
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "major"),
+    [
+        ("postgres:16", "postgres:17.2-alpine", "17"),
+        ("host:80/db:pg16", "host:80/db:pg17@sha256:12", "17"),
+        ("postgres:16", "postgres:latest", None),
+        ("postgres:16", "other:17", None),
+        ("db:41", "db:42", None),
+    ],
+)
+def test_a_tag_is_evidence_only_if_the_previous_tag_has_named_its_version(old, new, major):
+    image = infer_image(replace(service(old), image=ImageLayout("16", DATA)), new)
+    assert (image and image.pg_major) == major
 
 
 def test_data_in_an_image_volume_is_checked():

@@ -1,0 +1,125 @@
+"""`up` stops before a database would reject its data or start without it.
+
+The images have the variables and directories of the official PostgreSQL images, and reject another version's data.
+"""
+
+import json
+from contextlib import closing
+from dataclasses import replace
+
+import pytest
+
+from cloudless.client.transport.rpc_catalog import DEPLOY_COMPOSE, PLAN_COMPOSE
+from tests.distribution_registry import DistributionRegistry
+from tests.docker_engine import IMAGE
+from tests.integration import test_compose_commands as commands
+
+pytestmark = commands.pytestmark
+cluster, shell = commands.cluster, commands.shell
+
+HOME, DATA = "/var/lib/postgresql", "/var/lib/postgresql/data"
+SERVER = (
+    "mkdir -p $PGDATA; cd $PGDATA; [ -s PG_VERSION ] || echo $PG_MAJOR > PG_VERSION; "
+    "grep -qx $PG_MAJOR PG_VERSION && exec sleep 3600"
+)
+WRONG_VERSION = "cannot read the PostgreSQL 16 data in volume data"
+NO_DATA = "would start without the PostgreSQL 16 data in volume data"
+
+
+@pytest.fixture
+def registry(tmp_path):
+    with closing(DistributionRegistry(tmp_path)) as started:
+        yield started
+
+
+def publish(registry, tag, major):
+    directory, declared = (f"{HOME}/{major}/docker", HOME) if major >= 18 else (DATA, DATA)
+    variables = ["PATH=/bin", f"PG_MAJOR={major}", f"PGDATA={directory}"]
+    config = {"Env": variables, "Cmd": ["sh", "-c", SERVER], "Volumes": {declared: {}}}
+    registry.push(f"postgres:{tag}", str(major), ("amd64", "arm64"), config)
+    return f"image: '{registry.address}/postgres:{tag}'"
+
+
+def write_project(shell, settings, mount=f"data:{DATA}"):
+    text = (
+        f"services: {{db: {{{settings}, restart: always, volumes: [{mount}], {commands.QUICK}}}}}\n"
+        "volumes: {data: {}, new: {}}\nx-cloudless: {confirmRisks: true}\n"
+    )
+    shell.write("compose.yaml", text)
+    return text
+
+
+def write_dockerfile(shell, major):
+    command = json.dumps(["sh", "-c", SERVER])
+    shell.write("Dockerfile", f"FROM {IMAGE}\nENV PG_MAJOR={major} PGDATA={DATA}\nVOLUME {DATA}\nCMD {command}\n")
+
+
+def assert_refused(shell, problem, *options):
+    result = shell.cloudless("up", *options)
+    assert result.returncode == 5, result.stderr
+    assert problem in " ".join(result.stderr.split()), result.stderr
+
+
+def as_ci_without_docker(shell):
+    name = shell.folder.name
+    credential = shell.cloudless("credential", "create", f"{name}-ci", "--bind", name).stdout.strip()
+    assert credential
+    environment = {key: value for key, value in shell.environment.items() if not key.startswith("CLOUDLESS_")}
+    environment |= {"CLOUDLESS_CREDENTIAL": credential, "PATH": "", "DOCKER_HOST": f"unix://{shell.folder}/none"}
+    return replace(shell, environment=environment)
+
+
+def test_registry_images_are_checked_without_a_pull(shell, registry):
+    ci, deployed = as_ci_without_docker(shell), publish(registry, "stable", 16)
+    write_project(ci, deployed)
+    ci.compose("up", "-d")
+    tasks, images = ci.tasks(), shell.docker("images", "-q")
+
+    for major in (18, 17):
+        text = write_project(ci, publish(registry, major, major))
+        assert_refused(ci, WRONG_VERSION)
+    plan = ci.compose("plan", code=1)
+    assert WRONG_VERSION in plan.stdout + plan.stderr
+    name = shell.folder.name
+    assert WRONG_VERSION in str(shell.cluster.call(PLAN_COMPOSE, PLAN_COMPOSE.request(project=name, compose_file=text)))
+    request = DEPLOY_COMPOSE.request(namespace=name, compose_file=text, dry_run=True)
+    assert WRONG_VERSION in str(shell.cluster.call(DEPLOY_COMPOSE, request))
+
+    write_project(ci, f"{deployed}, environment: {{PGDATA: {DATA}/pg}}")
+    assert_refused(ci, NO_DATA)
+    write_project(ci, deployed, f"./missing:{DATA}")
+    assert_refused(ci, NO_DATA)
+    write_project(ci, publish(registry, "stable", 17))
+    assert_refused(ci, WRONG_VERSION, "--pull", "always")
+    ci.compose("up", "-d")
+    assert (ci.tasks(), shell.docker("images", "-q")) == (tasks, images)
+
+    ci.compose("down")
+    newest = publish(registry, 18, 18)
+    write_project(ci, newest, f"data:{HOME}")
+    assert_refused(ci, WRONG_VERSION)
+    write_project(ci, newest, f"new:{HOME}")
+    assert_refused(ci, NO_DATA)
+    ci.compose("up", "-d", "db", "--accept", "empty-volume")
+    assert ci.compose("exec", "-T", "db", "cat", f"{HOME}/18/docker/PG_VERSION").stdout == "18\n"
+
+
+def test_built_and_pushed_images_are_checked(shell):
+    write_project(shell, "build: .")
+    write_dockerfile(shell, 16)
+    shell.compose("up", "-d")
+    tasks = shell.tasks()
+    write_dockerfile(shell, 17)
+    assert_refused(shell, WRONG_VERSION, "--build")
+    shell.compose("up", "-d")  # The rejected image was not pushed.
+
+    shell.docker("tag", "built-db", "local-db:17")
+    write_project(shell, "image: 'local-db:17'")
+    assert_refused(shell, WRONG_VERSION)
+    assert shell.cloudless("image", "push", "local-db:17", "-n", "built").returncode == 0
+    assert_refused(as_ci_without_docker(shell), WRONG_VERSION)
+    assert shell.tasks() == tasks
+
+    write_project(shell, "build: .")
+    write_dockerfile(shell, 16)
+    shell.compose("up", "-d", "--build")  # The local image is still version 17 before the build.
