@@ -118,7 +118,7 @@ class Deployment:
     `bind_mounts` is the checkout from which local paths are mounted, or None if they are copied. `local_checkout` is
     this checkout, or None unless this machine is certainly a node.
 
-    `source` is recorded in the new release, and `last_source` is that of the deployed release. A release after
+    `source` is recorded in the new release, and `last_source` belongs to the deployed release. A release after
     `reviewed_release` needs a confirmation, unless that is None.
 
     Creating an instance does not change the cluster. Raises InvalidSpec if the conversion rejects any lines, and

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 DEFAULT_WAIT_TIMEOUT_S = 600.0
 _STOP_TIMEOUT_MAX_S = 3600
 _ANNOUNCED_COMMANDS = frozenset("build cp down kill plan pull restart rm rollback run start stop up".split())
-"""The commands that begin by naming their cluster, project and files."""
+"""The commands that start by naming their cluster, project and files."""
 
 
 class ComposeCommand(Command):

@@ -153,8 +153,12 @@ class ComposeDeployHandler:
         view, desired = self._access.view, submission.desired
         observed = observe_project(view, desired.conversion.namespace)
         volumes = observe_volumes(view, desired, observed, submission.converted.claims)
-        risks = await find_database_risks(self._context, submission.manifests, volumes, deadline_s(context) / 2)
-        return replace(submission, database_risks=risks)
+        warnings = list(submission.converted.warnings)
+        risks = await find_database_risks(
+            self._context, submission.manifests, volumes, deadline_s(context) / 2, warnings.append
+        )
+        converted = replace(submission.converted, warnings=tuple(warnings))
+        return replace(submission, converted=converted, database_risks=risks)
 
     def _decide(
         self, view: View, request: pb.DeployComposeRequest, submission: Submission | Sequence[SourceProblem]

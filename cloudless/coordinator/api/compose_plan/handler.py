@@ -32,7 +32,6 @@ from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.observed_state import ObservedProject
 from cloudless.core.compose.plan.view_observation import observe_project
 from cloudless.core.compose.plan.volume_changes import find_stranded_data
-from cloudless.core.compose.safeguards.risk import Risk
 from cloudless.core.compose.self_contained.cluster_problems import find_conflicts, locate_problems
 from cloudless.core.compose.self_contained.inputs_and_outputs import (
     MAIN_FILE,
@@ -74,7 +73,7 @@ class ComposePlanHandler:
             problems += (*rejections, *find_conflicts(self._access.view, desired, is_complete=not problems))
             if not problems:
                 self._add_steps(response, converted, desired, plans)
-                response.risks.extend(map(str, await self._find_risks(converted, desired, context)))
+                await self._add_risks(response, converted, desired, context)
         finish_response(response, problems)
         response.header.CopyFrom(self._access.header())
         return response
@@ -94,15 +93,19 @@ class ComposePlanHandler:
             return {}, list(locate_problems(desired, error))
         return dict(zip(manifests, response.workloads, strict=True)), []
 
-    async def _find_risks(self, converted: ConvertedProject, desired: DesiredProject, context: Any) -> list[Risk]:
+    async def _add_risks(
+        self, response: pb.PlanComposeResponse, converted: ConvertedProject, desired: DesiredProject, context: Any
+    ) -> None:
         view = self._access.view
         risks = find_variable_risks(view, desired)
         volumes = observe_volumes(view, desired, observe_project(view, desired.conversion.namespace), converted.claims)
         if volumes.volumes and converted.checked_manifests:
             text = "---\n".join(converted.checked_manifests.values())
             manifests = await self._context.read_manifests(text, current_actor())
-            risks += await find_database_risks(self._context, manifests, volumes, deadline_s(context) / 2)
-        return risks
+            risks += await find_database_risks(
+                self._context, manifests, volumes, deadline_s(context) / 2, response.warnings.append
+            )
+        response.risks.extend(map(str, risks))
 
     def _add_steps(
         self,

@@ -18,7 +18,7 @@ class Diagnostics:
     The same message for the same line is reported only once, even if several YAML aliases refer to that line. A
     warning is reported once for the whole project.
 
-    `set_variables` are the referenced variables that have a value. `definitions` are those of the project's env files.
+    `set_variables` are the referenced variables that have a value. `definitions` come from the project's env files.
     """
 
     def __init__(self) -> None:

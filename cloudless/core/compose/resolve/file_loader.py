@@ -58,7 +58,7 @@ class FileLoader:
         return path if relative.startswith("../../") else relative
 
     def list_read_files(self) -> tuple[str, ...]:
-        """Return the display names of the Compose files that were read, followed by those of the env files."""
+        """Return the display names of the Compose files that were read, followed by the env files."""
         return tuple(map(self.name, dict.fromkeys((*self._documents, *self._contents))))
 
     def read_text(self, file: Node, key: KeyPath = (), hint: str = "") -> str | None:
