@@ -7,6 +7,7 @@ from contextlib import AsyncExitStack
 from functools import partial
 from random import SystemRandom
 
+from cloudless.adapters.address_watch import AddressWatch
 from cloudless.adapters.caddy import proxy_directory
 from cloudless.adapters.caddy.request_log import RequestLog
 from cloudless.adapters.clock_and_ids import SystemClock
@@ -15,7 +16,6 @@ from cloudless.adapters.discovery.seed_resolver import SeedResolver
 from cloudless.adapters.docker.images.pulled_image_ledger import PulledImageLedger
 from cloudless.adapters.docker.running_container import container_id_files
 from cloudless.adapters.grpc.channel import Dialer
-from cloudless.adapters.host.address_watch import AddressWatch
 from cloudless.adapters.host.system_stats import raise_open_files_limit
 from cloudless.adapters.host.tmpfs_files import find_memory_dir
 from cloudless.adapters.process import ProcessExecutor

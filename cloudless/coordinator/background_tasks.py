@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any
 
 from cloudless import __version__
-from cloudless.adapters.host.address_watch import AddressWatch
+from cloudless.adapters.address_watch import AddressWatch
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.coordinator.api.registry_images.adopter import DigestAdopter
 from cloudless.coordinator.api.volume_backups.restore_downloads import RestoreDownloads

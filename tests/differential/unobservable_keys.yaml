@@ -80,3 +80,7 @@
 - reason: Docker Compose has no equivalent. The site scorecard checks the effect.
   keys:
     - /x-cloudless.safeReleases
+- reason: These keys only decide whether a command is refused, which the tests of the safeguards check.
+  keys:
+    - /x-cloudless.cluster
+    - /x-cloudless.confirmRisks

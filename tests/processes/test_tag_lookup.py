@@ -14,7 +14,7 @@ from cloudless.adapters.docker.images import registry_endpoints
 from cloudless.adapters.docker.images.layout_lookup import look_up_layout
 from cloudless.adapters.docker.images.registry_auth import read_node_credentials
 from cloudless.adapters.docker.images.tag_lookup import look_up_tag
-from cloudless.core.volumes.image_layout import ImageLayout
+from cloudless.core.artifacts.image_layout import ImageLayout
 from cloudless.errors import TemporaryError
 from tests.distribution_registry import PASSWORD, USER, DistributionRegistry
 from tests.processes.image_registry import ImageRegistry

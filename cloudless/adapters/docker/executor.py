@@ -53,10 +53,10 @@ from cloudless.adapters.docker.resource_usage import measure, measure_files
 from cloudless.adapters.docker.running_container.container_id_files import ContainerIdFiles
 from cloudless.adapters.docker.start_prerequisites import fetch_image, wait_for_engine
 from cloudless.adapters.docker.storage.image_volumes import AnonymousVolumes
+from cloudless.core.artifacts.image_layout import ImageLayout
 from cloudless.core.model import ImagePullPolicy, Instance, Probe, TaskSpec
 from cloudless.core.tasks.registry_digests import build_reference, get_pull_policy
 from cloudless.core.tasks.resource_usage import Usage
-from cloudless.core.volumes.image_layout import ImageLayout
 from cloudless.errors import ImageMissing, NotFound, TemporaryError
 from cloudless.ports import ArtifactProvider, ExecRequest, LogChunk, LogQuery, StartRequest
 

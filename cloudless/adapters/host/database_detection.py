@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path, PurePosixPath
 
+from cloudless.core.artifacts.image_layout import parse_major_version
 from cloudless.core.volumes.database_detection import (
     MARKER_SIGNATURES,
     POSTGRESQL,
@@ -20,7 +21,6 @@ from cloudless.core.volumes.database_detection import (
     SQLITE,
     SQLITE_HEADER,
 )
-from cloudless.core.volumes.image_layout import parse_major_version
 
 DEPTH_MAX = 4
 DIRECTORIES_MAX = 200

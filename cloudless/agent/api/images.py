@@ -13,7 +13,7 @@ from cloudless.adapters.docker.running_container.inspection import read_creation
 from cloudless.agent.api.missing_task import build_missing_task_error
 from cloudless.agent.state.registry_logins import to_login
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core.volumes.image_layout import ImageLayout, parse_image_layout
+from cloudless.core.artifacts.image_layout import ImageLayout, parse_image_layout
 from cloudless.errors import Conflict, ExecutorError, ExecutorUnavailable, ImageMissing
 from cloudless.observability.secret_filter import redact_registered, register_secret
 from cloudless.ports import ImageLogin

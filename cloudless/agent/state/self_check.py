@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
-from cloudless.adapters.host.address_watch import AddressWatch
+from cloudless.adapters.address_watch import AddressWatch
 from cloudless.core.clock_comparison import CLOCK_FIX, ClockComparison
 from cloudless.core.identity.certificate_renewal import Validity, overdue_at_ms
 from cloudless.core.model.node_condition import (

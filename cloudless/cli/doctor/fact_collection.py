@@ -14,7 +14,7 @@ from cloudless.client.operations.cluster.what_if import predict_losses
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.diagnosis import Facts
 from cloudless.core.diagnosis.facts import ClusterFacts
-from cloudless.core.host_address import AddressChange
+from cloudless.core.discovery.host_address import AddressChange
 from cloudless.errors import CloudlessError, Denied, MethodNotAllowed
 from cloudless.ports import Credentials
 from cloudless.rpc.v1.common_pb2 import CONSISTENCY_STALE, ReadOptions

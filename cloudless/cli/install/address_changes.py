@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cloudless.adapters.host.address_watch import AddressWatch
+from cloudless.adapters.address_watch import AddressWatch
 from cloudless.cli.install.service_paths import AGENT, COORDINATOR, Layout
 from cloudless.cli.install.uninstall import InstalledService
-from cloudless.core.host_address import AddressChange
+from cloudless.core.discovery.host_address import AddressChange
 from cloudless.errors import BadSettings, NotFound
 
 

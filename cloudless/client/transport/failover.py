@@ -29,7 +29,7 @@ from dataclasses import dataclass
 from cloudless.client.transport.fallback_probe import CONNECT_TIMEOUT_S, FallbackProbe
 from cloudless.core.backoff import compute_backoff
 from cloudless.core.discovery.common_ports import list_fallback_addresses
-from cloudless.core.host_address import ADDRESS_HINT
+from cloudless.core.discovery.host_address import ADDRESS_HINT
 from cloudless.errors import CloudlessError, CommitUncertain, Unavailable, UserError
 
 _LOCAL_HINT = (

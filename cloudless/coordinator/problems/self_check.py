@@ -8,8 +8,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from cloudless.adapters.address_watch import AddressWatch
 from cloudless.adapters.etcd_process.supervisor import MemberState
-from cloudless.adapters.host.address_watch import AddressWatch
 from cloudless.adapters.host.disk_stats import DiskSpace, measure_space
 from cloudless.coordinator.maintenance.quota import QuotaMonitor
 from cloudless.coordinator.peers.problem_exchange import RETENTION_S, ProblemExchange

@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from cloudless.core.cluster_problem import ClusterProblem
-from cloudless.core.host_address import AddressChange
+from cloudless.core.discovery.host_address import AddressChange
 from cloudless.core.loss_report import LossReport
 from cloudless.core.model import NodeNetwork
 

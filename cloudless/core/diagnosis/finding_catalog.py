@@ -9,7 +9,7 @@ placeholders in braces.
 from __future__ import annotations
 
 from cloudless.core.diagnosis.finding import Finding, FindingTemplate, Severity
-from cloudless.core.host_address import ADDRESS_HINT
+from cloudless.core.discovery.host_address import ADDRESS_HINT
 
 _T, _W, _N = Severity.TROUBLE, Severity.WARNING, Severity.NOTE
 _REPLACE_HOST = (

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from cloudless.core.clock_comparison import CLOCK_FIX
 from cloudless.core.cluster_problem import ERROR, WARNING, ClusterProblem
-from cloudless.core.host_address import AddressChange
+from cloudless.core.discovery.host_address import AddressChange
 from cloudless.core.identity.certificate_renewal import Validity, overdue_at_ms
 from cloudless.core.model.node_condition import ADDRESS_CHANGED
 from cloudless.core.problems.catalog import build_problem, join_names

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from cloudless.core.cluster_problem import ClusterProblem
-from cloudless.core.host_address import ADDRESS_HINT
+from cloudless.core.discovery.host_address import ADDRESS_HINT
 from cloudless.core.membership.membership_queries import count_peak_voters
 from cloudless.core.membership.quorum import quorum_of
 from cloudless.core.model import AuthorityPhase

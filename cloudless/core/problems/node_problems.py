@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from cloudless.core.cluster_problem import ERROR, WARNING, ClusterProblem
+from cloudless.core.discovery.host_address import ADDRESS_HINT
 from cloudless.core.external_access.firewall_report import describe_cluster_access, list_cluster_commands
 from cloudless.core.external_access.node_network_status import redact_faults
-from cloudless.core.host_address import ADDRESS_HINT
 from cloudless.core.model import NodeCondition, NodeInfo, NodeNetwork
 from cloudless.core.model.node_condition import (
     ADDRESS_CHANGED,

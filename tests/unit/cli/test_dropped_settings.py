@@ -24,6 +24,8 @@ DNS_ADD = "Example.com. --provider cloudflare --file secret"
 @pytest.fixture
 def writes(monkeypatch, tmp_path):
     def call(method, request, **options):
+        if method is rpc.GET_STATUS:
+            return method.response()
         if method is rpc.LIST_DNS_ZONES:
             return ListDnsZonesResponse(zones=[{"name": "example.com", "settings": ZONE}])
         if method is rpc.LIST_PREVIEWS:

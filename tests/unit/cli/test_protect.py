@@ -72,6 +72,7 @@ def cluster(monkeypatch):
             written[name] = request
         return responses[name]
 
+    fake.answer(rpc.GET_STATUS, rpc.GET_STATUS.response())
     for name in responses:
         fake.answer(getattr(rpc, name), lambda request, name=name: respond(name, request))
     yield SimpleNamespace(fake=fake, responses=responses, written=written)

@@ -34,7 +34,7 @@ from cloudless.core.diagnosis.facts import (
     VolumeFacts,
     WorkloadPortFacts,
 )
-from cloudless.core.host_address import AddressChange
+from cloudless.core.discovery.host_address import AddressChange
 from cloudless.core.loss_report import LossReport, NameOutcome
 from cloudless.core.model import NodeNetwork
 from cloudless.core.unit_formatting import duration, size

@@ -49,7 +49,10 @@ def test_a_command_that_is_mentioned_exists(command: str) -> None:
 def test_paths_and_links_in_a_page_exist(page: Path) -> None:
     text = page.read_text(encoding="utf-8")
     named = set(
-        re.findall(r"(?<!/v1/)(?<!core/)(?<!\"/)\b(?:docs|examples|scripts|compose|tests|protos)/\w[\w./-]*\w", text)
+        re.findall(
+            r"(?<!/v1/)(?<!core/)(?<!client/)(?<!\"/)\b(?:docs|examples|scripts|compose|tests|protos)/\w[\w./-]*\w",
+            text,
+        )
     )
     assert [path for path in sorted(named) if not (ROOT / path).exists()] == []
     linked = set(re.findall(r"\]\(([^)#:]+)(?:#[^)]*)?\)", text))

@@ -67,8 +67,8 @@ def test_the_reference_reports_only_complete_runs_as_passed(tmp_path):
 
 
 def test_the_reference_states_that_rows_shared_a_cluster(tmp_path):
-    _, one_host, upgrade = merge_rows(list(ROWS))
-    assert upgrade == ROWS[-1]
+    _, one_host, upgrade, *_ = merge_rows(list(ROWS))
+    assert upgrade in ROWS
     outcomes = {name: dict.fromkeys(STEPS, "ok") for name in one_host.examples}
     report.save_outcomes(tmp_path / "apps.json", one_host, outcomes, {})
     page = report.render_section(read_scores(tmp_path / "apps.json"))

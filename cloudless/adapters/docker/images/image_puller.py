@@ -17,9 +17,9 @@ from cloudless.adapters.docker.engine_errors import EngineApiError, classify_pul
 from cloudless.adapters.docker.images.pulled_image_ledger import PulledImageLedger
 from cloudless.adapters.docker.images.registry_auth import RegistryAuth, build_header, read_node_credentials
 from cloudless.adapters.docker.response_stream import json_lines, request_stream
+from cloudless.core.artifacts.image_layout import ImageLayout
 from cloudless.core.model import ImagePullPolicy
 from cloudless.core.tasks.image_name import find_image_name_error, registry_of
-from cloudless.core.volumes.image_layout import ImageLayout
 from cloudless.errors import ExecutorError, ImageMissing, PermanentError, TemporaryError
 from cloudless.ports import ImageLogin
 

@@ -18,9 +18,9 @@ from cloudless.adapters.docker.images.registry_endpoints import (
 )
 from cloudless.adapters.docker.images.tag_lookup import THREADS, Credentials, send_request, split_reference
 from cloudless.core.artifacts.cpu_architectures import MACHINES
+from cloudless.core.artifacts.image_layout import ImageLayout, parse_image_layout
 from cloudless.core.tasks.image_name import registry_of
 from cloudless.core.tasks.registry_digests import DIGEST
-from cloudless.core.volumes.image_layout import ImageLayout, parse_image_layout
 from cloudless.errors import TemporaryError
 
 DOCUMENT_BYTES_MAX = 4 << 20

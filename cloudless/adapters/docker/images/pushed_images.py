@@ -20,8 +20,8 @@ from cloudless.adapters.docker.images.image_loader import load_image, read_image
 from cloudless.adapters.docker.images.image_puller import PUSHED_TAG_PREFIX, ProgressCallback, inspect_image
 from cloudless.adapters.docker.query_schedule import QuerySchedule
 from cloudless.core.artifacts.docker_save_archive import SavedImage
+from cloudless.core.artifacts.image_layout import ImageLayout, parse_image_layout
 from cloudless.core.artifacts.names import shorten_digest
-from cloudless.core.volumes.image_layout import ImageLayout, parse_image_layout
 from cloudless.errors import TemporaryError
 from cloudless.ports import ArtifactProvider
 

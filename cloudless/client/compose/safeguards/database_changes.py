@@ -16,11 +16,11 @@ from cloudless.client.compose.manifest_text import dump_manifests
 from cloudless.client.compose.safeguards.stranded_data import collect_volume_inputs
 from cloudless.client.progress import warn
 from cloudless.client.transport.rpc_catalog import CHECK_DATABASES
+from cloudless.core.artifacts.image_layout import ImageLayout, parse_image_layout
 from cloudless.core.compose.plan.manifests import Manifest, list_values
 from cloudless.core.compose.safeguards.database_changes import DatabaseRisk, omit_stranded_data
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.core.volumes.database_detection import DATA_MARKERS
-from cloudless.core.volumes.image_layout import ImageLayout, parse_image_layout
 from cloudless.core.volumes.names import parse_name
 from cloudless.errors import CloudlessError, Unavailable
 from cloudless.rpc import codec
@@ -52,11 +52,16 @@ def find_database_risks(deployment: Deployment, *, is_built: bool = False, renew
         warn(warning)
     discarded = {manifests[service]["metadata"]["name"] for service in renewed if service in manifests}
     found = [
-        DatabaseRisk(Risk(RiskKind(risk.kind), risk.problem, risk.remedy), risk.volume)
+        DatabaseRisk(Risk(_parse_kind(risk.kind), risk.problem, risk.remedy), risk.volume)
         for risk in response.risks
         if (name := parse_name(risk.volume)) is None or name.workload not in discarded
     ]
     return omit_stranded_data(found, collect_volume_inputs(deployment))
+
+
+def _parse_kind(name: str) -> RiskKind:
+    """A newer coordinator may report a kind that this client does not have. It still needs a confirmation."""
+    return next((kind for kind in RiskKind if kind == name), RiskKind.DATABASE_VERSION)
 
 
 def _may_have_data(deployment: Deployment) -> bool:

@@ -43,7 +43,7 @@ class RiskReview:
         self._reviewed.update(new)
         for risk in new:
             if risk.kind in self._accepted:
-                warn(f"accepted: {risk}")
+                warn(f"{risk.problem} (accepted); {risk.remedy}")
         pending = [risk for risk in new if risk.kind not in self._accepted]
         if pending and self._hooks.is_interactive():
             self._ask(pending)

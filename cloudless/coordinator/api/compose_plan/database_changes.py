@@ -18,6 +18,7 @@ from cloudless.coordinator.api.registry_images.resolver import with_resolved
 from cloudless.coordinator.api.releases.images import read_image_request
 from cloudless.coordinator.api.state_access import deadline_s
 from cloudless.coordinator.identity.caller import is_viewer
+from cloudless.core.artifacts.image_layout import ImageLayout, parse_major_version
 from cloudless.core.compose.plan.volume_changes import VolumeInputs
 from cloudless.core.compose.safeguards import service_history
 from cloudless.core.compose.safeguards.data_locations import ServiceLayout
@@ -35,7 +36,6 @@ from cloudless.core.manifest import WorkloadManifest
 from cloudless.core.model import ImagePullPolicy
 from cloudless.core.registry_images.lookups import plan_lookups
 from cloudless.core.registry_images.selection import pin_pushed_images, pin_tags
-from cloudless.core.volumes.image_layout import ImageLayout, parse_major_version
 from cloudless.errors import CloudlessError
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import database_check_pb2 as pb

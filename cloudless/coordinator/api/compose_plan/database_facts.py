@@ -9,6 +9,7 @@ from contextlib import suppress
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.identity.caller import allowed_namespaces, is_viewer
+from cloudless.core.artifacts.image_layout import ImageLayout, parse_major_version
 from cloudless.core.artifacts.replica_placement import list_sources
 from cloudless.core.compose.safeguards.data_locations import Location, ServiceLayout, Storage, StorageKind
 from cloudless.core.compose.safeguards.database_changes import Contents, StoredDatabase
@@ -18,7 +19,6 @@ from cloudless.core.model import WorkloadSpec
 from cloudless.core.registry_images.lookups import list_eligible_nodes, list_volume_nodes
 from cloudless.core.state.cluster_view import Node
 from cloudless.core.tasks.node_features import BE_REACHED
-from cloudless.core.volumes.image_layout import ImageLayout, parse_major_version
 from cloudless.core.volumes.restore_state import is_waiting_for_restore
 from cloudless.core.volumes.volume_lookup import find_copies, find_volume
 from cloudless.errors import CloudlessError

@@ -12,12 +12,12 @@ from cloudless.coordinator.agents.registry_logins import build_login_message
 from cloudless.coordinator.agents.secrets import DecryptSecret
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.core import feature_gates
+from cloudless.core.artifacts.image_layout import ImageLayout
 from cloudless.core.model import WorkloadSpec
 from cloudless.core.registry_logins import find_effective_login
 from cloudless.core.state.cluster_view import Node, View
 from cloudless.core.tasks.node_features import field_feature_of
 from cloudless.core.tasks.registry_digests import build_reference
-from cloudless.core.volumes.image_layout import ImageLayout
 from cloudless.errors import CloudlessError
 from cloudless.rpc import codec
 from cloudless.rpc.v1.agent_pb2 import FindImageRequest, FindImageResponse

@@ -8,11 +8,11 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from typing import NamedTuple
 
+from cloudless.core.artifacts.image_layout import ImageLayout
 from cloudless.core.model import Volume, WorkloadSpec
 from cloudless.core.tasks.image_volume_paths import find_enclosing_mount, is_mounted
 from cloudless.core.volumes.database_detection import POSTGRESQL
 from cloudless.core.volumes.database_server_identity import find_started_servers
-from cloudless.core.volumes.image_layout import ImageLayout
 from cloudless.core.volumes.image_volumes import build_image_volume_name, build_subdirectory_name
 from cloudless.core.volumes.names import build_volume_name
 

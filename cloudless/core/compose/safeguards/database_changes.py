@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
+from cloudless.core.artifacts.image_layout import ImageLayout
 from cloudless.core.compose.convert.local_paths import is_within
 from cloudless.core.compose.plan.volume_changes import VolumeInputs, find_stranded_data
 from cloudless.core.compose.safeguards.data_locations import Location, ServiceLayout, Storage
@@ -14,7 +15,6 @@ from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.volumes.database_detection import POSTGRESQL
 from cloudless.core.volumes.database_server_identity import starts_database_server
-from cloudless.core.volumes.image_layout import ImageLayout
 
 UPGRADE_GUIDE = "docs/guides/upgrade-postgresql.md"
 _VERSIONED_IMAGE = re.compile(r"(?P<repository>[^@]+):(?:pg)?(?P<major>[1-9][0-9])(?:[.@-][^/]*)?")

@@ -18,7 +18,7 @@ def build_source(inputs: ProjectInputs, services: Collection[str], last: Release
     untouched = {empty.name for empty in all_empty} - emptied
     return ReleaseSource(
         files=_limit(inputs.compose_files),
-        set_variables=_limit({*inputs.set_variables, *untouched.intersection(last.set_variables)} - emptied),
+        set_variables=_limit(untouched.intersection(last.set_variables).union(inputs.set_variables) - emptied),
         empty_inputs=_limit(emptied | untouched.intersection(last.empty_inputs)),
     )
 

@@ -23,7 +23,7 @@ def project(cluster, coordinator, folder, monkeypatch):
     monkeypatch.setenv("HOME", str(folder.parent / "home"))
     (folder.parent / "home/Movies").mkdir(parents=True)
     (folder.parent / "home/Movies/film").write_bytes(bytes(3_000))
-    monkeypatch.setattr(up, "push_folders", lambda *_: None)
+    monkeypatch.setattr(up, "push_folders", lambda *_: [])
     monkeypatch.setattr("cloudless.client.compose.deployment.push_folders", lambda *_: None)
     set_level(coordinator, "0.7")
     set_local_node(coordinator, "n1")

@@ -17,7 +17,7 @@ from tests.unit.cli.test_commands import run as run_cli
 def pushed(monkeypatch):
     paths = {}
     for module in (deployment, run_volumes):
-        monkeypatch.setattr(module, "push_folders", lambda *args: paths.update({f.name: f.path for f in args[2]}))
+        monkeypatch.setattr(module, "push_folders", lambda *args: paths.update({f.name: f.path for f in args[2]}) or [])
     return paths
 
 

@@ -99,7 +99,7 @@ def test_a_plan_lists_the_console_edits_that_would_be_overwritten(compose, fake)
 def test_a_secret_is_replaced_only_with_assume_yes(compose, fake):
     write({"web": {"image": "x", "secrets": ["key"]}}, secrets={"key": {"environment": "KEY"}})
     compose.up(variables={"KEY": "production"})
-    with pytest.raises(Conflict, match="secret key would be replaced") as caught:
+    with pytest.raises(Conflict, match="secret key differs") as caught:
         compose.up(variables={"KEY": "development"})
     assert "assume_yes=True" in caught.value.hint
     assert fake[1].secrets["shop", "key"] == [b"production"]

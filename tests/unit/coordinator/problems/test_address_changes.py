@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.adapters.host import address_watch
+from cloudless.adapters import address_watch
 from cloudless.agent.state.self_check import ADDRESS_NOTICE_S, SelfCheck
 from cloudless.core.diagnosis import Facts, HostFacts, diagnose
 from cloudless.core.diagnosis.address_rules import explain_address_changes
 from cloudless.core.diagnosis.finding_catalog import create_finding
 from cloudless.core.diagnosis.problem_rules import merge_problems
-from cloudless.core.host_address import AddressChange
+from cloudless.core.discovery.host_address import AddressChange
 from cloudless.core.problems.coordinator_checks import Measurements, check_coordinator
 from cloudless.settings import read_agent_settings, read_coordinator_settings
 from tests.unit.coordinator.problems.test_self_checks import Clock

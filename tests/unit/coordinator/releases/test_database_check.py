@@ -9,8 +9,8 @@ import pytest
 
 from cloudless.agent.api.databases import search_directory
 from cloudless.coordinator.api.compose_plan import database_changes, database_facts
+from cloudless.core.artifacts.image_layout import ImageLayout
 from cloudless.core.tasks.node_features import FEATURE_DESCRIPTIONS
-from cloudless.core.volumes.image_layout import ImageLayout
 from cloudless.errors import InvalidSpec
 from cloudless.rpc.v1.database_check_pb2 import CheckDatabasesRequest
 from tests.harness.virtual_time import virtually

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from cloudless.core.artifacts.image_layout import ImageLayout, parse_image_layout
 from cloudless.core.compose.plan.volume_changes import VolumeInputs
 from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.compose.safeguards.data_locations import Location, ServiceLayout, Storage, StorageKind
@@ -16,7 +17,6 @@ from cloudless.core.compose.safeguards.database_changes import (
 )
 from cloudless.core.compose.safeguards.risk import RiskKind
 from cloudless.core.model import Volume, WorkloadSpec
-from cloudless.core.volumes.image_layout import ImageLayout, parse_image_layout
 from tests.unit.core.compose.plan.states import desire, observe
 
 HOME, DATA = "/var/lib/postgresql", "/var/lib/postgresql/data"
