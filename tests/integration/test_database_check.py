@@ -73,7 +73,7 @@ def test_registry_images_are_checked_without_a_pull(shell, registry):
     ci, deployed = as_ci_without_docker(shell), publish(registry, "stable", 16)
     write_project(ci, deployed)
     ci.compose("up", "-d")
-    tasks, images = ci.tasks(), shell.docker("images", "-q")
+    tasks, images = ci.tasks(), set(shell.docker("images", "-q").split())
 
     for major in (18, 17):
         text = write_project(ci, publish(registry, major, major))
@@ -92,7 +92,8 @@ def test_registry_images_are_checked_without_a_pull(shell, registry):
     write_project(ci, publish(registry, "stable", 17))
     assert_refused(ci, WRONG_VERSION, "--pull", "always")
     ci.compose("up", "-d")
-    assert (ci.tasks(), shell.docker("images", "-q")) == (tasks, images)
+    assert ci.tasks() == tasks
+    assert images.issuperset(shell.docker("images", "-q").split())
 
     ci.compose("down")
     newest = publish(registry, 18, 18)
