@@ -56,7 +56,7 @@ class RiskReview:
         confirmation = Confirmation(
             namespace=self._namespace,
             problem="\n".join(risk.problem for risk in risks),
-            question="Continue anyway? No volume will be deleted.",
+            question="Continue anyway?",
             details=[f"warning: {risk}" for risk in risks],
             volumes=[volume for volume in volumes if volume is not None],
         )
