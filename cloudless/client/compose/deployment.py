@@ -1,8 +1,8 @@
-"""Convert and validate a Compose project, and upload the resources that it needs."""
+"""Convert and validate a Compose project for a cluster."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from cloudless.client.compose import conversion_inputs
@@ -22,7 +22,6 @@ from cloudless.client.compose.image_platforms import ImagePlatforms, parse_specs
 from cloudless.client.compose.manifest_apply import apply_manifests
 from cloudless.client.compose.network_facts import fetch_network_facts
 from cloudless.client.compose.observation import to_observed_project
-from cloudless.client.compose.placement.bound_directories import create_bound_directories
 from cloudless.client.compose.placement.cluster_facts import (
     build_bind_facts,
     choose_bind_mounts,
@@ -32,24 +31,14 @@ from cloudless.client.compose.placement.cluster_facts import (
 from cloudless.client.compose.placement.local_node import find_local_node
 from cloudless.client.compose.project_options import ProjectOptions
 from cloudless.client.compose.project_resources import (
-    Values,
-    build_images,
-    list_images_to_push,
-    push_folders,
-    push_images,
     read_inventory,
-    report_lost_images,
-    report_shadowed_images,
-    store_values,
-    warn_about_unavailable_images,
 )
 from cloudless.client.compose.releases.history import get_newest_number, list_reverted_images, read_history, read_source
 from cloudless.client.compose.releases.previews import resolve_preview
 from cloudless.client.compose.safeguards.risk_review import RiskReview
 from cloudless.client.compose.service_lifecycle import describe_offline_nodes
 from cloudless.client.compose.stopwatch import Stopwatch
-from cloudless.client.operations.artifacts.artifact_push import PushedArtifact, list_pushed
-from cloudless.client.operations.artifacts.docker_socket import reuse_inspections
+from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
 from cloudless.client.transport.pagination import pages
 from cloudless.client.transport.rpc_catalog import LIST_NODES
 from cloudless.client.transport.sync_client import Client
@@ -70,7 +59,7 @@ from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.compose.safeguards.release_source import build_source
 from cloudless.core.compose.safeguards.risk import RiskKind
 from cloudless.core.compose.volume_claims import assign_claims
-from cloudless.core.model import ArtifactKind, ExecutorKind, ReleaseSource
+from cloudless.core.model import ExecutorKind, ReleaseSource
 from cloudless.core.tasks.hostnames import INITIAL_HOSTNAMES_ANNOTATION
 from cloudless.errors import Conflict, InvalidSpec, NotFound, UserError
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
@@ -198,7 +187,7 @@ class Deployment:
         self._facts = replace(self._facts, bind_mounts=build_bind_facts(checkout, self.local_checkout, self._nodes))
         self.full_conversion, self.conversion = self._convert()
         self.builds = [build for build in self.conversion.prerequisites.builds.values() if self._needs_build(build)]
-        self._convert_with_images(unbuilt=[build.service for build in self.builds])
+        self.convert_with_images(unbuilt=[build.service for build in self.builds])
 
     def convert_with_bind_mounts(self, checkout: BindMounts) -> Conversion:
         """Convert the project as if it mounted its local paths from `checkout`. The deployment does not change."""
@@ -294,83 +283,19 @@ class Deployment:
         if self.record.bind_mounts is not None and self.bind_mounts is None and is_complete:
             update_record(self.client, self.namespace, lambda record: replace(record, bind_mounts=None))
 
-    def upload_resources(
-        self,
-        values: Values,
-        later: Collection[str] = (),
-        list_task_nodes: Callable[[str], Iterable[str]] = lambda image: (),
-        before_push: Callable[[], object] = lambda: None,
-    ) -> None:
-        """Build the project's images, and upload its images, mounted directories, secrets and configs to the cluster.
-
-        The folders listed in `later` are skipped. The ports that newly built images expose may change the manifests.
-        `before_push` runs after the builds, and again before existing secrets and configs are replaced.
-        """
-        # No workload uses the new values yet, so store them first. If the cluster rejects them, the error is reported
-        # before the build, which may also fail.
-        new = {key: value for key, value in values.items() if not self.inventory.has_value(*key)}
-        store_values(self.client, self.namespace, new, self.inventory)
-        images = self._build_and_push_images(list_task_nodes, before_push)
-        folders = [folder for name, folder in self.conversion.prerequisites.folders.items() if name not in later]
-        with self.stopwatch.measure("push"):
-            report_shadowed_images(self.conversion, self.inventory, images)
-            warn_about_unavailable_images(self.conversion, self.inventory, images)
-            self.uploads += push_folders(self.client, self.namespace, folders, self.inventory)
-        create_bound_directories(self.conversion)
-        existing = {key: value for key, value in values.items() if key not in new}
-        if existing:
-            before_push()
-        store_values(self.client, self.namespace, existing, self.inventory)
-
-    def restore_uploads(self) -> bool:
-        """Push again what another deployment or a rollback has replaced, and return whether there was anything."""
-        newest = {artifact.digest for artifact in list_pushed(self.client, self.namespace)}
-        replaced = [upload for upload in self.uploads if upload.digest not in newest]
-        self.uploads = [upload for upload in self.uploads if upload.digest in newest]
-        names = (upload.name for upload in replaced if upload.kind is ArtifactKind.FOLDER)
-        folders = [self.conversion.prerequisites.folders[name] for name in names]
-        self.uploads += push_folders(self.client, self.namespace, folders, self.inventory)
-        if images := [upload.name for upload in replaced if upload.kind is ArtifactKind.IMAGE]:
-            with self.hooks.clean_up_before_termination(), self._read_platforms().create_pusher(self.client) as pusher:
-                self.uploads += push_images(pusher, images)
-        return bool(replaced)
-
     def convert_variant(self, project: Project) -> Conversion:
         """Convert a modified copy of the project for the same cluster. The deployment does not change."""
         return convert(
             project, replace(self._facts, paths=conversion_inputs.collect_file_facts(self._choice, project).paths)
         )
 
-    def _build_and_push_images(
-        self, list_task_nodes: Callable[[str], Iterable[str]], before_push: Callable[[], object]
-    ) -> Sequence[str]:
-        """Export each image during the next build, push all images, and return their names.
+    def convert_with_images(self, unbuilt: Sequence[str]) -> None:
+        """Convert the project again, with the ports of all images except those of the `unbuilt` services."""
+        self._facts = conversion_inputs.add_image_ports(self._facts, self.project, self.deployed, unbuilt)
+        self.full_conversion, self.conversion = self._convert()
+        require_accepted(self.conversion)
 
-        The uploads start only after all builds and platform checks have succeeded. Otherwise, a later `up` without
-        `--build` would deploy a mix of old and new images.
-        """
-        report_lost_images(self.builds, self.inventory)
-        platforms = self._read_platforms()
-        builds = platforms.add_to_builds(self.builds)
-        with (
-            reuse_inspections(),
-            self.hooks.clean_up_before_termination(),
-            platforms.create_pusher(self.client, list_task_nodes) as pusher,
-        ):
-            with self.stopwatch.measure("build"):
-                built = build_images(builds, self.project.variables, self.hooks, (), pusher.start_export)
-            if built:
-                self._convert_with_images(unbuilt=())
-            with self.stopwatch.measure("push"):
-                pusher.wait_for_exports()
-                images = (*built, *list_images_to_push(self.conversion, self.inventory, built))
-                platforms.check_pushed(self.client, self.conversion.manifests, replaced=images)
-                platforms.check_local(pusher, images)
-                before_push()
-                self.uploads += push_images(pusher, images)
-        return images
-
-    def _read_platforms(self) -> ImagePlatforms:
+    def read_platforms(self) -> ImagePlatforms:
         specs = parse_specs(self.full_conversion)
         return ImagePlatforms(specs, self._nodes, self.observed, self._facts, self.inventory)
 
@@ -380,11 +305,6 @@ class Deployment:
         if build.service in self.reverted:
             return True
         return self.selection.build or build.always or not self.inventory.is_image_stored(build.image)
-
-    def _convert_with_images(self, unbuilt: Sequence[str]) -> None:
-        self._facts = conversion_inputs.add_image_ports(self._facts, self.project, self.deployed, unbuilt)
-        self.full_conversion, self.conversion = self._convert()
-        require_accepted(self.conversion)
 
     def _convert(self) -> tuple[Conversion, Conversion]:
         whole = convert(self.project, self._facts)

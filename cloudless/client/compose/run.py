@@ -17,6 +17,7 @@ from cloudless.client.compose.manifest_apply import apply_manifests
 from cloudless.client.compose.project_resources import read_values
 from cloudless.client.compose.releases.images import select_run_images
 from cloudless.client.compose.releases.run_after_rollback import keep_restored_image, start_rolled_back_dependencies
+from cloudless.client.compose.releases.uploads import upload_resources
 from cloudless.client.compose.safeguards.deployment_confirmation import review_after_build, review_deployment
 from cloudless.client.compose.safeguards.docker_writers import require_no_docker_writer
 from cloudless.client.compose.service_tasks.run_volumes import add_run_volumes, convert_run_volumes
@@ -202,7 +203,7 @@ def _start_dependencies(deployment: Deployment, options: RunOptions, takeover_ho
     require_no_docker_writer(deployment)
     dry_run = deployment.check(without=options.service)
     values = review_deployment(deployment, values, dry_run, assume_yes=options.assume_yes)
-    deployment.upload_resources(values, before_push=lambda: review_after_build(deployment))
+    upload_resources(deployment, values, before_push=lambda: review_after_build(deployment))
     deployment.save_record()
     dependencies = deployment.desired.exclude(options.service)
     for service in start_rolled_back_dependencies(deployment, options.service, options.timeout_s):

@@ -33,8 +33,9 @@ from cloudless.client.compose.releases.history import list_releases, suggest_rol
 from cloudless.client.compose.releases.images import select_images
 from cloudless.client.compose.releases.production_links import warn_about_production_links
 from cloudless.client.compose.releases.release_wait import ReleaseWait
+from cloudless.client.compose.releases.uploads import submit_with_retries, upload_resources
 from cloudless.client.compose.safeguards.anonymous_volumes import confirm_renewal, renew_volumes
-from cloudless.client.compose.safeguards.checkout_changes import review_concurrent_releases, submit_with_retries
+from cloudless.client.compose.safeguards.checkout_changes import review_concurrent_releases
 from cloudless.client.compose.safeguards.common_ports import check_deployment
 from cloudless.client.compose.safeguards.deployment_confirmation import review_after_build, review_deployment
 from cloudless.client.compose.safeguards.docker_writers import require_no_docker_writer
@@ -119,8 +120,12 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
     images = select_images(deployment, options.timeout_s)
     options = replace(options, outdated_services=images.outdated_services)
     claims = list_values(deployment.conversion.manifests.values(), "volumes", "claim")
-    deployment.upload_resources(
-        values, claims, partial(predict_image_nodes, deployment), partial(review_after_build, deployment, renewed)
+    upload_resources(
+        deployment,
+        values,
+        claims,
+        partial(predict_image_nodes, deployment),
+        partial(review_after_build, deployment, renewed),
     )
     if orphans or renewed:  # Once services are removed or stopped, a refusal would leave the project incomplete.
         review_concurrent_releases(deployment)

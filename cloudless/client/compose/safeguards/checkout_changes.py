@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from typing import TypeVar
+from collections.abc import Iterator, Sequence
 
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.identity.git_checkout import is_ignored, is_older_commit
 from cloudless.client.compose.releases.history import format_commit, get_newest_number, list_releases, read_source
 from cloudless.core import feature_gates
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
-from cloudless.errors import Conflict
 from cloudless.rpc.v1.objects_pb2 import ReleaseSummary
-
-_RETRIES_MAX = 3
-_Result = TypeVar("_Result")
 
 
 def find_private_override(deployment: Deployment, *, changes_manifests: bool) -> Iterator[Risk]:
@@ -70,19 +65,6 @@ def review_concurrent_releases(deployment: Deployment) -> bool:
         deployment.review.confirm([risk, *find_older_commit(deployment, releases)])
     deployment.reviewed_release = get_newest_number(releases)
     return True
-
-
-def submit_with_retries(deployment: Deployment, submit: Callable[[], _Result]) -> _Result:
-    """Submit the release again if another deployment was first and the user accepts that, or has replaced an upload."""
-    for _ in range(_RETRIES_MAX):
-        try:
-            return submit()
-        except Conflict:
-            has_new_release = review_concurrent_releases(deployment)
-            has_pushed_again = deployment.restore_uploads()
-            if not (has_new_release or has_pushed_again):
-                raise
-    return submit()
 
 
 def _list_affected(deployment: Deployment, releases: Sequence[ReleaseSummary]) -> Sequence[ReleaseSummary]:

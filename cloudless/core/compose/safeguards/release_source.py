@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from cloudless.core.compose.project import ProjectInputs
+from cloudless.core.compose.project import EmptyInput, ProjectInputs
 from cloudless.core.model import ReleaseSource
+from cloudless.core.redaction import is_secret_name
 
 LIST_BYTES_MAX = 4096
 """The limit of each list. All of a project's releases share one record, and an omitted name counts as unknown."""
@@ -16,11 +17,20 @@ def build_source(inputs: ProjectInputs, services: Collection[str], last: Release
     all_empty = (*inputs.empty_variables, *inputs.empty_env_files)
     emptied = {empty.name for empty in all_empty if not empty.service or empty.service in services}
     untouched = {empty.name for empty in all_empty} - emptied
+    confidential = {empty.name for empty in inputs.empty_variables if _is_in_secret(empty)}
     return ReleaseSource(
         files=_limit(inputs.compose_files),
         set_variables=_limit(untouched.intersection(last.set_variables).union(inputs.set_variables) - emptied),
-        empty_inputs=_limit(emptied | untouched.intersection(last.empty_inputs)),
+        empty_inputs=_limit((emptied - confidential) | untouched.intersection(last.empty_inputs)),
     )
+
+
+def _is_in_secret(empty: EmptyInput) -> bool:
+    """Viewers can read a release, and the "variable" in an unescaped `pa$SWORD` is a part of the password."""
+    match empty.path[2:]:
+        case ("environment", str(name)):
+            return name != empty.name and is_secret_name(name)
+    return False
 
 
 def _limit(names: Collection[str]) -> tuple[str, ...]:

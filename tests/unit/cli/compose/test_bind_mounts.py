@@ -24,7 +24,7 @@ def project(cluster, coordinator, folder, monkeypatch):
     (folder.parent / "home/Movies").mkdir(parents=True)
     (folder.parent / "home/Movies/film").write_bytes(bytes(3_000))
     monkeypatch.setattr(up, "push_folders", lambda *_: [])
-    monkeypatch.setattr("cloudless.client.compose.deployment.push_folders", lambda *_: [])
+    monkeypatch.setattr("cloudless.client.compose.releases.uploads.push_folders", lambda *_: [])
     set_level(coordinator, "0.7")
     set_local_node(coordinator, "n1")
     write({"archive": ARCHIVE})

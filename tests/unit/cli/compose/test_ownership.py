@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from cloudless.client.compose import deployment
+from cloudless.client.compose.releases import uploads
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.compose.project_identity import normalize_remote
 from tests.unit.cli.compose.projects import asked, write
@@ -223,16 +223,16 @@ def test_a_shared_ci_directory_does_not_make_two_repositories_the_same_project(c
 
 def test_a_project_that_was_deployed_during_the_build_is_not_replaced(checkout, cluster, coordinator, monkeypatch):
     def deploy_first(*_):
-        monkeypatch.setattr(deployment, "build_images", build_images)
+        monkeypatch.setattr(uploads, "build_images", build_images)
         cluster.configs, cluster.workloads = first
         return []
 
     checkout("ann", FIRST)
     run(coordinator, "compose", "up", "-d")
-    first, build_images = (cluster.configs, cluster.workloads), deployment.build_images
+    first, build_images = (cluster.configs, cluster.workloads), uploads.build_images
     cluster.configs, cluster.workloads = {}, {}
     checkout("bob", SECOND)
-    monkeypatch.setattr(deployment, "build_images", deploy_first)
+    monkeypatch.setattr(uploads, "build_images", deploy_first)
     assert run(coordinator, "compose", "up", "-d").exit_code == 5
     assert sorted(name for _, name in cluster.workloads) == ["billing", "db"]
 

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.client.compose import deployment, project_resources
+from cloudless.client.compose import project_resources
 from cloudless.client.compose.identity import git_checkout
+from cloudless.client.compose.releases import uploads
 from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.model import ArtifactKind
@@ -240,7 +241,7 @@ def test_unknown_ancestry_raises_nothing(up, git, releases, commit):
 @pytest.mark.parametrize(("step", "code"), [("report_lost_images", 5), ("create_bound_directories", 0)])
 def test_a_release_that_is_submitted_meanwhile_is_reported(up, releases, monkeypatch, step, code):
     write({"web": {"image": "x"}}, **(OPT_IN if code else {}))
-    monkeypatch.setattr(deployment, step, lambda *_: releases.append(ReleaseSummary(number=1, created_by="ci")))
+    monkeypatch.setattr(uploads, step, lambda *_: releases.append(ReleaseSummary(number=1, created_by="ci")))
     assert "release 1 (by ci) was submitted while this command was running" in up("", code=code)
     assert len(releases) == (1 if code else 2)
 
@@ -272,7 +273,15 @@ def test_a_binding_applies_although_a_required_variable_is_missing(compose, opti
 
 
 def test_a_release_records_neither_part_of_a_password_nor_an_optional_label(up, releases):
-    write({"web": {"image": "x", "environment": ["A=pa$sword", "B=$B"], "labels": ["commit=${SHA:-}"]}})
+    write(
+        {
+            "web": {
+                "image": "x",
+                "environment": ["A=pa$sword", "SMTP_PASSWORD=pa$SWORD", "B=$B"],
+                "labels": ["commit=${SHA:-}"],
+            }
+        }
+    )
     up("")
     assert releases[0].source.empty_inputs == ["B"]
 

@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.client.compose import deployment, status, up
+from cloudless.client.compose import status, up
 from cloudless.client.compose.local_docker import docker_cli
+from cloudless.client.compose.releases import uploads
 from cloudless.client.transport import rpc_catalog
 from tests.unit.cli.compose.projects import asked, has_written, write
 from tests.unit.cli.test_commands import run
@@ -48,7 +49,7 @@ def test_only_the_short_form_rebuilds_an_image_that_the_cluster_has(
     image = {"kind": "ARTIFACT_KIND_IMAGE", "name": "app:latest"}
     coordinator.answer(rpc_catalog.LIST_ARTIFACTS, rpc_catalog.LIST_ARTIFACTS.response(artifacts=[image]))
     monkeypatch.setattr(docker_cli, "build", lambda service, *_: built.append(service))
-    monkeypatch.setattr(deployment, "push_images", lambda *_: [])
+    monkeypatch.setattr(uploads, "push_images", lambda *_: [])
     write({"web": {"image": "app", "build": "."}})
     cloudless(command)
     assert built == expected
