@@ -39,7 +39,9 @@ def connect_to_task_agent(view: View, task: Task, dialler: Dialer) -> AbstractAs
 
 
 @asynccontextmanager
-async def connect_to_node_agent(view: View, node_id: str, dialler: Dialer) -> AsyncIterator[grpc.aio.Channel]:
+async def connect_to_node_agent(
+    view: View, node_id: str, dialler: Dialer, *, timeout_s: float | None = None
+) -> AsyncIterator[grpc.aio.Channel]:
     """Open a gRPC channel to a node's agent, and convert gRPC errors to cloudless exceptions.
 
     Raises AgentUnreachable if the agent does not respond.
@@ -50,7 +52,7 @@ async def connect_to_node_agent(view: View, node_id: str, dialler: Dialer) -> As
     channel = dialler.open(node.info.address, server_name(IdentityKind.AGENT, node.id))
     try:
         try:
-            async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            async with asyncio.timeout(timeout_s or CONNECT_TIMEOUT_S):
                 await channel.channel_ready()
         except TimeoutError as error:
             hint = "the node is offline; check that its host and its agent are running"

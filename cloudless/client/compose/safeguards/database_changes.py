@@ -26,7 +26,7 @@ from cloudless.errors import CloudlessError, Unavailable
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import database_check_pb2 as pb
 
-CHECK_TIMEOUT_S = 25.0
+CHECK_TIMEOUT_S = 60.0
 
 
 def find_database_risks(deployment: Deployment, *, is_built: bool = False, renewed: Collection[str] = ()) -> list[Risk]:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
@@ -42,7 +41,7 @@ from cloudless.rpc.v1 import database_check_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 
 CONCURRENT_SERVICES = 8
-LOCAL_TIMEOUT_S = 2.0
+LOCAL_TIMEOUT_S = 6.0
 REGISTRY_TIMEOUT_S = 8.0
 
 
@@ -84,15 +83,21 @@ class _DatabaseCheck:
         self._client_images = {*request.local_images, *request.unbuilt_images}
         self._unchecked: set[str] = set()
         """The services with PostgreSQL data whose image has not been compared with that data yet."""
+        self._unsearched: set[str] = set()
+        """The services for which the query of a node has failed or timed out."""
 
     async def run(self, timeout_s: float, warn: Callable[[str], None]) -> list[DatabaseRisk]:
         slots = asyncio.Semaphore(CONCURRENT_SERVICES)
 
         async def check(manifest: WorkloadManifest) -> DatabaseRisk | None:
-            with suppress(CloudlessError, TimeoutError):
+            try:
                 async with asyncio.timeout(timeout_s), slots:
                     return await self._check_service(self._pin_image(manifest))
-            return None
+            except TimeoutError:
+                self._unsearched.add(_get_service_name(manifest))
+                return None
+            except CloudlessError:  # The deployment itself reports the error.
+                return None
 
         names = self._request.workloads
         selected = [item for item in self._manifests if item.spec.image and (not names or item.name in names)]
@@ -102,6 +107,8 @@ class _DatabaseCheck:
                 f"cannot compare the image of service {service} with its PostgreSQL data, because the image or the "
                 "volume could not be read; make sure that their major versions match"
             )
+        for service in sorted(self._unsearched - self._unchecked):
+            warn(f"cannot check whether service {service} can still use its data, because the query of its node failed")
         return list(filter(None, results))
 
     def _pin_image(self, manifest: WorkloadManifest) -> WorkloadManifest:
@@ -121,6 +128,8 @@ class _DatabaseCheck:
             self._mark_unchecked(change)
         facts = DatabaseFacts(self._context, manifest, before)
         contents = await facts.read_contents(self._request.folders_without_database, with_sqlite=has_new_mounts)
+        if facts.has_failed_search:
+            self._unsearched.add(change.service)
         if before is not None and any(contents.get(storage) != [] for storage in before.list_storages()):
             before = replace(before, image=await facts.read_layout(before.spec, LOCAL_TIMEOUT_S))
         change = replace(change, before=before, contents=contents)
@@ -151,7 +160,7 @@ class _DatabaseCheck:
         previous = service_history.find_previous_version(self._view, manifest)
         has_same_image = previous is not None and service_history.has_same_image(previous.spec, manifest.spec)
         return ServiceChange(
-            service=manifest.annotations.get(SERVICE_ANNOTATION, manifest.name),
+            service=_get_service_name(manifest),
             before=ServiceLayout(previous.name, previous.spec) if previous else None,
             after=ServiceLayout(manifest.name, manifest.spec),
             contents={},
@@ -180,3 +189,7 @@ class _DatabaseCheck:
         if any(resolution.error for resolution in resolutions):
             return None
         return await facts.read_layout(with_resolved(manifest, resolutions).spec, REGISTRY_TIMEOUT_S, may_pull=True)
+
+
+def _get_service_name(manifest: WorkloadManifest) -> str:
+    return manifest.annotations.get(SERVICE_ANNOTATION, manifest.name)

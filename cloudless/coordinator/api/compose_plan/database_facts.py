@@ -25,7 +25,8 @@ from cloudless.errors import CloudlessError
 from cloudless.rpc.v1.agent_pb2_grpc import AgentVolumeServiceStub
 from cloudless.rpc.v1.database_check_pb2 import FindDatabasesRequest, FindDatabasesResponse
 
-SEARCH_TIMEOUT_S = 2.0
+SEARCH_TIMEOUT_S = 20.0
+"""A node that is online but overloaded can need several seconds to accept a connection."""
 NODES_MAX = 2
 """The number of nodes that are queried for one image."""
 
@@ -39,6 +40,7 @@ class DatabaseFacts:
         self._manifest = manifest
         self._namespace = manifest.namespace
         self._used = before.list_storages() if before else []
+        self.has_failed_search = False
 
     async def read_contents(self, folders_without_database: Collection[str], *, with_sqlite: bool) -> Contents:
         """Search the storages that the service has used or would use."""
@@ -96,13 +98,15 @@ class DatabaseFacts:
     async def _send(self, node_id: str, request: FindDatabasesRequest) -> FindDatabasesResponse | None:
         if not _can_connect(self._view.nodes.get(node_id)):
             return None
-        connection = connect_to_node_agent(self._view, node_id, self._context.dialer)
-        with suppress(CloudlessError, TimeoutError):
+        connection = connect_to_node_agent(self._view, node_id, self._context.dialer, timeout_s=SEARCH_TIMEOUT_S)
+        try:
             async with asyncio.timeout(SEARCH_TIMEOUT_S), connection as channel:
                 agent = AgentVolumeServiceStub(channel)  # type: ignore[no-untyped-call]
                 response: FindDatabasesResponse = await agent.FindDatabases(request)
                 return response
-        return None
+        except (CloudlessError, TimeoutError):
+            self.has_failed_search = True
+            return None
 
 
 def _parse_databases(storage: Storage, response: FindDatabasesResponse) -> list[StoredDatabase]:

@@ -31,7 +31,7 @@ async def run_database(directory, monkeypatch):
     async with run_cluster(directory) as shop:
         shop.search = AsyncMock(side_effect=lambda request: search_directory(volume, with_sqlite=request.with_sqlite))
         agent = SimpleNamespace(FindDatabases=shop.search)
-        monkeypatch.setattr(database_facts, "connect_to_node_agent", lambda *_: nullcontext())
+        monkeypatch.setattr(database_facts, "connect_to_node_agent", lambda *_, **__: nullcontext())
         monkeypatch.setattr(database_facts, "AgentVolumeServiceStub", lambda channel: agent)
         shop.parts.dialer = None
         await set_features(shop, sorted(FEATURE_DESCRIPTIONS))
@@ -80,9 +80,22 @@ async def test_an_unreachable_registry_or_node_causes_no_risk(tmp_path, monkeypa
         assert await check(shop, pull="always") == []
         assert "cannot compare the image of service db" in shop.warnings[0]
         shop.search.side_effect = shop.images.find_layout.side_effect = hang
-        started_ms = CLOCK.wall_ms()
         assert await check(shop, "renamed") == []
-        assert CLOCK.wall_ms() - started_ms < 5_000
+        assert shop.warnings == [
+            "cannot check whether service db can still use its data, because the query of its node failed"
+        ]
+
+
+@virtually
+async def test_an_overloaded_node_is_still_checked(tmp_path, monkeypatch):
+    async def search_slowly(request):
+        await CLOCK.sleep(8)
+        return search_directory(tmp_path / "volume", with_sqlite=False)
+
+    async with run_database(tmp_path, monkeypatch) as shop:
+        await shop.remove("db")
+        shop.search.side_effect = search_slowly
+        assert await check(shop, pull="always") == ["database-version"]
 
 
 @virtually
