@@ -127,6 +127,8 @@ class Failover:
         self._index = first % len(self._addresses)
         self._steps = 0
         self._tried: set[str] = set()
+        self._slow: set[str] = set()
+        """The addresses whose latest attempt may have reached a coordinator that was only busy."""
         self._answered: CloudlessError | None = None
         self._last_failure: Failure | None = None
         self._uncertain_write: CloudlessError | None = None
@@ -180,15 +182,20 @@ class Failover:
         if is_configured or self._last_failure is None:
             self._last_failure = failure
         self._tried.add(self.address)
+        if failure.uncertain and is_configured:
+            self._slow.add(self.address)
+        else:
+            self._slow.discard(self.address)
         is_probing = self._probe_fallbacks(now_s)
         usable = self._list_usable_addresses()
         is_silent = self._answered is None and not self._last_failure.uncertain
-        if is_silent and not is_probing and self._tried >= usable and waited_s >= self._limits.unreachable_s:
+        is_unreachable = is_silent and not is_probing and self._tried >= usable
+        if is_unreachable and not self._slow and waited_s >= self._limits.unreachable_s:
             raise NoCoordinatorReachable(self._configured, self._last_failure.error)
         delay_s = self._advance(usable)
         if waited_s + delay_s < self._limits.timeout_s:
             return delay_s
-        if is_silent and self._fallbacks and self._tried >= set(self._configured):
+        if is_silent and (self._fallbacks or self._slow) and self._tried >= set(self._configured):
             raise NoCoordinatorReachable(self._configured, self._last_failure.error)
         raise self._answered or self._last_failure.error
 

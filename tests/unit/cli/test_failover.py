@@ -196,3 +196,10 @@ def test_a_write_stays_uncertain_unless_a_coordinator_rejects_it_permanently(las
 @pytest.mark.parametrize(("host", "advice"), [("localhost", "dev up"), ("[::1]", "dev up"), ("192.0.2.1", "--restore")])
 def test_the_hint_depends_on_where_the_cluster_runs(host, advice):
     assert advice in NoCoordinatorReachable((f"{host}:7380",), Unavailable("timeout")).hint
+
+
+def test_busy_coordinators_get_a_second_attempt_although_the_last_one_is_off():
+    attempts = Failover(("a:1", "b:1", "off:1"), Limits(timeout_s=10, attempt_s=2, writes=True), 0)
+    for now_s, is_busy in ((2, True), (4, True), (6, False)):
+        attempts.next_retry_delay(Failure(Unavailable("failed"), True, answered=False, uncertain=is_busy), now_s)
+    assert (attempts.address, attempts.attempt_timeout_s(6)) == ("a:1", 4)
