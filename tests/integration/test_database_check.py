@@ -113,6 +113,8 @@ def test_built_and_pushed_images_are_checked(shell):
     write_dockerfile(shell, 17)
     assert_refused(shell, WRONG_VERSION, "--build")
     shell.compose("up", "-d")  # The rejected image was not pushed.
+    shell.compose("build", "db")
+    assert WRONG_VERSION in " ".join(shell.compose("restart", "db", code=5).stderr.split())
 
     shell.docker("tag", "built-db", "local-db:17")
     write_project(shell, "image: 'local-db:17'")

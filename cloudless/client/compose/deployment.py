@@ -290,7 +290,7 @@ class Deployment:
         )
 
     def convert_with_images(self, unbuilt: Sequence[str]) -> None:
-        """Convert the project again, with the ports of all images except those of the `unbuilt` services."""
+        """Convert the project again, with the ports of its images. The `unbuilt` services have no image yet."""
         self._facts = conversion_inputs.add_image_ports(self._facts, self.project, self.deployed, unbuilt)
         self.full_conversion, self.conversion = self._convert()
         require_accepted(self.conversion)

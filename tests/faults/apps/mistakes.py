@@ -77,13 +77,13 @@ def follow_advice(project: Project) -> None:
 
 def _repeat_with_printed_options(project: Project) -> None:
     output = project.run("up", exit_code=_REFUSED)
-    project.run("up", *re.search("to continue, add (.*)", output)[1].split())
+    project.run("up", *re.search("deliberate, add (.*)", output)[1].split())
 
 
 def _require_refusal(project: Project, directory: Path, advice: str, *command: str) -> None:
     before = (project.list_releases(), project.list_processes())
     output = project.run(*command, directory=directory, exit_code=_REFUSED)
-    assert advice in output.partition("to continue, add")[2], f"the refusal does not name {advice}"
+    assert advice in output.partition("deliberate, add")[2], f"the refusal does not name {advice}"
     assert PASSWORD not in output
     assert (project.list_releases(), project.list_processes()) == before, f"{advice}: the project has changed"
 

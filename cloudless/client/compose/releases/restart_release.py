@@ -2,23 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
 from cloudless.client.compose.deployed_project import DeployedProject
 from cloudless.client.compose.feature_level import has_feature_level
+from cloudless.client.compose.identity.project_metadata import read_record
 from cloudless.client.compose.image_platforms import require_runnable_pushes
 from cloudless.client.compose.observation import to_observed_project
 from cloudless.client.compose.pull import RESOLVE_TIMEOUT_S
 from cloudless.client.compose.releases.history import list_releases
 from cloudless.client.compose.releases.release_wait import ReleaseWait
+from cloudless.client.compose.safeguards.database_changes import request_database_check
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import GET_WORKLOAD, RESOLVE_IMAGES
 from cloudless.client.transport.sync_client import Client
 from cloudless.core import feature_gates
 from cloudless.core.compose.plan.steps import StartupPlan
-from cloudless.errors import RolloutFailed
-from cloudless.rpc.v1.objects_pb2 import IMAGE_PULL_POLICY_ALWAYS
+from cloudless.errors import Conflict, RolloutFailed
+from cloudless.rpc.v1.database_check_pb2 import CheckDatabasesRequest
+from cloudless.rpc.v1.objects_pb2 import IMAGE_PULL_POLICY_ALWAYS, WorkloadRecord
 from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest, ResolveImagesRequest
 
 
@@ -31,7 +34,9 @@ def follow_releases(
         yield
         return
     require_runnable_pushes(client, deployed.namespace, services or deployed.services)
-    _pull_tags(client, deployed, services)
+    records = [workload.record for name, workload in deployed.services.items() if not services or name in services]
+    _check_databases(client, deployed.namespace, records)
+    _pull_tags(client, records)
     previous = max((release.number for release in list_releases(client, deployed.namespace)), default=0)
     try:
         yield
@@ -41,18 +46,35 @@ def follow_releases(
     _wait_for_release(client, deployed, previous, timeout_s)
 
 
-def _pull_tags(client: Client, deployed: DeployedProject, services: Sequence[str]) -> None:
+def _check_databases(client: Client, namespace: str, records: Sequence[WorkloadRecord]) -> None:
+    """Report a new image that could not use its service's data. With `confirmRisks`, raise Conflict instead."""
+    updatable = (record for record in records if record.spec.image_digest or _is_always_pulled(record))
+    if not (manifests := _fetch_manifests(client, (record for record in updatable if record.spec.volumes))):
+        return
+    response = request_database_check(client, CheckDatabasesRequest(manifest=manifests))
+    for risk in response.risks:
+        if read_record(client, namespace).confirm_risks:
+            raise Conflict(
+                f"{risk.problem}; {risk.remedy}", hint=f"if this is deliberate, run `cloudless up --accept {risk.kind}`"
+            )
+        warn(f"{risk.problem}; {risk.remedy}")
+
+
+def _is_always_pulled(record: WorkloadRecord) -> bool:
+    return bool(record.spec.registry_digest) and record.spec.image_pull_policy == IMAGE_PULL_POLICY_ALWAYS
+
+
+def _fetch_manifests(client: Client, records: Iterable[WorkloadRecord]) -> str:
+    requests = (
+        GetWorkloadRequest(namespace=record.namespace, name=record.name, with_manifest=True) for record in records
+    )
+    return "---\n".join(client.call(GET_WORKLOAD, request).manifest for request in requests)
+
+
+def _pull_tags(client: Client, records: Sequence[WorkloadRecord]) -> None:
     """Pull for the services with `pull_policy: always`. During a registry outage, they start with their old image."""
-    records = (workload.record for name, workload in deployed.services.items() if not services or name in services)
-    manifests = [
-        client.call(
-            GET_WORKLOAD, GetWorkloadRequest(namespace=record.namespace, name=record.name, with_manifest=True)
-        ).manifest
-        for record in records
-        if record.spec.registry_digest and record.spec.image_pull_policy == IMAGE_PULL_POLICY_ALWAYS
-    ]
-    if manifests:
-        request = ResolveImagesRequest(manifest="---\n".join(manifests), pull="start")
+    if manifests := _fetch_manifests(client, filter(_is_always_pulled, records)):
+        request = ResolveImagesRequest(manifest=manifests, pull="start")
         response = client.call(RESOLVE_IMAGES, request, timeout_s=RESOLVE_TIMEOUT_S)
         for message in (*(f"{error}; the current image is kept" for error in response.errors), *response.warnings):
             warn(message)

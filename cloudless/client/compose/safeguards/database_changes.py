@@ -16,6 +16,7 @@ from cloudless.client.compose.manifest_text import dump_manifests
 from cloudless.client.compose.safeguards.stranded_data import collect_volume_inputs
 from cloudless.client.progress import warn
 from cloudless.client.transport.rpc_catalog import CHECK_DATABASES
+from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.image_layout import ImageLayout, parse_image_layout
 from cloudless.core.compose.plan.manifests import Manifest, list_values
 from cloudless.core.compose.safeguards.database_changes import DatabaseRisk, omit_stranded_data
@@ -41,15 +42,7 @@ def find_database_risks(deployment: Deployment, *, is_built: bool = False, renew
     if not selected or not _may_have_data(deployment):
         return []
     request = _build_request(deployment, selected, unbuilt=() if is_built else built)
-    try:
-        response = deployment.client.call(CHECK_DATABASES, request, timeout_s=CHECK_TIMEOUT_S)
-    except Unavailable as error:
-        warn(f"cannot check whether the project's databases can still use their data: {error.message}")
-        return []
-    except CloudlessError:  # The cluster is older, or the deployment itself will report the error.
-        return []
-    for warning in response.warnings:
-        warn(warning)
+    response = request_database_check(deployment.client, request)
     discarded = {manifests[service]["metadata"]["name"] for service in renewed if service in manifests}
     found = [
         DatabaseRisk(Risk(_parse_kind(risk.kind), risk.problem, risk.remedy), risk.volume)
@@ -57,6 +50,20 @@ def find_database_risks(deployment: Deployment, *, is_built: bool = False, renew
         if (name := parse_name(risk.volume)) is None or name.workload not in discarded
     ]
     return omit_stranded_data(found, collect_volume_inputs(deployment))
+
+
+def request_database_check(client: Client, request: pb.CheckDatabasesRequest) -> pb.CheckDatabasesResponse:
+    """Report the warnings of the check. The response is empty if the cluster cannot run it."""
+    try:
+        response = client.call(CHECK_DATABASES, request, timeout_s=CHECK_TIMEOUT_S)
+    except Unavailable as error:
+        warn(f"cannot check whether the project's databases can still use their data: {error.message}")
+        return pb.CheckDatabasesResponse()
+    except CloudlessError:  # The cluster is older, or the deployment itself will report the error.
+        return pb.CheckDatabasesResponse()
+    for warning in response.warnings:
+        warn(warning)
+    return response
 
 
 def _parse_kind(name: str) -> RiskKind:

@@ -70,7 +70,9 @@ class RiskReview:
         if refused:
             entries = "".join(f"\n- {risk}" for risk in refused)
             option = self._hooks.describe_acceptance(list(dict.fromkeys(risk.kind for risk in refused)))
-            raise Conflict(f"stopped before changes that may be mistakes:{entries}", hint=f"to continue, {option}")
+            raise Conflict(
+                f"stopped before changes that may be mistakes:{entries}", hint=f"if this is deliberate, {option}"
+            )
         if self._is_enforced is False and any(risk.kind is not RiskKind.NEW_DIRECTORY for risk in risks):
             report(
                 "note: the command continues, because there is no terminal; to make it stop in such cases, add "

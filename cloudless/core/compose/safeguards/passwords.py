@@ -43,8 +43,8 @@ def find_changed_passwords(
         yield Risk(
             RiskKind.PASSWORD,
             f"the database password in {', '.join(changed)} would be changed or removed",
-            "use the env file of this deployment; for a new password, first change it inside the database (for "
-            "example with ALTER USER), because a database with data ignores the variable",
+            "use the env file of this deployment, or continue only if the database already has your password (for "
+            "example after ALTER USER), because a database with data ignores the variable",
         )
 
 
