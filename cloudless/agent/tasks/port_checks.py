@@ -21,6 +21,8 @@ CONNECT_TIMEOUT_S = 1.0
 CLOSE_WAIT_S = 0.3
 UNCONFIRMED_CLOSE_WAIT_S = 2.0
 """Applies if the agent sees no listening socket, because Docker's proxy can be slow to close on a busy host."""
+_SSH_PORT = 22
+"""Images of Git servers start sshd long before their web server, so this port does not indicate a wrong route."""
 
 
 class PortFailure(NamedTuple):
@@ -43,7 +45,8 @@ async def check_port(host: str, task: LocalTask, port: Port) -> PortFailure | No
     message, hint = explain_connection_failure(
         port, number, in_container=in_container, listening=listening, on_loopback=on_loopback
     )
-    elsewhere = number in on_loopback or (in_container and bool(listening or list_server_ports(on_loopback)))
+    other_ports = {*listening, *list_server_ports(on_loopback)} - {_SSH_PORT}
+    elsewhere = number in on_loopback or (in_container and bool(other_ports))
     return PortFailure(message, hint, elsewhere and number not in listening)
 
 

@@ -81,6 +81,7 @@ async def test_a_required_port_is_not_checked_again_while_a_success_waits_for_th
     [
         (set(), {41234}, "port 3000 in the container", False),
         ({8000}, set(), "only on 8000", True),
+        ({22}, set(), "only on 22", False),
         (set(), {5000, 41234}, "only on localhost:5000", True),
         (set(), {3000}, "only to the loopback address", True),
     ],
