@@ -9,6 +9,7 @@ from dataclasses import replace
 from loguru import logger
 
 from cloudless.agent.pool.volume_pool import VolumePool
+from cloudless.agent.pool.write_probe import WriteProbe
 from cloudless.core.model.node_condition import POOL_BROKEN, POOL_FULL, NodeCondition
 from cloudless.errors import CloudlessError
 from cloudless.ports import Clock
@@ -33,12 +34,18 @@ class PoolMonitor:
         self._clock = clock
         self._on_change = on_change
         self._inspection: asyncio.Task[NodeCondition | None] | None = None
+        self._probe = WriteProbe(pool.write_test_block, clock)
         self.condition: NodeCondition | None = None
 
     def has_condition(self, kind: str) -> bool:
         return self.condition is not None and self.condition.kind == kind
 
     async def run(self) -> None:
+        async with asyncio.TaskGroup() as loops:
+            loops.create_task(self._probe.run())
+            loops.create_task(self._repeat_check())
+
+    async def _repeat_check(self) -> None:
         while True:
             await self.check()
             await self._clock.sleep(RETRY_PERIOD_S if self.has_condition(POOL_BROKEN) else CHECK_PERIOD_S)
@@ -54,6 +61,8 @@ class PoolMonitor:
             space = await self._pool.grow()
         except CloudlessError as error:
             return _build_failure(error.message)
+        if self._probe.fault:
+            return _build_failure(self._probe.fault)
         hysteresis_bytes = space.headroom_bytes // 16 if self.has_condition(POOL_FULL) else 0
         return _FULL if space.available_bytes < hysteresis_bytes else None
 

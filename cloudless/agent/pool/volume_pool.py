@@ -25,11 +25,21 @@ from cloudless.adapters.btrfs.support import check_pool_support, is_on_btrfs
 from cloudless.adapters.host.disk_stats import measure_space
 from cloudless.adapters.host.durable_files import sync_filesystem, write_durably
 from cloudless.agent.pool.pool_space import GROWTH_UNIT_BYTES, PoolSpace
-from cloudless.agent.state.pool_layout import POOL, POOL_FILE, POOL_ID, POOL_STAGING, SNAPSHOTS, SUBVOLUMES, has_pool
+from cloudless.agent.state.pool_layout import (
+    POOL,
+    POOL_FILE,
+    POOL_ID,
+    POOL_PROBE,
+    POOL_STAGING,
+    SNAPSHOTS,
+    SUBVOLUMES,
+    has_pool,
+)
 from cloudless.core.unit_formatting import size
 from cloudless.errors import Conflict, ExecutorUnavailable, InsufficientDiskSpace
 
 T = TypeVar("T")
+_BLOCK_BYTES = 4096
 _SPACE_HINT = "free up space on the node's disk or enlarge it"
 
 
@@ -99,6 +109,15 @@ class VolumePool:
             ) from error
 
     # --- blocking operations, which run outside the event loop ---
+
+    def write_test_block(self) -> None:
+        """Overwrite one block on the pool's disk. A write outside the pool file avoids a Btrfs transaction."""
+        directory = self.path if self.is_native else self.data_dir
+        descriptor = os.open(directory / POOL_PROBE, os.O_WRONLY | os.O_CREAT | os.O_DSYNC, 0o600)
+        try:
+            os.write(descriptor, bytes(_BLOCK_BYTES))
+        finally:
+            os.close(descriptor)
 
     def _create(self) -> None:
         with self._mount_lock:
