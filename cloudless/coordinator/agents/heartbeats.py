@@ -16,6 +16,10 @@ from cloudless.ports import Clock
 NODES_MAX = 50_000
 """Maximum size of the table, in case callers send arbitrary node IDs."""
 PEERS_MAX = 64
+PEER_GAP_MAX_S = 1.5
+"""After a longer time without a message from any peer, this coordinator may have been frozen or disconnected."""
+SESSION_GAP_MAX_S = 2.5
+"""In a small cluster, each of an agent's sessions carries a heartbeat at least this often."""
 
 
 class HeartbeatTable:
@@ -27,8 +31,12 @@ class HeartbeatTable:
         self._local_heartbeats: dict[str, float] = {}
         self._sent_until_s: dict[str, float] = {}
         self._since_s = clock.monotonic_s()
+        self._last_seen_by_s: dict[str, dict[str, float]] = {}
+        """For each node, the latest heartbeat that each coordinator has received. This coordinator's key is ""."""
+        self._peer_contact_at_s = float("-inf")
+        self._peer_contact_since_s = self._since_s
 
-    def record_heartbeat(self, node_id: str, *, age_s: float = 0.0, own: bool) -> None:
+    def record_heartbeat(self, node_id: str, *, age_s: float = 0.0, own: bool, peer_id: str = "") -> None:
         """Record a heartbeat that was received `age_s` seconds ago.
 
         If `own` is true, this coordinator received the heartbeat directly and forwards it to the other coordinators.
@@ -36,11 +44,27 @@ class HeartbeatTable:
         at_s = self._clock.monotonic_s() - max(0.0, age_s)
         if node_id not in self._last_seen_s and len(self._last_seen_s) >= NODES_MAX:
             return
+        self._last_seen_by_s.setdefault(node_id, {})[peer_id] = at_s
         if at_s > self._last_seen_s.get(node_id, float("-inf")):
             self._last_seen_s[node_id] = at_s
             if own:
                 self._local_heartbeats.pop(node_id, None)  # reinsert at the end to keep chronological order
                 self._local_heartbeats[node_id] = at_s
+
+    def record_peer_contact(self) -> None:
+        if not self.measure_peer_contact_s():
+            self._peer_contact_since_s = self._clock.monotonic_s()
+        self._peer_contact_at_s = self._clock.monotonic_s()
+
+    def measure_peer_contact_s(self) -> float:
+        """Return for how long messages from other coordinators have been arriving without interruption."""
+        now_s = self._clock.monotonic_s()
+        return 0.0 if now_s - self._peer_contact_at_s > PEER_GAP_MAX_S else now_s - self._peer_contact_since_s
+
+    def had_several_sessions(self, node_id: str) -> bool:
+        """Return whether a node's last heartbeats have reached more than one coordinator."""
+        times_s = sorted(self._last_seen_by_s.get(node_id, {}).values())
+        return len(times_s) > 1 and times_s[-1] - times_s[-2] <= SESSION_GAP_MAX_S
 
     def heartbeat_ages_s(self) -> Mapping[str, float]:
         """Return the seconds since the latest heartbeat of each known node."""
@@ -79,4 +103,5 @@ class HeartbeatTable:
 
     def forget(self, node_id: str) -> None:
         self._last_seen_s.pop(node_id, None)
+        self._last_seen_by_s.pop(node_id, None)
         self._local_heartbeats.pop(node_id, None)

@@ -21,7 +21,8 @@ class LivenessController:
 
     Timeouts count from the start of the term, and restart after this process has been frozen. Otherwise a coordinator
     that was suspended for a while would declare every node unreachable. A long silence counts across terms, so that
-    frequent leader changes cannot hide a failed node.
+    frequent leader changes cannot hide a failed node. So does a short silence that the loss of one coordinator cannot
+    explain. That does not shorten a volume's fence, which counts from the commit of the node's status.
     """
 
     PERIOD_MIN_S = 0.2
@@ -61,7 +62,7 @@ class LivenessController:
             ages = self._heartbeats.heartbeat_ages_s().items()
             valid_ages = {node: age_s for node, age_s in ages if age_s < max(timeout_s, listening_s)}
             if listening_s < timeout_s:
-                valid_ages |= self._find_long_silences(timeout_s)
+                valid_ages |= self._find_long_silences(timeout_s) | self._find_observed_silences(timeout_s)
             overdue_s = self._track_new_nodes(now_s, started_s)
             plan = plan_liveness(
                 self._replica.machine,
@@ -86,6 +87,15 @@ class LivenessController:
         reachable = (node.id for node in self._replica.machine.nodes.values() if node.reachable)
         silences_s = {node_id: min(connected_s, ages_s.get(node_id, connected_s)) for node_id in reachable}
         return {node_id: silence_s for node_id, silence_s in silences_s.items() if silence_s >= limit_s}
+
+    def _find_observed_silences(self, timeout_s: float) -> dict[str, float]:
+        """Return the silences of nodes whose sessions both timed out while this process could reach its peers."""
+        connected_s = min(self._replica.quorum_age_s, self._heartbeats.measure_peer_contact_s())
+        return {
+            node_id: silence_s
+            for node_id, silence_s in self._heartbeats.heartbeat_ages_s().items()
+            if timeout_s <= silence_s < connected_s and self._heartbeats.had_several_sessions(node_id)
+        }
 
     def _track_new_nodes(self, now_s: float, started_s: float) -> dict[str, float]:
         """Return how many seconds overdue the first heartbeat of each new node is. This also records when each new node

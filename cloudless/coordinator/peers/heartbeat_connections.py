@@ -117,8 +117,11 @@ class HeartbeatPayload:
         return beat
 
     def process(self, beat: pb.PeerBeat | pb.PeerBeatAck) -> None:
+        self.heartbeats.record_peer_contact()
         for agent in beat.heard:
-            self.heartbeats.record_heartbeat(agent.node_id, age_s=agent.age_ms / 1000, own=False)
+            self.heartbeats.record_heartbeat(
+                agent.node_id, age_s=agent.age_ms / 1000, own=False, peer_id=beat.coordinator_id
+            )
         self.progress.record(beat.coordinator_id, beat.progress)
         if self.maps is not None:
             self.maps.handle_heartbeat(beat)

@@ -29,6 +29,8 @@ from cloudless.core.standbys.writer_stops import plan_invalid_stop_removal, plan
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.volume_fencing import find_fence_wait
 
+PREPARATION_S = 3.0
+"""How long before the end of the fence the standby is cloned. A snapshot that arrives after that is not promoted."""
 FAILOVER_RETRY_S = 10.0
 CONVERSION_RETRY_S = 60.0
 CONVERSION_BACKOFF_FACTOR = 4
@@ -61,6 +63,7 @@ class GroupSupervisor:
         self.cancel()
         if is_promoting:
             self._failover_at_s = self._context.clock.monotonic_s() + FAILOVER_RETRY_S
+            self.due_in_s = find_fence_wait(view, group.records, facts.outage, automatic=True).remaining_s or math.inf
             return None
         if removal := plan_invalid_stop_removal(view, group):
             return removal
@@ -126,8 +129,10 @@ class GroupSupervisor:
         if obstacle := find_automatic_obstacle(view, group, facts.lag_s):
             return obstacle
         wait = find_fence_wait(view, group.records, facts.outage, automatic=True)
-        if wait.remaining_s != 0:
-            self.due_in_s = wait.remaining_s or math.inf
+        if wait.remaining_s is None:
+            return wait.message
+        if wait.remaining_s > PREPARATION_S:
+            self.due_in_s = wait.remaining_s - PREPARATION_S
             return wait.message
         failed = find_failed_switch(group, SwitchKind.FAILOVER)
         if failed is not None and self._context.clock.monotonic_s() < self._failover_at_s:

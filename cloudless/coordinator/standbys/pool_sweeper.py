@@ -36,6 +36,8 @@ from cloudless.errors import Unavailable
 
 SWEEP_PERIOD_S = 300.0
 RETRY_DELAY_S = 5.0
+FAILOVER_PERIOD_S = 1.0
+"""The period while a standby waits for a fence. Its primary may be disconnected only from the coordinators."""
 
 
 @dataclass(slots=True)
@@ -64,11 +66,13 @@ class PoolSweeper:
             [is_fallback(view, standby, former) for standby in standbys for former in standby.retired],
             is_view_complete(view),
         )
+        waiting_ids = {standby.node_id for standby in standbys if standby.failover_pending}
         for node_id, sweep in self._sweeps.items():
+            period_s = FAILOVER_PERIOD_S if node_id in waiting_ids else SWEEP_PERIOD_S
             info = view.nodes[node_id].info
             if info is None or check_pool(view, node_id, info.agent_id):
                 sweep.inputs = None
-            elif _is_due(sweep, inputs := (shared_inputs, info.volumes), now_s):
+            elif _is_due(sweep, inputs := (shared_inputs, info.volumes), now_s, period_s):
                 work = self._sweep(Disk(node_id, info.agent_id))
                 sweep.job = self._context.jobs.start(f"checking the snapshots on node {node_id}", work)
                 sweep.inputs, sweep.started_s = inputs, now_s
@@ -166,8 +170,9 @@ class PoolSweeper:
         await self._commit(*plan_kept_copy(context.view, former, copy, context.clock.wall_ms()))
 
 
-def _is_due(sweep: _Sweep, inputs: object, now_s: float) -> bool:
+def _is_due(sweep: _Sweep, inputs: object, now_s: float, period_s: float) -> bool:
     if sweep.job is None:
         return True
-    period_s = RETRY_DELAY_S if describe_failure(sweep.job) else SWEEP_PERIOD_S
+    if describe_failure(sweep.job):
+        period_s = RETRY_DELAY_S
     return sweep.job.done() and (inputs != sweep.inputs or now_s >= sweep.started_s + period_s)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
+from itertools import product
 from typing import Any
 
 import pytest
@@ -342,6 +343,31 @@ async def test_a_new_leader_gives_everybody_a_whole_timeout() -> None:
             await asyncio.sleep(NEVER_HEARD_S - 0.3)
             assert not cluster.unreachable()
             await eventually(lambda: len(cluster.unreachable()) == 3, within_s=1)
+
+
+@pytest.mark.parametrize(
+    ("peers", "interruption_s", "unreachable"), [("ab", 0, {"n3"}), ("ab", 5, set()), ("a", 0, set())]
+)
+@virtually
+async def test_a_new_leader_uses_the_silence_that_it_observed_without_interruption(peers, interruption_s, unreachable):
+    async with leading() as cluster:
+        await three_nodes(cluster)
+        heard = HeartbeatTable(CLOCK)
+
+        async def forward(seconds, *node_ids):
+            for _ in range(seconds):
+                for node_id, peer_id in product(node_ids, peers):
+                    heard.record_peer_contact()
+                    heard.record_heartbeat(node_id, own=False, peer_id=peer_id)
+                await asyncio.sleep(1)
+
+        await forward(20, "n1", "n2", "n3")
+        await forward(interruption_s)
+        await forward(int(NODE_TIMEOUT_S) - 2, "n1", "n2")
+        controller = LivenessController(cluster.replica, heard, CLOCK, NODE_TIMEOUT_S)
+        async with running(controller.run(TERM, cluster.committer)):
+            await forward(2, "n1", "n2")
+            assert cluster.unreachable() == unreachable
 
 
 @virtually

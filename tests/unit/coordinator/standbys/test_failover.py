@@ -157,3 +157,17 @@ async def test_the_other_tasks_of_a_lost_node_leave_room_on_the_standby():
         await CLOCK.sleep(30)
         nodes = {task.desired.workload: task.desired.node_id for task in cluster.view.tasks.values() if task.wanted}
         assert nodes == {"a": "n2", "b": "n2", "c": "n3", "web": "n3"}
+
+
+@virtually
+async def test_the_newest_snapshot_is_cloned_during_the_fence_and_promoted_at_its_end():
+    async with protected_cluster() as cluster:
+        cluster.pools.delay_s = 2
+        await cluster.set_online("n1", False)
+        await CLOCK.sleep(15)
+        late = Snapshot(volume_id=cluster.volume.id, id=build_snapshot_id(1, CLOCK.monotonic_s()))
+        cluster.pools.snapshots["n3"][late.volume_id, late.id] = late
+        await CLOCK.sleep(8)
+        assert (list(cluster.pools.origins.values()), cluster.volume.node_id) == ([late.id], "n1")
+        await CLOCK.sleep(0.5)
+        assert cluster.volume.node_id == "n3"
