@@ -137,8 +137,8 @@ class _BtrfsPools(Pools):
         await self._storage.clone(self._get_disk(disk), volume_id, snapshot_id, directory)
         self.directories[disk.node_id][directory.id] = directory
 
-    async def list_snapshots(self, disk):
-        return await self._storage.list_snapshots(self._get_disk(disk))
+    async def list_snapshots(self, disk, compared_ids=()):
+        return await self._storage.list_snapshots(self._get_disk(disk), compared_ids)
 
     async def delete_snapshots(self, disk, snapshot_ids):
         await self._storage.delete_snapshots(self._get_disk(disk), snapshot_ids)

@@ -10,15 +10,39 @@ import struct
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import NamedTuple
 
 _SUBVOL_CREATE, _SNAP_DESTROY, _SNAP_CREATE_V2 = 0x5000940E, 0x5000940F, 0x50009417
 _ARGUMENTS, _ARGUMENTS_V2 = struct.Struct("8x4088s"), struct.Struct("q8xQ32x4040s")
 _GET_SUBVOL_ROOTREF, _ROOTREF_ARGUMENTS = 0xD000943D, struct.Struct("4088xB7x")
-_GET_SUBVOL_INFO, _INFO_ARGUMENTS = 0x81F8943C, struct.Struct("296x16s192x")
+_GET_SUBVOL_INFO, _INFO_ARGUMENTS = 0x81F8943C, struct.Struct("280xQ8x16s16s16xQQ144x")
 _SET_RECEIVED_SUBVOL, _RECEIVED_ARGUMENTS = 0xC0C89425, struct.Struct("16s184x")
 _READ_ONLY = 2
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _SUBVOLUME_INODE = 256
+
+
+class SubvolumeInfo(NamedTuple):
+    """The numbers identify transactions of the file system, and never decrease."""
+
+    generation: int
+    """The last committed transaction that has modified the subvolume or taken a snapshot of it."""
+    uuid: bytes
+    parent_uuid: bytes
+    changed_in: int
+    """The last transaction that has updated an inode, even if it is not committed yet."""
+    created_in: int
+
+
+def read_info(subvolume: Path) -> SubvolumeInfo:
+    result = call_ioctl(subvolume, _GET_SUBVOL_INFO, bytes(_INFO_ARGUMENTS.size))
+    return SubvolumeInfo(*_INFO_ARGUMENTS.unpack(result))
+
+
+def has_changed_since(subvolume: Path, snapshot: Path) -> bool:
+    """Return whether a subvolume may differ from its snapshot. Writes are certain to count only after a sync."""
+    current, captured = read_info(subvolume), read_info(snapshot)
+    return captured.parent_uuid != current.uuid or max(current.generation, current.changed_in) > captured.created_in
 
 
 def is_subvolume(path: Path) -> bool:
@@ -54,7 +78,7 @@ def create_snapshot(source: Path, target: Path, *, read_only: bool) -> None:
 
 def create_received_alias(snapshot: Path, alias: Path) -> None:
     """Create a subvolume that Btrfs treats as a received copy of a read-only snapshot. Nothing may write to it."""
-    (uuid,) = _INFO_ARGUMENTS.unpack(call_ioctl(snapshot, _GET_SUBVOL_INFO, bytes(_INFO_ARGUMENTS.size)))
+    uuid = read_info(snapshot).uuid
     create_snapshot(snapshot, alias, read_only=False)  # Btrfs rejects the next call for a read-only subvolume
     call_ioctl(alias, _SET_RECEIVED_SUBVOL, _RECEIVED_ARGUMENTS.pack(uuid))
 

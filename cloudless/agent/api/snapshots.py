@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import secrets
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
@@ -14,6 +15,7 @@ from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.grpc.operations import Operation, Operations
 from cloudless.agent.pool.pooled_volumes import ORIGIN, OTHER_ORIGIN, PooledVolumes
 from cloudless.agent.snapshots.capture import GroupCapture
+from cloudless.agent.snapshots.change_detection import select_current
 from cloudless.agent.snapshots.files import StoredSnapshot, build_name
 from cloudless.agent.snapshots.receiver import download_chunks, read_relayed_chunks, read_request, receive_snapshot
 from cloudless.agent.snapshots.sender import SnapshotSender
@@ -80,7 +82,11 @@ class AgentSnapshots:
         self._require_disk(request.agent_id)
         with self._convert_os_errors():
             snapshots = await self._store.list_snapshots()
-        messages = [_encode(snapshot, self._groups.find_age_ms(snapshot)) for snapshot in snapshots]
+            compared = [snapshot for snapshot in snapshots if snapshot.volume_id in request.compared_volume_ids]
+            current = await asyncio.to_thread(select_current, self._store, compared)
+        messages = [
+            _encode(snapshot, self._groups.find_age_ms(snapshot), snapshot in current) for snapshot in snapshots
+        ]
         return pb.ListPoolSnapshotsResponse(snapshots=messages)
 
     def DeletePoolSnapshots(self, request: pb.DeletePoolSnapshotsRequest, context: Any) -> Progress:
@@ -178,5 +184,6 @@ def _decode(message: pb.PoolSnapshot) -> StoredSnapshot:
     return StoredSnapshot(**{name: getattr(message, name) for name in _SNAPSHOT_FIELDS})
 
 
-def _encode(snapshot: StoredSnapshot, age_ms: int | None) -> pb.PoolSnapshot:
-    return pb.PoolSnapshot(age_ms=age_ms, **{name: getattr(snapshot, name) for name in _SNAPSHOT_FIELDS})
+def _encode(snapshot: StoredSnapshot, age_ms: int | None, is_current: bool) -> pb.PoolSnapshot:
+    stored = {name: getattr(snapshot, name) for name in _SNAPSHOT_FIELDS}
+    return pb.PoolSnapshot(age_ms=age_ms, is_current=is_current, **stored)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from cloudless.coordinator.standbys.idle_check import IdleCheck
 from cloudless.coordinator.standbys.storage_interface import StandbyStorage
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
@@ -24,9 +25,11 @@ class StandbyContext:
     term: int
     target_node_ids: set[str] = field(default_factory=set)
     jobs: JobRunner = field(init=False)
+    idle_check: IdleCheck = field(init=False)
 
     def __post_init__(self) -> None:
         self.jobs = JobRunner(self.replica, self.committer, self.clock)
+        self.idle_check = IdleCheck(self.storage, self.jobs)
 
     @property
     def view(self) -> View:

@@ -14,8 +14,9 @@ from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.standbys.base_snapshots import find_base_volume_id
 from cloudless.core.standbys.fallbacks import plan_fallback_removal
 from cloudless.core.standbys.groups import VolumeGroup
+from cloudless.core.standbys.skipped_cycles import find_reusable_snapshot_id
 from cloudless.core.standbys.snapshot_cleanup import index_by_volume, select_abandoned, select_obsolete
-from cloudless.core.standbys.standby_records import plan_assignment, plan_received_snapshot
+from cloudless.core.standbys.standby_records import plan_assignment, plan_received_snapshot, plan_standby_update
 from cloudless.core.standbys.unrecorded_standbys import build_standby_label
 from cloudless.errors import CloudlessError, Fenced, InsufficientDiskSpace, LeaseLost, Unavailable
 
@@ -25,7 +26,10 @@ PRUNE_TIMEOUT_S = 5.0
 
 
 class Cycle:
-    """`transfer_failed` is set if the target may have caused a failure. An `adopted` cycle skips the capture."""
+    """`transfer_failed` is set if the target may have caused a failure. An `adopted` cycle skips the capture.
+
+    `is_skipped` is set if the volumes were unchanged, so that the cycle has only reset the standby's lag.
+    """
 
     def __init__(
         self, context: StandbyContext, group: VolumeGroup, target: Disk, adopted: CycleStart | None = None
@@ -39,10 +43,16 @@ class Cycle:
         self._is_rejected = False
         self.target = target
         self.transfer_failed = False
+        self.is_skipped = False
 
     async def run(self) -> None:
         context = self._context
         context.target_node_ids.add(self.target.node_id)
+        if not self._is_adopted:
+            self.is_skipped = await self._try_skip()
+            if self.is_skipped:
+                return
+            self._started_s, self._started_ms = context.clock.monotonic_s(), context.clock.wall_ms()
         await self._assign()
         try:
             await self._copy()
@@ -56,6 +66,26 @@ class Cycle:
             raise
         for disk in (self._source, self.target):
             await self._prune(disk, has_failed=False)
+
+    async def _try_skip(self) -> bool:
+        context, group = self._context, self._group
+        snapshot_id = self._find_reusable_id()
+        if not snapshot_id or not await context.idle_check.is_current(
+            self._source, self.target, group.ids, snapshot_id
+        ):
+            return False
+        if self._find_reusable_id() != snapshot_id:
+            return False
+        renewal = plan_standby_update(
+            context.view, group, captured_at_ms=self._started_ms, age_ms=self._measure_age_ms()
+        )
+        return await context.jobs.commit(renewal)
+
+    def _find_reusable_id(self) -> str:
+        return find_reusable_snapshot_id(self._context.view, self._group, self.target.node_id, self.target.agent_id)
+
+    def _measure_age_ms(self) -> int:
+        return math.ceil((self._context.clock.monotonic_s() - self._started_s) * 1000)
 
     async def _assign(self) -> None:
         """Record the target of a first copy. Coordinators can measure the lag only from updates of that record."""
@@ -94,7 +124,7 @@ class Cycle:
     async def _record(self) -> None:
         context, node_id, agent_id = self._context, self.target.node_id, self.target.agent_id
         for _ in range(COMMIT_ATTEMPTS_MAX):
-            age_ms = math.ceil((context.clock.monotonic_s() - self._started_s) * 1000)
+            age_ms = self._measure_age_ms()
             change = plan_received_snapshot(
                 context.view, self._group, node_id, agent_id, self._id, captured_at_ms=self._started_ms, age_ms=age_ms
             )

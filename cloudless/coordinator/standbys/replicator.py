@@ -137,6 +137,8 @@ class Replicator:
     def _end_cycle(self, group: VolumeGroup, protection: VolumeProtection, cycle: Cycle, error: str) -> None:
         self.cancel()
         now_s, node_id = self._context.clock.monotonic_s(), cycle.target.node_id
+        if cycle.is_skipped:  # Idle groups are checked together, so that they share their queries and etcd writes.
+            self._started_s -= self._started_s % protection.interval_s
         if not error:
             self._failed_node_ids.discard(node_id)
             self._has_abandoned_copy = False

@@ -32,6 +32,8 @@ class Snapshot:
     label: str = ""
     age_ms: int | None = field(default=None, compare=False)
     """The time since the capture. It is listed only by the agent process that has captured the snapshot."""
+    is_current: bool = field(default=False, compare=False)
+    """Whether the snapshot contains every write that its volume had when the list was requested."""
 
 
 class StandbyStorage(Protocol):
@@ -57,8 +59,8 @@ class StandbyStorage(Protocol):
     async def clone(self, disk: Disk, volume_id: str, snapshot_id: str, directory: HeldVolume) -> None:
         """Create a new, writable volume directory from a snapshot. The node then reports the directory."""
 
-    async def list_snapshots(self, disk: Disk) -> Sequence[Snapshot]:
-        """Return all complete snapshots on a node."""
+    async def list_snapshots(self, disk: Disk, compared_ids: Sequence[str] = ()) -> Sequence[Snapshot]:
+        """Return all complete snapshots on a node. `is_current` is determined only for the volumes `compared_ids`."""
 
     async def delete_snapshots(self, disk: Disk, snapshot_ids: Mapping[str, Sequence[str]]) -> None:
         """Delete the snapshots that are listed for each volume ID."""

@@ -31,6 +31,7 @@ class PoolSnapshot(_message.Message):
     UNDO_FIELD_NUMBER: _builtins.int
     LABEL_FIELD_NUMBER: _builtins.int
     AGE_MS_FIELD_NUMBER: _builtins.int
+    IS_CURRENT_FIELD_NUMBER: _builtins.int
     volume_id: _builtins.str
     id: _builtins.str
     captured_at_ms: _builtins.int
@@ -38,6 +39,8 @@ class PoolSnapshot(_message.Message):
     label: _builtins.str
     age_ms: _builtins.int
     """Since 0.12."""
+    is_current: _builtins.bool
+    """Since 0.13."""
     def __init__(
         self,
         *,
@@ -47,10 +50,11 @@ class PoolSnapshot(_message.Message):
         undo: _builtins.bool = ...,
         label: _builtins.str = ...,
         age_ms: _builtins.int | None = ...,
+        is_current: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_age_ms", b"_age_ms", "age_ms", b"age_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_age_ms", b"_age_ms", "age_ms", b"age_ms", "captured_at_ms", b"captured_at_ms", "id", b"id", "label", b"label", "undo", b"undo", "volume_id", b"volume_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_age_ms", b"_age_ms", "age_ms", b"age_ms", "captured_at_ms", b"captured_at_ms", "id", b"id", "is_current", b"is_current", "label", b"label", "undo", b"undo", "volume_id", b"volume_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__age_ms: _TypeAlias = _typing.Literal["age_ms"]  # noqa: Y015
     _WhichOneofArgType__age_ms: _TypeAlias = _typing.Literal["_age_ms", b"_age_ms"]  # noqa: Y015
@@ -172,15 +176,21 @@ class ListPoolSnapshotsRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     AGENT_ID_FIELD_NUMBER: _builtins.int
+    COMPARED_VOLUME_IDS_FIELD_NUMBER: _builtins.int
     agent_id: _builtins.str
+    @_builtins.property
+    def compared_volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The volumes for whose snapshots the agent determines `is_current`. Since 0.13."""
+
     def __init__(
         self,
         *,
         agent_id: _builtins.str = ...,
+        compared_volume_ids: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "compared_volume_ids", b"compared_volume_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

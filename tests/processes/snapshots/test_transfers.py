@@ -2,6 +2,7 @@
 
 import asyncio
 import hashlib
+import mmap
 import os
 import shutil
 import subprocess
@@ -425,3 +426,32 @@ async def test_an_agent_needs_its_own_unused_token(pair):
     with pytest.raises(rejections):
         await download(offer)
     await until(lambda: not sender.has_offer("b"))
+
+
+@pytest.mark.parametrize("attribute", ["-C", "+C"], ids=["copy on write", "in place"])
+async def test_every_kind_of_unflushed_change_outdates_a_snapshot(pair, attribute):
+    async def list_current():
+        snapshots = await pair.storage.list_snapshots(pair.source.disk, ["v1"])
+        return [snapshot.id for snapshot in snapshots if snapshot.is_current]
+
+    path = pair.volume / "pages"
+    path.touch()
+    await asyncio.to_thread(subprocess.check_call, ["chattr", attribute, path])
+    path.write_bytes(bytes(8192))
+    neighbor = await pair.source.create_volume("v2")
+    with path.open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapping:
+        changes = (
+            lambda: mapping.write(b"a"),
+            lambda: mapping.write(b"b"),  # The page was already writable before the snapshot.
+            lambda: os.pwrite(file.fileno(), b"c", 2),
+            lambda: path.chmod(0o600),
+            lambda: os.setxattr(path, "user.test", b"d"),
+            (pair.volume / "table").unlink,
+        )
+        for number, change in enumerate(changes):
+            await pair.replicate(f"s{number}")
+            (neighbor / "copy").write_bytes(path.read_bytes())
+            assert await list_current() == [f"s{number}"]
+            change()
+            assert await list_current() == []
+    assert pair.read_standby("s5", "pages").startswith(b"abc")

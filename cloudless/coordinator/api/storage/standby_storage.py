@@ -71,9 +71,10 @@ class AgentStandbyStorage:
         async with self._connect(disk, OPERATION_TIMEOUT_S) as agent:
             await _wait_until_done(disk, agent.CloneSnapshot(request))
 
-    async def list_snapshots(self, disk: Disk) -> Sequence[Snapshot]:
+    async def list_snapshots(self, disk: Disk, compared_ids: Sequence[str] = ()) -> Sequence[Snapshot]:
+        request = pb.ListPoolSnapshotsRequest(agent_id=disk.agent_id, compared_volume_ids=compared_ids)
         async with self._connect(disk, QUERY_TIMEOUT_S) as agent:
-            response = await agent.ListPoolSnapshots(pb.ListPoolSnapshotsRequest(agent_id=disk.agent_id))
+            response = await agent.ListPoolSnapshots(request)
         return [_decode(message) for message in response.snapshots]
 
     async def delete_snapshots(self, disk: Disk, snapshot_ids: Mapping[str, Sequence[str]]) -> None:
@@ -232,5 +233,6 @@ def _decode(message: pb.PoolSnapshot) -> Snapshot:
         captured_at_ms=message.captured_at_ms,
         undo=message.undo,
         label=message.label,
+        is_current=message.is_current,
         age_ms=message.age_ms if message.HasField("age_ms") else None,
     )

@@ -82,6 +82,7 @@ class VolumeStandby(Record):
     It contains everything that was synced to disk before `captured_at_ms`. Volumes that are used together always have
     the same node and snapshot ID. `error` is the reason why the standby cannot be created or updated.
 
+    While the volumes do not change, the leader renews `captured_at_ms` and `age_ms` and keeps the snapshot.
     `age_ms` is the age of the snapshot when that field was written, measured with monotonic clocks. `failover_wait` is
     the reason why an automatic failover has not happened although the primary is unavailable.
     """

@@ -133,10 +133,16 @@ class SimStandbyStorage:
 
         await self._call(disk, clone, f"clones {volume_id}@{snapshot_id} to {directory.id}")
 
-    async def list_snapshots(self, disk: Disk) -> Sequence[Snapshot]:
+    async def list_snapshots(self, disk: Disk, compared_ids: Sequence[str] = ()) -> Sequence[Snapshot]:
+        def is_current(agent: Any, capture: Capture) -> bool:
+            volume_id = capture.snapshot.volume_id
+            if volume_id not in compared_ids or not agent.volumes.has(volume_id):
+                return False
+            return agent.pool.directories[volume_id].read(self._world.loop.now_s) == capture.content
+
         async def list_snapshots(agent: Any) -> list[Snapshot]:
             return [
-                replace(capture.snapshot, age_ms=_find_age_ms(agent, key))
+                replace(capture.snapshot, age_ms=_find_age_ms(agent, key), is_current=is_current(agent, capture))
                 for key, capture in agent.pool.captures.items()
             ]
 

@@ -11,7 +11,7 @@ from cloudless.coordinator.controllers.workload_scheduler import WorkloadSchedul
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, FailoverMode, HeldVolume, TaskState, VolumeProtection
-from cloudless.core.model.node_condition import POOL_FULL, SHUTTING_DOWN, NodeCondition
+from cloudless.core.model.node_condition import POOL_FULL, RUNTIME_DOWN, SHUTTING_DOWN, NodeCondition
 from cloudless.core.standbys.groups import find_complete_standby, find_volume_group, list_volume_records
 from cloudless.core.standbys.standby_status import list_standby_statuses
 from cloudless.core.volumes.standby_state import find_standby
@@ -38,6 +38,7 @@ class Pools:
         self.directories = {node_id: {} for node_id in ZONES}
         self.snapshots = {node_id: {} for node_id in ZONES}
         self.origins = {}
+        self.idle_ids = set()
         self.captures_s = []
         self.offline, self.failing = set(), set()
         self.delay_s = 0.2
@@ -81,10 +82,14 @@ class Pools:
         self.origins[directory.id] = self.snapshots[disk.node_id][volume_id, snapshot_id].id
         self.directories[disk.node_id][directory.id] = directory
 
-    async def list_snapshots(self, disk):
+    async def list_snapshots(self, disk, compared_ids=()):
+        idle_ids = self.idle_ids.intersection(compared_ids)
         self._check(disk)
         snapshots = self.snapshots[disk.node_id].values()
-        return [replace(found, age_ms=CLOCK.wall_ms() - found.captured_at_ms) for found in snapshots]
+        return [
+            replace(found, age_ms=CLOCK.wall_ms() - found.captured_at_ms, is_current=found.volume_id in idle_ids)
+            for found in snapshots
+        ]
 
     async def delete_snapshots(self, disk, snapshot_ids):
         self._check(disk)
@@ -103,6 +108,8 @@ class ProtectedCluster(Serving):
         self.pools = build_pools(self.view)
         self.leader = None
         self.shutting_down, self.full_pools = set(), set()
+        self.without_docker = {}
+        """Maps a node to the state of its containers: "exited", "serving" or "hung"."""
         self._terms, self._sequences = count(1), count(1)
 
     @property
@@ -173,14 +180,18 @@ class ProtectedCluster(Serving):
         for task in [self.view.tasks[task_id] for task_id in self.view.tasks_on(node_id)]:
             state = TaskState.RUNNING if task.wanted else TaskState.STOPPED
             state = TaskState.BACKOFF if task.wanted and node_id in self.shutting_down else state
-            if task.state is state:
+            containers = self.without_docker.get(node_id, "serving")
+            if containers == "hung" and not task.wanted and not task.ended:
+                state = TaskState.STOPPING
+            is_ready = state is TaskState.RUNNING and containers == "serving"
+            if task.state is state and task.observed.ready == is_ready:
                 continue
             for record in list_volume_records(self.view):
                 if record.id in task.desired.volume_ids.values():
                     pooled = record.id in task.desired.protected_volume_ids
                     directory = HeldVolume(id=record.id, namespace="default", name=record.name, pooled=pooled)
                     self.pools.directories[node_id].setdefault(record.id, directory)
-            observed = replace(report(task.id, next(self._sequences), state, node_id), started_at_ms=1)
+            observed = replace(report(task.id, next(self._sequences), state, node_id), started_at_ms=1, ready=is_ready)
             await self.cluster.put(keys.task_observed(task.id), observed)
 
     async def _report_node(self, node_id):
@@ -193,6 +204,8 @@ class ProtectedCluster(Serving):
             info = replace(info, conditions=(NodeCondition(kind=SHUTTING_DOWN, message="rebooting"),))
         if node_id in self.full_pools:
             info = replace(info, conditions=(NodeCondition(kind=POOL_FULL, message="full"),))
+        if node_id in self.without_docker:
+            info = replace(info, conditions=(NodeCondition(kind=RUNTIME_DOWN, message="Docker is not running"),))
         if info != node.info:
             await self.cluster.put(keys.node_info(node_id), info)
 
