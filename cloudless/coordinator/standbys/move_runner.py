@@ -14,6 +14,7 @@ from cloudless.core.plan import Change
 from cloudless.core.standbys.drain_moves import is_draining, plan_drain_move, record_drain_failure
 from cloudless.core.standbys.groups import VolumeGroup, list_group_tasks
 from cloudless.core.standbys.incremental_moves import (
+    check_runtime,
     has_active_run,
     list_incremental_moves,
     plan_final_phase,
@@ -28,6 +29,8 @@ DRAIN_RETRY_S = 2.0
 DRAIN_RETRY_MAX_S = 60.0
 INTERRUPTION_RETRIES_S = (10.0, 60.0, 300.0, 1_800.0)
 """The delays after successive moves that stopped the tasks and then failed. The last delay repeats."""
+EXIT_TIMEOUT_S = 15.0
+"""How long a move waits for containers to exit while Docker has failed. The standby is not updated meanwhile."""
 
 
 @dataclass(slots=True)
@@ -47,6 +50,7 @@ class MoveRunner:
         self._context = context
         self._copies: dict[tuple[str, str], tuple[MoveCopy, Job]] = {}
         self._drains: dict[tuple[str, ...], _Drain] = {}
+        self._exit_deadlines_s: dict[tuple[str, str], float] = {}
         self.is_active = False
 
     def reconcile(self, groups: Sequence[VolumeGroup]) -> list[Change | None]:
@@ -56,6 +60,7 @@ class MoveRunner:
         self.is_active = bool(moves)
         for key in [key for key in self._copies if key not in moves]:
             self._copies.pop(key)[1].cancel()
+        self._exit_deadlines_s = {key: at_s for key, at_s in self._exit_deadlines_s.items() if key in moves}
         draining = [group for group in groups if is_draining(view, group)]
         self._drains = {group.ids: self._drains.get(group.ids) or _Drain() for group in draining}
         return [
@@ -67,7 +72,7 @@ class MoveRunner:
         view, key = self._context.view, _build_key(group)
         if key not in self._copies:
             self._start_copy(group)
-            return None
+            return self._abort_if_stuck(group)
         copy, job = self._copies[key]
         if error := describe_failure(job):
             return abort_move(view, group.volumes, error)
@@ -77,6 +82,13 @@ class MoveRunner:
             self._start_copy(group)
             return None
         return plan_final_phase(view, group, build_move_snapshot_id(self._context))
+
+    def _abort_if_stuck(self, group: VolumeGroup) -> Change | None:
+        view, now_s = self._context.view, self._context.clock.monotonic_s()
+        if not (error := check_runtime(view, group)):
+            return None
+        deadline_s = self._exit_deadlines_s.setdefault(_build_key(group), now_s + EXIT_TIMEOUT_S)
+        return abort_move(view, group.volumes, error) if now_s >= deadline_s else None
 
     def _start_copy(self, group: VolumeGroup) -> None:
         context, move = self._context, get_move(group.records[0])

@@ -17,7 +17,7 @@ not evict such a job either, because the job may still finish. It is replaced on
 
 Two rules apply to every condition. A task stays on the node that stores its data, because the node is still reachable
 and will probably recover. Nothing is evicted while most nodes have the same condition, because the cause is then
-probably shared and the remaining nodes would be overloaded.
+probably shared and the remaining nodes would be overloaded. `core.standbys.runtime_moves` may move the data.
 
 During `node reboot`, the node's conditions are ignored. All tasks are replaced except for those that `stays_for_reboot`
 selects, and those of per-node workloads.
@@ -184,6 +184,8 @@ def _plan_for_condition(
 def _find_reason_to_stay(view: View, record: WorkloadRecord, task: Task, condition: NodeCondition) -> str:
     if record.spec.mode is WorkloadMode.PER_NODE:
         return "the workload runs one task on each node"
+    if task.desired.fence is not None and condition.kind in RUNTIME_FAILURES:
+        return "its volume has not moved to the standby"
     # After a shutdown, the node is lost, and a task with only unmanaged data would be replaced anyway.
     if task.desired.volume_ids or (has_unmanaged_data(task) and condition.kind != SHUTTING_DOWN):
         return "the node stores its data"

@@ -45,6 +45,7 @@ from cloudless.core.problems.workloads.downtime import (
     is_paused,
 )
 from cloudless.core.reason_codes import ReasonCode
+from cloudless.core.standbys.runtime_moves import describe_runtime_move
 from cloudless.core.state.cluster_view import Task, View, Workload
 from cloudless.core.tasks.crash_history import FailureReason
 from cloudless.core.tasks.registry_digests import build_reference
@@ -150,6 +151,7 @@ class WorkloadAnalysis:
             condition = "you cannot wait and can lose the latest writes" if failover else "its disk is permanently lost"
             fix = f"Bring node {node_id} back. If {condition}, {restore}." if is_offline else ""
         pending = describe_pending_failover(self._view, self._record.namespace, names[0])
+        pending = pending or describe_runtime_move(self._view, self._record.namespace, names[0])
         return self._report(
             "workload-waiting",
             message,

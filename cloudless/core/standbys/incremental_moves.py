@@ -16,6 +16,7 @@ from cloudless.core.orchestration.volumes.move_requests import find_move_obstacl
 from cloudless.core.plan import Change
 from cloudless.core.standbys.fallbacks import plan_move_fallback
 from cloudless.core.standbys.groups import VolumeGroup, find_volume_group, list_group_tasks
+from cloudless.core.standbys.runtime_moves import is_out_of_service
 from cloudless.core.standbys.shutdown_moves import should_stay
 from cloudless.core.standbys.standby_choice import check_pool
 from cloudless.core.standbys.switch_records import merge_changes, write_group
@@ -63,8 +64,7 @@ def has_active_run(view: View, group: VolumeGroup) -> bool:
 def plan_final_phase(view: View, group: VolumeGroup, snapshot_id: str) -> Change:
     """Return the change that stops the tasks, or that aborts the move if they could not continue on the target."""
     node_id = get_move(group.records[0]).node_id
-    if any(find_runtime_failure(view, task) for task in list_group_tasks(view, group)):
-        error = f"the tasks cannot be stopped, because the container runtime of node {group.node_id} has failed"
+    if (error := check_runtime(view, group)) and not is_out_of_service(view, group):
         return abort_move(view, group.volumes, error)
     if obstacle := find_move_obstacle(view, group.namespace, group.volumes, node_id):
         return abort_move(view, group.volumes, obstacle)
@@ -72,6 +72,13 @@ def plan_final_phase(view: View, group: VolumeGroup, snapshot_id: str) -> Change
         replace(record, move=replace(get_move(record), final_snapshot_id=snapshot_id)) for record in group.records
     ]
     return write_group(group, records, f"stop the tasks of {group.describe()} to finish the move to node {node_id}")
+
+
+def check_runtime(view: View, group: VolumeGroup) -> str:
+    """Return why a container of the group cannot be stopped if it is still running, or ""."""
+    if any(find_runtime_failure(view, task) for task in list_group_tasks(view, group)):
+        return f"the tasks cannot be stopped, because the container runtime of node {group.node_id} has failed"
+    return ""
 
 
 def _check_members(view: View, group: VolumeGroup) -> str:

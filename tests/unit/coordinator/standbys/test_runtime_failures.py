@@ -1,0 +1,69 @@
+"""A volume leaves a node whose Docker has failed, without loss and only if that restores its service."""
+
+import pytest
+
+from cloudless.core.standbys.runtime_moves import describe_runtime_move
+from tests.harness.virtual_time import eventually, virtually
+from tests.unit.coordinator.leading import CLOCK
+from tests.unit.coordinator.standbys.protected_cluster import AUTO, DATA, LOG, MANUAL, NAME, protected_cluster
+
+CONTAINER = {"executor": "docker", "image": "db"}
+
+
+@virtually
+async def test_a_group_moves_after_the_grace_period_and_does_not_move_back():
+    async with protected_cluster(volumes=(DATA, LOG), **CONTAINER) as cluster:
+        cluster.without_docker = {"n1": "exited"}
+        await CLOCK.sleep(29)
+        assert "Keep n1 running" in describe_runtime_move(cluster.view, "default", NAME)
+        assert (cluster.volume.node_id, cluster.volume.move) == ("n1", None)
+        await cluster.wait_for_task("n3", within_s=10)
+        cluster.without_docker = {}
+        assert (len(cluster.group.ids), cluster.volume.failovers) == (2, ())
+        await cluster.set_online("n2", False)
+        await cluster.wait_for_standby("n1", within_s=150)
+        cluster.without_docker = {"n3": "exited"}
+        await CLOCK.sleep(60)
+        assert cluster.volume.node_id == "n3"
+
+
+@virtually
+async def test_a_failed_move_is_repeated_although_its_task_has_ended():
+    async with protected_cluster(**CONTAINER) as cluster:
+        cluster.pools.failing.add("clone")
+        cluster.without_docker = {"n1": "exited"}
+        await eventually(lambda: cluster.volume.move and cluster.volume.move.fault, within_s=120)
+        cluster.pools.failing.clear()
+        await cluster.wait_for_task("n3")
+
+
+@virtually
+@pytest.mark.parametrize(
+    ("protection", "failures"),
+    [(MANUAL, {"n1": "exited"}), (AUTO, {"n1": "serving"}), (AUTO, {"n1": "exited", "n2": "exited"})],
+)
+async def test_a_volume_stays_if_it_is_manual_or_serves_or_most_nodes_have_failed(protection, failures):
+    async with protected_cluster(protection, **CONTAINER) as cluster:
+        cluster.without_docker = failures
+        await CLOCK.sleep(60)
+        assert describe_runtime_move(cluster.view, "default", NAME) == ""
+        assert (cluster.volume.node_id, cluster.volume.move) == ("n1", None)
+
+
+@virtually
+async def test_a_container_that_does_not_exit_keeps_its_volume_until_the_host_is_off():
+    async with protected_cluster(**CONTAINER) as cluster:
+        cluster.without_docker = {"n1": "hung"}
+        await CLOCK.sleep(120)
+        assert cluster.volume.node_id == "n1"
+        assert "cannot be stopped" in cluster.volume.move.fault
+        await cluster.set_online("n1", False)
+        await cluster.wait_for_task("n3")
+
+
+@virtually
+async def test_a_job_that_may_have_finished_is_not_repeated_on_the_standby():
+    async with protected_cluster(restartPolicy="NEVER", **CONTAINER) as cluster:
+        cluster.without_docker = {"n1": "exited"}
+        await CLOCK.sleep(60)
+        assert (cluster.volume.node_id, cluster.volume.move) == ("n1", None)
