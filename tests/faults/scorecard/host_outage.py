@@ -23,13 +23,9 @@ class HostOutage:
     is_reboot: bool
 
     def prepare(self, shop: Shop) -> None:
-        guarantees = shop.wait_for_standbys()
+        guarantees = prepare_database_host(shop)
         if not self.is_reboot:
             shop.loss_limit_s = float(re.findall(r"The worst case is ([\d.]+) s", guarantees)[0])
-        host = find_database_host(shop)
-        shop.testbed.cluster.cli("cluster", "transfer-leader", host.name)
-        shop.visitor.use_addresses([address for address in shop.testbed.addresses if address != host.address])
-        shop.warm_up_s = _WARM_UP_S
 
     def run(self, shop: Shop) -> Iterator[str]:
         host = find_database_host(shop)
@@ -39,7 +35,7 @@ class HostOutage:
             if self.is_reboot:
                 host.power_off("reboot")
             else:
-                host.cut_power()
+                host.cut_power(drop_unflushed_writes=True)
             time.sleep(OFF_S)
             if shop.visitor.writes[-1].error:
                 yield "The site did not recover while the host was off."
@@ -52,6 +48,16 @@ class HostOutage:
 
     def find_expected_notification(self, shop: Shop) -> str | None:
         return None if self.is_reboot else "failed over"
+
+
+def prepare_database_host(shop: Shop) -> str:
+    """Make the database's host the leader, send the visitor to the other hosts, and return the printed guarantees."""
+    guarantees = shop.wait_for_standbys()
+    host = find_database_host(shop)
+    shop.testbed.cluster.cli("cluster", "transfer-leader", host.name)
+    shop.visitor.use_addresses([address for address in shop.testbed.addresses if address != host.address])
+    shop.warm_up_s = _WARM_UP_S
+    return guarantees
 
 
 def find_database_host(shop: Shop) -> Host:
