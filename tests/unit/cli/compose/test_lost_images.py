@@ -5,8 +5,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloudless.client.compose import deployment, pending_uploads, project_resources
+from cloudless.client.compose import pending_uploads, project_resources
 from cloudless.client.compose.local_docker import docker_cli
+from cloudless.client.compose.releases import uploads
 from cloudless.client.transport import rpc_catalog
 from cloudless.errors import Denied
 from cloudless.rpc.v1 import artifact_pb2, objects_pb2, workload_pb2
@@ -31,9 +32,7 @@ def steps(coordinator, monkeypatch):
     monkeypatch.setattr(docker_cli, "build", lambda *_: steps.append("build"))
     monkeypatch.setattr(project_resources, "detect_origin", lambda *_: project_resources.ImageOrigin.REGISTRY)
     monkeypatch.setattr(pending_uploads, "inspect_local_image", lambda image: SimpleNamespace(id="id"))
-    monkeypatch.setattr(
-        deployment, "push_images", lambda _, images: steps.extend(f"push {name}" for name in images) or []
-    )
+    monkeypatch.setattr(uploads, "push_images", lambda _, images: steps.extend(f"push {name}" for name in images) or [])
     return steps
 
 

@@ -6,7 +6,7 @@ from contextlib import nullcontext
 import pytest
 
 from cloudless.cli.compose import run as terminal_run
-from cloudless.client.compose import deployment
+from cloudless.client.compose.releases import uploads
 from cloudless.client.compose.service_tasks import run_volumes
 from tests.unit.cli.compose.projects import hold, service, write
 from tests.unit.cli.compose.test_bind_mounts import set_level, set_local_node
@@ -16,7 +16,7 @@ from tests.unit.cli.test_commands import run as run_cli
 @pytest.fixture
 def pushed(monkeypatch):
     paths = {}
-    for module in (deployment, run_volumes):
+    for module in (uploads, run_volumes):
         monkeypatch.setattr(module, "push_folders", lambda *args: paths.update({f.name: f.path for f in args[2]}) or [])
     return paths
 
