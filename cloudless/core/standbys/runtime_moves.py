@@ -66,9 +66,7 @@ def describe_runtime_move(view: View, namespace: str, name: str) -> str:
     can_move = is_out_of_service(view, group) and plan_runtime_move(view, group, 0, avoid=()) is not None
     if not can_move and not any(map(is_moving, group.records)):
         return ""
-    return (
-        f"Unless Docker recovers, the cluster moves the volume without loss. Keep {group.node_id} running until then."
-    )
+    return f"Repair Docker. Keep {group.node_id} running, so that the cluster can try to move the volume without loss."
 
 
 def _is_down(view: View, task: Task) -> bool:
