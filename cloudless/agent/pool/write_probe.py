@@ -34,7 +34,7 @@ class WriteProbe:
             if not done:
                 self.fault = f"the disk of the volume pool has not completed a write within {TIMEOUT_S} seconds"
             error = await writing
-            self.fault = error if previous_error else ""  # A single error must not stop the replication.
+            self.fault = error if previous_error or self.fault else ""  # A single error must not stop the replication.
             previous_error = error
 
     def _try_write(self) -> str:

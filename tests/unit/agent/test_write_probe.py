@@ -47,3 +47,22 @@ async def test_a_write_that_hangs_breaks_the_pool_until_it_completes(monitor, wr
             monkeypatch.setattr(write_probe, "TIMEOUT_S", NEVER_S)
             resumed.set()
         await until(lambda: monitor.condition is None)
+
+
+async def test_a_write_that_hangs_and_then_fails_does_not_clear_the_fault(monkeypatch):
+    def fail_late():
+        resumed.wait()
+        raise OSError(errno.EIO, "Input/output error")
+
+    resumed = threading.Event()
+    monkeypatch.setattr(write_probe, "PERIOD_S", 0)
+    monkeypatch.setattr(write_probe, "TIMEOUT_S", 0)
+    probe = write_probe.WriteProbe(fail_late, SystemClock())
+    async with running(probe.run()):
+        try:
+            await until(lambda: "has not completed" in probe.fault)
+        finally:
+            monkeypatch.setattr(write_probe, "PERIOD_S", NEVER_S)
+            resumed.set()
+        await until(lambda: "has not completed" not in probe.fault)
+        assert probe.fault.endswith("Input/output error")
