@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 
 from tests.architecture.tree import ROOT
 from tests.claims import claim
 
-NUMBER = 5_000
+NUMBER = 100_000 + os.getpid()
+"""Neither a port nor the number of a concurrent run of this test."""
 
 
 def test_what_is_claimed_is_nobody_elses_until_its_process_ends() -> None:
