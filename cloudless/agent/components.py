@@ -14,7 +14,7 @@ from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.adapters.discovery.dns_lookup import NetworkLookup
 from cloudless.adapters.discovery.seed_resolver import SeedResolver
 from cloudless.adapters.docker.images.pulled_image_ledger import PulledImageLedger
-from cloudless.adapters.docker.running_container import container_id_files
+from cloudless.adapters.docker.running_container.container_id_files import ContainerIdFiles
 from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.host.system_stats import raise_open_files_limit
 from cloudless.adapters.host.tmpfs_files import find_memory_dir
@@ -63,6 +63,7 @@ from cloudless.agent.state.secrets import SecretStore
 from cloudless.agent.state.self_check import SelfCheck
 from cloudless.agent.state.volume_trash import VolumeTrash
 from cloudless.agent.state.volumes import VolumeStore
+from cloudless.agent.tasks.actions.task_cutoff import TaskCutoff
 from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.container_checks import ContainerChecks
 from cloudless.agent.tasks.docker_health import DockerHealth
@@ -301,6 +302,7 @@ class Components:
     def build_docker_health(self) -> None:
         containers = ContainerChecks(self.runner, get_probe_address(self.settings))
         self.docker_health = DockerHealth(self.docker, containers, self.clock, self._on_changed)
+        self.docker.on_slow_call = self.docker_health.raise_priority
 
     def build_assignment_gate(self, head: AgentState) -> None:
         self._gate = AssignmentGate(head, self.journal, self.settings.node_id)
@@ -315,7 +317,9 @@ class Components:
 
     def build_contact_monitors(self) -> None:
         settings, agent_id, boot_id = self.settings, self.agent_id, read_boot_id()
-        ids_dir = str(settings.data_dir.resolve() / container_id_files.DIRECTORY)
+        id_files = ContainerIdFiles(settings.data_dir)
+        id_files.migrate()
+        ids_dir = str(id_files.directory)
         targets = settings.data_dir / "tasks", settings.docker_host, agent_id, ids_dir, str(self._process.groups.scope)
         watchdog, fence_watchdog = Watchdog(*targets), FenceWatchdog(*targets)
         self.stack.callback(watchdog.close)
@@ -323,6 +327,13 @@ class Components:
         self.contact: ContactMonitor = ContactMonitor(self._gate, self.runner, self.clock, boot_id, watchdog.feed)
         self.fences = FenceMonitor(self._gate, self.runner, self.clock, boot_id, fence_watchdog.send_deadlines)
         self.runner.fences = self.fences
+        self.cutoff = TaskCutoff(
+            self.runner.tasks,
+            self.runner.post_event,
+            lambda: self.node.list_conditions(),
+            fence_watchdog.kill,
+            self.clock,
+        )
 
     def _set_feature_level(self, level: str) -> None:
         self.image_upkeep.set_feature_level(level)

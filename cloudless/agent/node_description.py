@@ -97,7 +97,7 @@ class NodeDescription:
             unable={**self.start.unable, **{feature: fault for feature, fault in faults.items() if fault}},
             restarting=self.restarting,
             network=self.describe_network(),
-            conditions=tuple(condition for source in self.condition_sources for condition in source()),
+            conditions=self.list_conditions(),
             # Nodes on a loopback address share one host, so its memory use does not distinguish them.
             memory_used_percent=0 if is_loopback(self.start.address) else self.get_memory_used_percent(),
             volumes=self.volumes.volumes,
@@ -111,6 +111,9 @@ class NodeDescription:
                 *(feature for feature, fault in features.items() if not fault),
             ),
         )
+
+    def list_conditions(self) -> tuple[NodeCondition, ...]:
+        return tuple(condition for source in self.condition_sources for condition in source())
 
     def _find_gpu_problems(self, gpu_count: int) -> dict[str, str]:
         """Return a dictionary that maps each GPU feature to the reason why it is unavailable on this node, or to "" if

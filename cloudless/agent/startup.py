@@ -57,6 +57,7 @@ def list_loops(agent: Components) -> list[Coroutine[Any, Any, None]]:
         agent.docker_health.run(),
         agent.contact.run(agent.links.send_heartbeats),
         agent.fences.run(agent.links.send_heartbeats),
+        agent.cutoff.run(),
         agent.disk_space.run(),
         agent.memory.run(),
         agent.self_check.run(),

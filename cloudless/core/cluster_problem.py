@@ -14,6 +14,8 @@ ERROR = "error"
 WARNING = "warning"
 """Something needs attention before it causes a failure."""
 SEVERITIES = (CRITICAL, ERROR, WARNING)
+IN_PROGRESS = "in-progress"
+"""The reason of a problem that is an expected step of an operation. It is notified only if the step stalls."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

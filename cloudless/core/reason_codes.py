@@ -33,6 +33,8 @@ class ReasonCode(StrEnum):
     """The task cannot start, because another server uses its database. The subject is `CLAIM/SLOT/WORKLOAD`."""
     WAITING_FOR_WRITER = "waiting-for-writer"
     """The task cannot start until another task, which is the subject, has stopped using a volume."""
+    CUT_OFF = "cut-off"
+    """All processes of a stopping task were killed and cannot run again, but the task has not ended yet."""
 
     # The decisions of the leader, and warnings.
     STOPPED_BY_USER = "stopped-by-user"

@@ -101,6 +101,21 @@ SUMMARY = (
         "throughput includes the cost of both nodes. First copies start with an empty page cache and include the "
         "flush to disk. The reboot uses simulated tasks that write about 25 MB."
     )),
+    Layout(("hosts",), "Idle and slow hosts", "The idle figures are totals for three hosts with all their processes.", (
+        Table(("Idle cluster", "CPU", "Disk writes per day", "Skipped replication cycles"), (
+            ("No project", "empty_cpu", "empty_writes"),
+            ("Twenty unchanged protected volumes", "volumes_cpu", "volumes_writes", "volumes_skipped%"),
+            ("Ten protected PostgreSQL projects", "projects_cpu", "projects_writes", "projects_skipped%"),
+        )),
+        Table(("Time until PostgreSQL accepts clients", "cloudless", "Docker Compose"), (
+            ("All ten projects, after a power cut of their host and the leader", "recovery"),
+            ("A restart on a host with a quarter of a core", "restart", "restart_baseline"),
+        )),
+    ), method=(
+        "Each idle figure is extrapolated from one minute, shortly after the deployment and without encryption. It "
+        "omits the hourly transfer of unchanged volumes. The slow host also runs a coordinator, and runs no cloudless "
+        "service while Docker Compose is measured."
+    )),
     Layout(("backup",), "Volume backups",
         "An agent backs up the volume of a running task to an empty repository on the same disk, and restores it.", (
         Table(("Measurement", "1 GB", "5 GB", "200,000 files of 1 kB"), (

@@ -600,7 +600,7 @@ async def test_the_ids_of_new_and_existing_containers_are_recorded(agent, tmp_pa
         client.create_container(IMAGE, ["true"], name="cloudless-t1-1", labels=labels)
     for task_id in ("t1", "t2"):
         await agent.start("exit 0", task_id=task_id)
-    recorded = {path.name: path.read_text() for path in (tmp_path / "container-ids").iterdir()}
+    recorded = {path.name: path.read_text() for path in ContainerIdFiles(tmp_path).directory.iterdir()}
     assert recorded == {row["Labels"]["cloudless.task"]: row["Id"] for row in agent.daemon.containers()}
 
 

@@ -1,6 +1,7 @@
 """The watchdog kills fenced tasks through their cgroups, and the agent resumes the tasks afterward."""
 
 import os
+import socket
 import subprocess
 import time
 from contextlib import suppress
@@ -12,11 +13,11 @@ import psutil
 import pytest
 
 from cloudless.adapters.volume_backups import freezer
-from cloudless.adapters.watchdog import program
+from cloudless.adapters.watchdog import cgroup_kill
 from cloudless.core.model import ExecutorKind, VolumeFence
 from tests.docker_engine import IMAGE
 from tests.processes.scripted_coordinator import build_task
-from tests.waiting import until
+from tests.waiting import DEADLINE_S, until
 
 pytestmark = pytest.mark.integration
 
@@ -55,7 +56,7 @@ async def test_tasks_are_killed_while_docker_and_the_agent_are_frozen(docker_dae
 @pytest.mark.parametrize("is_container", [True, False])
 @pytest.mark.parametrize("version", [1, 2])
 def test_a_process_in_a_nested_frozen_cgroup_is_killed(monkeypatch, tmp_path, version, is_container):
-    root = Path(program.CGROUP_ROOT)
+    root = Path(cgroup_kill.CGROUP_ROOT)
     hierarchy = root / "freezer" if version == 1 else root / "unified" if (root / "unified").exists() else root
     name = token_hex(32)
     cgroup = hierarchy / f"test-{name}.scope"
@@ -63,13 +64,13 @@ def test_a_process_in_a_nested_frozen_cgroup_is_killed(monkeypatch, tmp_path, ve
         pytest.skip(f"cannot create cgroups of version {version}")
     if is_container:
         (tmp_path / cgroup.name).write_text(name)
-    monkeypatch.setattr(program, "CGROUP_ROOT", str(root if version == 1 else hierarchy))
+    monkeypatch.setattr(cgroup_kill, "CGROUP_ROOT", str(root if version == 1 else hierarchy))
     (cgroup / "nested").mkdir(parents=True)
     process = subprocess.Popen(["sleep", "600"])
     try:
         (cgroup / "nested/cgroup.procs").write_text(str(process.pid))
         assert freezer.freeze(cgroup, time.monotonic() + 30)
-        program.Cgroups(str(tmp_path), "" if is_container else ".").kill(cgroup.name)
+        cgroup_kill.Cgroups(str(tmp_path), "" if is_container else ".").kill(cgroup.name)
         assert process.wait(30) == -9
     finally:
         freezer.thaw(cgroup)
@@ -77,3 +78,18 @@ def test_a_process_in_a_nested_frozen_cgroup_is_killed(monkeypatch, tmp_path, ve
         process.wait()
         (cgroup / "nested").rmdir()
         cgroup.rmdir()
+
+
+@pytest.mark.root
+def test_the_connections_of_a_process_that_does_not_exit_are_reset():
+    with (
+        socket.create_server(("127.0.0.1", 0)) as server,
+        socket.create_connection(server.getsockname()) as outgoing,
+        server.accept()[0] as peer,
+        subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=outgoing) as process,
+    ):
+        cgroup_kill.abort_connections([process.pid])
+        peer.settimeout(DEADLINE_S)
+        with pytest.raises(ConnectionResetError):
+            peer.recv(1)
+        socket.create_connection(server.getsockname()).close()  # The sockets of other processes still work.

@@ -25,6 +25,12 @@ STANDBY_BUGS = (
         Patch(f"{_FENCING}:fence_duration_s", "(1 + DRIFT)", "0"),
     ),
     _bug(
+        "the leader does not wait for the cutoff",
+        "OneWriter",
+        "disk-errors",
+        Patch(f"{_FENCING}:list_writers", "task.is_cut_off", "not task.wanted"),
+    ),
+    _bug(
         "the watchdog receives no deadlines",
         "OneWriter",
         "freeze-runtime",

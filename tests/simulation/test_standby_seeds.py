@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.harness.sim.options import OUTAGES, draw_standbys
+from tests.harness.sim.options import OUTAGES, Standbys, draw_standbys
 from tests.harness.sim.report import explain
 from tests.harness.sim.run import run_seed
 
@@ -43,3 +43,11 @@ def test_the_simulation_reaches_an_increment_after_a_move_for_a_shutdown():
         "increment after move for a shutdown" in run_seed(draw_with_outage(seed, "shutdown")).coverage
         for seed in range(1, 30, 2)
     )
+
+
+@pytest.mark.parametrize(
+    ("outage", "situation"), [("disk-hang", "failover from a failed disk"), ("docker-down", "planned move")]
+)
+def test_the_simulation_takes_a_volume_from_a_host_that_stays_online(outage, situation):
+    options = (replace(draw_with_outage(seed, outage), standbys=Standbys(outage=outage)) for seed in range(1, 30, 2))
+    assert any(situation in run_seed(drawn).coverage for drawn in options)

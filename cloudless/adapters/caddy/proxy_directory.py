@@ -54,6 +54,11 @@ class ProxyDirectory:
         if not (stat.S_ISREG(status.st_mode) and is_writable):
             raise PermissionError(f"{path} is not a file that Caddy can write; delete it")
 
+    def sync_directories(self, directories: Mapping[str, Mapping[str, str]]) -> None:
+        self.prepare()
+        for directory, files in directories.items():
+            self.sync_files(directory, files)
+
     def sync_files(self, directory: str, files: Mapping[str, str]) -> None:
         """Replace the files in a subdirectory of Caddy's working directory with `files`. Raises OSError.
 

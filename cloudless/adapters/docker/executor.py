@@ -51,7 +51,7 @@ from cloudless.adapters.docker.lifecycle.monitor import ContainerMonitor, Status
 from cloudless.adapters.docker.lifecycle.starter import ContainerStarter
 from cloudless.adapters.docker.resource_usage import measure, measure_files
 from cloudless.adapters.docker.running_container.container_id_files import ContainerIdFiles
-from cloudless.adapters.docker.start_prerequisites import fetch_image, wait_for_engine
+from cloudless.adapters.docker.start_prerequisites import fetch_image, resume_while_slow, wait_for_engine
 from cloudless.adapters.docker.storage.image_volumes import AnonymousVolumes
 from cloudless.core.artifacts.image_layout import ImageLayout
 from cloudless.core.model import ImagePullPolicy, Instance, Probe, TaskSpec
@@ -139,9 +139,9 @@ class DockerExecutor:
         """
         name = container_name(request.task_id, request.attempt)
         async with self._lock(request.task_id):
-            self._containers.clear_abandoned(name)
-            with self._containers.mark_starting(name):
-                return await self._starter.start(self._with_local_image(request), name)
+            with self._containers.mark_starting(name) as stopped:
+                start = functools.partial(self._starter.start, self._with_local_image(request), name)
+                return await resume_while_slow(self._engine, start, stopped)
 
     async def stop(self, task_id: str, attempt: int, *, grace_s: float) -> None:
         """Initiate the graceful shutdown of a task's container. This method does not wait for the container to exit.

@@ -73,16 +73,20 @@ class Networks:
         """
         return self._binding_addresses.get(network, "")
 
-    async def sweep(self, owners: Collection[str], *, immediately: bool = False) -> bool:
+    async def sweep(
+        self, owners: Collection[str], needed_names: Collection[str] = (), *, immediately: bool = False
+    ) -> bool:
         """Remove the unused Docker networks that are labeled as belonging to one of the given owners. Return whether
         any of their networks remain.
 
         A network is removed only if it was also unused during the previous sweep, unless `immediately` is set.
         """
         async with self._lock:
-            owned = {row["Id"] for row in await self._list() if (row.get("Labels") or {}).get(LABEL_OWNER) in owners}
+            networks = await self._list()
+            owned = {row["Id"] for row in networks if (row.get("Labels") or {}).get(LABEL_OWNER) in owners}
             rows = await self._engine.call(lambda client: client.containers(all=not immediately)) if owned else ()
             unused = owned - {network for row in filter(_needs_networks, rows) for network in _networks_of(row)}
+            unused -= {row["Id"] for row in networks if row["Name"] in needed_names}
             for network in sorted(unused if immediately else unused & self._unused):
                 with suppress(EngineApiError):  # the network is in use again, or another agent removed it
                     await self._engine.call(functools.partial(_remove, network))

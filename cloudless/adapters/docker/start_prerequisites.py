@@ -6,16 +6,19 @@ Both waits can be long, and both are interrupted if the task is stopped.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from typing import Any
 
 from cloudless.adapters.docker.engine import Engine
+from cloudless.adapters.docker.engine_errors import EngineUnavailableError
 from cloudless.adapters.docker.images.image_puller import ProgressCallback
+from cloudless.core.model import Instance
 from cloudless.errors import TemporaryError
 
 ENGINE_WAIT_S = 60.0
 """How long a start waits for an unavailable engine before it fails."""
+SLOW_START_MAX_S = 300.0
 
 
 async def wait_for_engine(engine: Engine, report: ProgressCallback, stopped: asyncio.Event) -> None:
@@ -28,6 +31,21 @@ async def wait_for_engine(engine: Engine, report: ProgressCallback, stopped: asy
         with suppress(TimeoutError):
             async with asyncio.timeout(engine.limits.retry_s):
                 await stopped.wait()
+
+
+async def resume_while_slow(
+    engine: Engine, start: Callable[[], Awaitable[Instance]], stopped: asyncio.Event
+) -> Instance:
+    """Repeat an idempotent start after a timeout. A new attempt would discard the work that the engine has done."""
+    loop = asyncio.get_running_loop()
+    deadline_s = loop.time() + SLOW_START_MAX_S
+    while True:
+        try:
+            return await start()
+        except EngineUnavailableError:
+            await asyncio.sleep(engine.limits.retry_s)
+            if not await engine.is_listening() or stopped.is_set() or loop.time() >= deadline_s:
+                raise
 
 
 async def fetch_image(ensure: Coroutine[Any, Any, None], stopped: asyncio.Event) -> None:

@@ -11,6 +11,7 @@ unit's cgroup to give up those weights.
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -27,6 +28,9 @@ _BACKGROUND_WEIGHTS = {
 }
 """A quarter of the default weight, so that a backup still progresses on a saturated host."""
 _UNITS = ("/cloudless-agent.service", "/cloudless-coordinator.service")
+_DOCKER_UNITS = ("docker.service", "containerd.service", "snap.docker.dockerd.service")
+_DOCKER_WEIGHTS = {"cpu.weight": (100, 4_999), "cpu.shares": (1_024, 51_199)}
+"""The default and the raised weight. The latter differs from the round values that an administrator would set."""
 _CGROUP_ROOT = Path("/sys/fs/cgroup")
 _PROC = Path("/proc")
 _PASSES = 3
@@ -76,6 +80,16 @@ def background_priority() -> Iterator[None]:
     finally:
         for cgroup in cgroups.values():
             _write_control(cgroup / "cgroup.procs", 0)
+
+
+def set_docker_priority(*, is_raised: bool) -> None:
+    """Give Docker and containerd the CPU weight of this unit, or their default. A custom weight is never changed."""
+    for own_cgroup, unit in itertools.product(_find_unit_cgroups().values(), _DOCKER_UNITS):
+        for name, (default, raised) in _DOCKER_WEIGHTS.items():
+            path = own_cgroup.with_name(unit) / name
+            with contextlib.suppress(OSError):
+                if int(path.read_bytes()) in (default, raised):
+                    _write_control(path, raised if is_raised else default)
 
 
 def _find_unit_cgroups() -> dict[Path, Path]:

@@ -30,6 +30,7 @@ from loguru import logger
 
 from cloudless.adapters.host import procfs
 from cloudless.adapters.host.process_priority import GUARD_NICENESS, set_niceness
+from cloudless.adapters.watchdog.cgroup_kill import Cgroups
 from cloudless.core.tasks.disconnect_timeout import TaskLimit
 from cloudless.core.tasks.fence_lease import FenceDeadline
 
@@ -167,6 +168,14 @@ class FenceWatchdog(_WatchdogProcess):
             await asyncio.to_thread(self._kill_previous_watchdogs)
         else:
             await asyncio.get_running_loop().run_in_executor(self._thread, self._send_deadlines, deadlines)
+
+    async def kill(self, task_id: str) -> int | None:
+        """Kill a task now, as the watchdog would at its deadline. See `Cgroups.kill` for the result."""
+        return await asyncio.get_running_loop().run_in_executor(self._thread, self._cgroups.kill, task_id)
+
+    @cached_property
+    def _cgroups(self) -> Cgroups:
+        return Cgroups(self._ids_dir, self._cgroup_scope)
 
     @cached_property
     def _thread(self) -> ThreadPoolExecutor:

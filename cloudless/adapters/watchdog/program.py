@@ -13,9 +13,9 @@ watchdog exits once none of the tasks is running.
 
 For volume fences, a document instead contains the `deadlines` of all tasks, which replace the previous deadlines.
 
-Process tasks are stopped through their shims (see `adapters.process`). Containers are stopped through the Docker engine
-in a separate thread, so that a hung engine does not delay other tasks. After the grace period, a task is also killed
-through its cgroup, which needs neither the shim nor Docker.
+Process tasks are stopped through their shims (see `adapters.process`). Containers are stopped through Docker.
+Each of the two has its own thread, because the disk or the engine may hang. After the grace period, a task is killed
+through its cgroup (`cgroup_kill`). The main thread does that, and never accesses a disk.
 """
 
 from __future__ import annotations
@@ -30,7 +30,13 @@ import threading
 import time
 from collections.abc import Callable, Collection
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING or __package__:
+    from cloudless.adapters.watchdog import cgroup_kill
+else:
+    sys.path.append(os.path.dirname(__file__))
+    import cgroup_kill
 
 TICK_S = 0.25
 UPDATE_DELAY_S = 0.5
@@ -42,8 +48,7 @@ LINGER_S = 15.0
 """How long an orphaned watchdog waits after the last task exits, because the agent may have died during a start."""
 ORPHANED_MAX_S = 3600.0
 """How long an orphaned watchdog keeps trying after the last deadline."""
-CGROUP_ROOT = "/sys/fs/cgroup"
-CONTAINER_ID_LENGTH = 64
+MCL_CURRENT = 1
 
 
 def now_s() -> float:
@@ -54,7 +59,7 @@ class Watchdog:
     """Monitor the process tasks under `tasks_dir` and the containers that are labeled with the agent's ID."""
 
     def __init__(self, tasks_dir: str, engine: str, agent_id: str, ids_dir: str = "", cgroup_scope: str = "") -> None:
-        self.cgroups = Cgroups(ids_dir, cgroup_scope)
+        self.cgroups = cgroup_kill.Cgroups(ids_dir, cgroup_scope)
         self.shims = Shims(tasks_dir)
         self.containers = Containers(engine, agent_id)
         self.heard_s = 0.0
@@ -109,15 +114,19 @@ class Watchdog:
         for task_id, kill_at_s in self.expired.items():
             if now_s() >= kill_at_s:
                 self.cgroups.kill(task_id)
-            self.shims.stop(task_id, kill_at_s)
-        if not (self.expired or self.orphaned) or now_s() - self.checked_at_s < RETRY_S:
+        if not (self.expired or self.orphaned):
+            return
+        known = {*self.tasks, *self.expired}
+        self.shims.start_check(known, lambda: self.expired)
+        if now_s() - self.checked_at_s < RETRY_S:
             return
         self.checked_at_s = now_s()
-        known = {*self.tasks, *self.expired}
         if self.container_tasks:
             self.containers.start_check(set(self.container_tasks), lambda: self.expired)
-        running = {task_id for task_id in known if task_id in self.containers.running or self.shims.find(task_id)}
-        running |= {task_id for task_id in known - running if any(map(read_members, self.cgroups.find(task_id)))}
+        running = {
+            task_id for task_id in known if task_id in self.containers.running or task_id not in self.shims.absent
+        }
+        running |= {task_id for task_id in known - running if self.cgroups.has_members(task_id)}
         self.expired = {id: at_s for id, at_s in self.expired.items() if id in running or id in self.tasks}
         self.tentatively_expired &= self.expired.keys()
         if running or not self.orphaned:
@@ -125,62 +134,18 @@ class Watchdog:
 
     def is_done(self, linger_s: float) -> bool:
         """Return whether the watchdog can exit because the agent has exited and no work remains."""
-        if self.orphaned and not os.path.isdir(os.path.dirname(self.shims.tasks_dir)):
+        if self.orphaned and self.shims.is_data_deleted and not any(map(self.cgroups.has_members, self.tasks)):
             return True
         last_s = max(self.expired.values(), default=0.0) if len(self.expired) == len(self.tasks) else float("inf")
         return self.orphaned and (now_s() - self.busy_s > linger_s or now_s() - last_s > ORPHANED_MAX_S)
 
 
-class Cgroups:
-    """Find and kill tasks through cgroups of version 1 or 2.
-
-    `ids_dir` contains a file with the container ID of each task. `scope` is the parent cgroup of the process tasks.
-    """
-
-    def __init__(self, ids_dir: str, scope: str) -> None:
-        self.ids_dir = ids_dir
-        self.scope = scope
-
-    def kill(self, task_id: str) -> None:
-        cgroups = self.find(task_id)
-        for cgroup in cgroups:
-            # Version 1 has no `cgroup.kill`. Freezing keeps its processes from forking while they are being killed.
-            if read_members(cgroup) and not write_control(f"{cgroup}/cgroup.kill", "1"):
-                write_control(f"{cgroup}/freezer.state", "FROZEN")
-                for pid in read_members(cgroup):
-                    with suppress(OSError):
-                        os.kill(pid, signal.SIGKILL)
-        for cgroup in cgroups:  # in version 1, a killed process exits only after it is thawed
-            write_control(f"{cgroup}/freezer.state", "THAWED")
-
-    def find(self, task_id: str) -> list[str]:
-        """Return the directories of a task's cgroups, including nested cgroups."""
-        is_unified = os.path.exists(f"{CGROUP_ROOT}/cgroup.controllers")
-        hierarchies = [CGROUP_ROOT] if is_unified else [f"{CGROUP_ROOT}/freezer", f"{CGROUP_ROOT}/pids"]
-        if container_id := self._read_container_id(task_id):
-            return [path for root in hierarchies for path, _, _ in os.walk(root) if container_id in path]
-        roots = [f"{hierarchy}/{self.scope}/{task_id}" for hierarchy in hierarchies] if self.scope else []
-        return [path for root in roots for path, _, _ in os.walk(root)]
-
-    def _read_container_id(self, task_id: str) -> str:
-        with suppress(OSError, ValueError), open(f"{self.ids_dir}/{task_id}") as file:
-            if len(container_id := file.read()) == CONTAINER_ID_LENGTH:  # a partial ID could match other cgroups
-                return container_id
-        return ""
-
-
-def read_members(cgroup: str) -> list[int]:
-    """Return the PIDs in a cgroup. The kernel lists a process of another PID namespace as 0."""
-    with suppress(OSError), open(f"{cgroup}/cgroup.procs") as file:
-        return [pid for pid in map(int, file.read().split()) if pid]
-    return []
-
-
-def write_control(path: str, value: str) -> bool:
-    """Write to an existing cgroup file, and return whether the kernel accepted the value."""
-    with suppress(OSError), open(os.open(path, os.O_WRONLY), "wb", buffering=0) as file:
-        return bool(file.write(value.encode()))
-    return False
+def become_resident() -> None:
+    """Load the code that a kill needs, including the kernel's modules, and keep it in memory."""
+    with suppress(OSError):
+        cgroup_kill.destroy_sockets(set())
+    # A limit on locked memory would make later allocations fail, so the lock covers only the current pages.
+    cgroup_kill.LIBC.mlockall(MCL_CURRENT)
 
 
 def leave_service_cgroup() -> None:
@@ -190,23 +155,41 @@ def leave_service_cgroup() -> None:
     """
     with suppress(OSError), open("/proc/self/cgroup", "rb") as file:
         if b"/cloudless-agent.service" in file.read():
-            for hierarchy in (CGROUP_ROOT, f"{CGROUP_ROOT}/unified", f"{CGROUP_ROOT}/systemd"):
-                if not write_control(f"{hierarchy}/cgroup.procs", "0"):
-                    write_control(f"{hierarchy}/init.scope/cgroup.procs", "0")
+            root = cgroup_kill.CGROUP_ROOT
+            for hierarchy in (root, f"{root}/unified", f"{root}/systemd"):
+                if not cgroup_kill.write_control(f"{hierarchy}/cgroup.procs", "0"):
+                    cgroup_kill.write_control(f"{hierarchy}/init.scope/cgroup.procs", "0")
 
 
 class Shims:
-    """Find and stop process tasks through their shims."""
+    """Find and stop process tasks through their shims. `absent` contains the tasks that had none in the last check."""
 
     def __init__(self, tasks_dir: str) -> None:
         self.tasks_dir = tasks_dir
         self.signaled_at_s: dict[str, float] = {}
+        self.absent: set[str] = set()
+        self.is_data_deleted = False
+        self.thread = threading.Thread()
 
-    def stop(self, task_id: str, kill_at_s: float) -> None:
+    def start_check(self, known: set[str], get_expired: Callable[[], dict[str, float]]) -> None:
+        if not self.thread.is_alive():
+            self.thread = threading.Thread(target=self._check, args=(known, get_expired), daemon=True)
+            with suppress(RuntimeError):  # The host may have run out of threads.
+                self.thread.start()
+
+    def _check(self, known: set[str], get_expired: Callable[[], dict[str, float]]) -> None:
+        attempts = {task_id: self.find(task_id) for task_id in known}
+        for task_id, running in attempts.items():
+            if (kill_at_s := get_expired().get(task_id)) is not None:
+                self._stop(running, kill_at_s)
+        self.absent = {task_id for task_id, running in attempts.items() if not running}
+        self.is_data_deleted = not os.path.isdir(os.path.dirname(self.tasks_dir))
+
+    def _stop(self, attempts: list[tuple[str, dict[str, Any]]], kill_at_s: float) -> None:
         """Stop a process task by sending SIGTERM to its supervisor process (shim). The signal is repeated periodically
         after the task's grace period has expired.
         """
-        for directory, state in self.find(task_id):
+        for directory, state in attempts:
             at_s = now_s()
             signaled_at_s = self.signaled_at_s.get(directory, 0.0)
             if signaled_at_s and (at_s < kill_at_s or at_s - signaled_at_s < RETRY_S):
@@ -267,7 +250,8 @@ class Containers:
         """
         if not self.thread.is_alive():
             self.thread = threading.Thread(target=self._check, args=(known, get_expired), daemon=True)
-            self.thread.start()
+            with suppress(RuntimeError):
+                self.thread.start()
 
     def _check(self, known: set[str], get_expired: Callable[[], dict[str, float]]) -> None:
         filters = {"label": [f"cloudless.agent_id={self.agent_id}"], "status": ["running", "paused", "restarting"]}
@@ -319,6 +303,7 @@ def main() -> None:
     leave_service_cgroup()
     # An agent of an earlier release, whose files were upgraded while it was running, passes no cgroup arguments.
     engine, agent_id, *cgroup_arguments, _, tasks_dir = sys.argv[1:]
+    become_resident()
     watchdog = Watchdog(tasks_dir, engine, agent_id, *cgroup_arguments)
     buffer, timeout_s = b"", 0.0
     while not watchdog.is_done(RETRY_S if received_signals else LINGER_S):

@@ -3,8 +3,8 @@
 An agent must never revert to older state. It rejects assignments from a lagging coordinator, from an earlier term or
 from another cluster. It also rejects incremental changes to a task list that it does not have.
 
-`AssignmentGate` persists the cluster ID and the highest term and revision before it applies a message. A crash between
-the two steps is harmless, because each session starts with a complete task list.
+`AssignmentGate` persists the cluster ID and the highest term and revision before it applies a message, unless the disk
+fails or hangs. A crash between the two steps is harmless, because each session starts with a complete task list.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from typing import Protocol
 
 from loguru import logger
 
+from cloudless.agent.state.bounded_writes import CacheWriter
 from cloudless.agent.state.journal import AgentState, Journal, decode_enrolled
 from cloudless.core.discovery.address_cache import KnownCoordinator
 from cloudless.core.identity.trusted_coordinators import choose_newer_list as follow_enrolled
@@ -71,6 +72,8 @@ class AssignmentGate:
     def __init__(self, head: AgentState, journal: Journal, node_id: str) -> None:
         self.head = head
         self._journal = journal
+        self._writer = CacheWriter(self._write_head)
+        self._write_error = ""
         self._node_id = node_id
         self.feature_level = ""
         self.on_feature_level: Callable[[str], None] = lambda level: None
@@ -203,7 +206,14 @@ class AssignmentGate:
             return
         # Update the in-memory copy first, because it must take effect even if the disk write fails.
         self.head = head
+        await self._writer.flush()
+
+    async def _write_head(self) -> None:
         try:
-            await self._journal.save_head(head)
+            await self._journal.save_head(self.head)
         except OSError as error:
-            logger.warning("cannot save the agent's cluster state to the journal: {}", error.strerror or error)
+            if str(error) != self._write_error:
+                logger.warning("cannot save the agent's cluster state to the journal: {}", error.strerror or error)
+            self._write_error = str(error)
+        else:
+            self._write_error = ""

@@ -42,7 +42,7 @@ async def build_parts(
     process = NameServerProcess(settings.data_dir, "0.0.0.0" if rules else "127.0.0.1")
     name_server = NameServer(process, settings.node_id, rules, on_changed)
     parts.names = names = TaskDns(
-        name_server, ContainerNetworks(settings, find_cluster_id), tasks, on_changed, restart_task
+        name_server, ContainerNetworks(settings, find_cluster_id, tasks.values()), tasks, on_changed, restart_task
     )
     parts.proxy = parts.proxy_control = proxy = Proxy(settings, name_server, on_changed, kernel_mode=rules is not None)
     for kind, health in ((NAME_SERVER_DOWN, name_server.health), (PROXY_DOWN, proxy.health)):

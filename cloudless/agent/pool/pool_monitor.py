@@ -9,7 +9,7 @@ from dataclasses import replace
 from loguru import logger
 
 from cloudless.agent.pool.volume_pool import VolumePool
-from cloudless.agent.pool.write_probe import WriteProbe
+from cloudless.agent.state.write_probe import WriteProbe
 from cloudless.core.model.node_condition import POOL_BROKEN, POOL_FULL, NodeCondition
 from cloudless.errors import CloudlessError
 from cloudless.ports import Clock
@@ -34,7 +34,8 @@ class PoolMonitor:
         self._clock = clock
         self._on_change = on_change
         self._inspection: asyncio.Task[NodeCondition | None] | None = None
-        self._probe = WriteProbe(pool.write_test_block, clock)
+        self._probe = WriteProbe(pool.write_test_block, clock, self._update_condition)
+        self._inspected: NodeCondition | None = None
         self.condition: NodeCondition | None = None
 
     def has_condition(self, kind: str) -> bool:
@@ -54,15 +55,21 @@ class PoolMonitor:
         if self._inspection is None or self._inspection.done():  # a hung pool must block only one thread
             self._inspection = asyncio.create_task(self._inspect())
         done, _ = await asyncio.wait({self._inspection}, timeout=timeout_s)
-        self._report(done.pop().result() if done else _build_failure("the volume pool is not responding"))
+        self._inspected = done.pop().result() if done else _build_failure("the volume pool is not responding")
+        self._update_condition()
+
+    def _update_condition(self) -> None:
+        condition = self._inspected
+        if failure := self._probe.failure:
+            condition = _build_failure(f"the volume pool {failure.symptom}")
+            condition = replace(condition, since_ms=failure.since_ms, unwritable_ms=failure.unwritable_ms)
+        self._report(condition)
 
     async def _inspect(self) -> NodeCondition | None:
         try:
             space = await self._pool.grow()
         except CloudlessError as error:
             return _build_failure(error.message)
-        if self._probe.fault:
-            return _build_failure(self._probe.fault)
         hysteresis_bytes = space.headroom_bytes // 16 if self.has_condition(POOL_FULL) else 0
         return _FULL if space.available_bytes < hysteresis_bytes else None
 
@@ -75,7 +82,7 @@ class PoolMonitor:
             if self.condition is not None and self.condition.message == condition.message:
                 return
             logger.error("{}", condition.message)
-            condition = replace(condition, since_ms=self._clock.wall_ms())
+            condition = replace(condition, since_ms=condition.since_ms or self._clock.wall_ms())
         self.condition = condition
         self._on_change()
 

@@ -35,11 +35,11 @@ from cloudless.agent.state.pool_layout import (
     SUBVOLUMES,
     has_pool,
 )
+from cloudless.agent.state.write_probe import write_test_block
 from cloudless.core.unit_formatting import size
 from cloudless.errors import Conflict, ExecutorUnavailable, InsufficientDiskSpace
 
 T = TypeVar("T")
-_BLOCK_BYTES = 4096
 _SPACE_HINT = "free up space on the node's disk or enlarge it"
 
 
@@ -113,11 +113,8 @@ class VolumePool:
     def write_test_block(self) -> None:
         """Overwrite one block on the pool's disk. A write outside the pool file avoids a Btrfs transaction."""
         directory = self.path if self.is_native else self.data_dir
-        descriptor = os.open(directory / POOL_PROBE, os.O_WRONLY | os.O_CREAT | os.O_DSYNC, 0o600)
-        try:
-            os.write(descriptor, bytes(_BLOCK_BYTES))
-        finally:
-            os.close(descriptor)
+        write_test_block(directory / POOL_PROBE)
+        self._require_writable()
 
     def _create(self) -> None:
         with self._mount_lock:
@@ -161,6 +158,9 @@ class VolumePool:
             raise OSError(errno.ENOENT, f"the pool is not mounted, and the file {POOL_FILE} does not exist")
         if not marker.exists() or marker.read_bytes() != (self.data_dir / POOL_ID).read_bytes():
             raise OSError(errno.EBUSY, "another file system is mounted in its place")
+        self._require_writable()
+
+    def _require_writable(self) -> None:
         if os.statvfs(self.path).f_flag & os.ST_RDONLY:
             raise OSError(errno.EROFS, "its file system has become read-only")
 

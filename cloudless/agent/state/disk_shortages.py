@@ -30,10 +30,10 @@ class Shortage:
     fault: str = ""
 
 
-def build_failure(path: Path, fault: str) -> Shortage:
+def build_failure(path: Path, fault: str, kind: str = DISK_PRESSURE) -> Shortage:
     """Return the shortage for a disk that cannot be used at all."""
-    fix = "Check the disk and the kernel log (`dmesg`) on the node, and drain the node if the disk is failing"
-    return Shortage(path, NodeCondition(kind=DISK_PRESSURE, message=fault, fix=fix), fault)
+    fix = "Check the kernel log (`dmesg`) on the node. Repair the disk and reboot the host, or replace the host"
+    return Shortage(path, NodeCondition(kind=kind, message=fault, fix=fix), fault)
 
 
 def get_warning_headroom_mb(space: DiskSpace) -> int:

@@ -2,7 +2,8 @@
 
 Some space is reserved so that running tasks can continue, exit, and be reported and cleaned up. If less than the
 reserve is free or the file system is read-only, starts are delayed without counting as restarts. The node also reports
-`disk-pressure` or `inode-pressure`, so that tasks are placed on other nodes. Nothing here writes to a disk.
+`disk-pressure` or `inode-pressure`, so that tasks are placed on other nodes. A disk that fails a test write is
+reported as `disk-failed`.
 """
 
 from __future__ import annotations
@@ -13,17 +14,20 @@ from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from loguru import logger
 
 from cloudless.adapters.host.disk_stats import measure_space
 from cloudless.agent.state.disk_shortages import Shortage, build_failure, find_inode_shortage, find_space_shortage
-from cloudless.core.model.node_condition import DISK_PRESSURE, INODE_PRESSURE, NodeCondition
+from cloudless.agent.state.write_probe import WriteProbe, write_test_block
+from cloudless.core.model.node_condition import DISK_FAILED, DISK_PRESSURE, INODE_PRESSURE, NodeCondition
 from cloudless.ports import Clock
 
 POLL_PERIOD_S = 2.0
 CHECK_TIMEOUT_S = 5.0
+PROBE_FILE = "disk.probe"
 
 
 class DiskMonitor:
@@ -46,6 +50,7 @@ class DiskMonitor:
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="room")
         self._pending_check: asyncio.Future[list[Shortage]] | None = None
         self._inspected_path = path
+        self._probe = WriteProbe(partial(write_test_block, path / PROBE_FILE), clock, lambda: None)
 
     def close(self) -> None:
         self._thread.shutdown(wait=False, cancel_futures=True)
@@ -66,12 +71,20 @@ class DiskMonitor:
         else:
             path = self._inspected_path
             self._shortages = [build_failure(path, f"the disk that contains {path} is not responding")]
+        if failure := self._probe.failure:
+            fault = f"the disk that contains {self._path} {failure.symptom}"
+            self._shortages = [build_failure(self._path, fault, DISK_FAILED), *self._shortages]
         self.fault = next((shortage.fault for shortage in self._shortages if shortage.fault), "")
         self._update_conditions()
         return self.fault
 
     async def run(self) -> None:
         """Check the disks periodically until canceled."""
+        async with asyncio.TaskGroup() as loops:
+            loops.create_task(self._probe.run())
+            loops.create_task(self._repeat_check())
+
+    async def _repeat_check(self) -> None:
         while True:
             await self.check()
             await self._clock.sleep(POLL_PERIOD_S)
@@ -91,7 +104,7 @@ class DiskMonitor:
         for condition in conditions.values():
             logger.warning("{}{}", "" if condition.warning else "cannot start tasks on this node: ", condition.message)
         if not conditions:
-            logger.info("the node's disks have enough free space again")
+            logger.info("the node's disks are usable again")
         self._on_change()
 
     def _inspect_disks(self, docker_dirs: Iterable[Path]) -> list[Shortage]:

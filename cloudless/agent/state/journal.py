@@ -6,7 +6,7 @@ place, so a crash leaves either the old or the new content. Every file has a che
 `quarantine/` and logged, and the other files are still loaded. A lost entry therefore affects only one task, which the
 executor and the coordinator still track, and never prevents the agent from starting.
 
-Every write raises OSError if the disk is not writable, and the caller must handle that error.
+Every write raises OSError if the disk is not writable or hangs, and the caller must handle that error.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from typing import Any, TypeVar
 from google.protobuf.message import DecodeError, Message
 from loguru import logger
 
+from cloudless.agent.state.bounded_writes import WriteTimeout
 from cloudless.core.discovery.address_cache import KnownCoordinator
 from cloudless.core.identity.trusted_coordinators import EnrolledCoordinators
 from cloudless.core.model import IdentityRecord, TaskDesired, TaskObserved
@@ -36,6 +37,7 @@ from cloudless.rpc.codec import Malformed, from_message, to_message
 from cloudless.rpc.v1 import agent_pb2, objects_pb2
 
 FORMAT = 1
+WRITE_TIMEOUT_S = 20.0
 _MAGIC = b"CLJ1"
 
 T = TypeVar("T")
@@ -73,10 +75,11 @@ class Journal:
         self._tasks_dir = data_dir / "journal"
         self._threads = ThreadPoolExecutor(threads_max, thread_name_prefix="journal")
         self._head_lock = asyncio.Lock()
+        self._timeout = WriteTimeout(WRITE_TIMEOUT_S)
 
     async def load(self) -> tuple[AgentState, tuple[LocalTask, ...]]:
         """Load the agent's state and tasks. Unreadable files are quarantined and logged."""
-        return await self._run(self._load)
+        return await asyncio.get_running_loop().run_in_executor(self._threads, self._load)
 
     async def save(self, task: LocalTask) -> None:
         """Write a task to disk durably. Raises OSError. Must not be called concurrently for the same task."""
@@ -150,7 +153,7 @@ class Journal:
 
     async def _run(self, function: Callable[..., T], *arguments: Any) -> T:
         loop = asyncio.get_running_loop()
-        return await loop.run_in_executor(self._threads, functools.partial(function, *arguments))
+        return await self._timeout.run(lambda: loop.run_in_executor(self._threads, function, *arguments))
 
 
 _ENTRY = agent_pb2.JournaledTask

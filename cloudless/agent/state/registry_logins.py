@@ -12,6 +12,7 @@ from pathlib import Path
 from google.protobuf.message import DecodeError
 from loguru import logger
 
+from cloudless.agent.state.bounded_writes import CacheWriter
 from cloudless.agent.state.encrypted_files import EncryptedFiles
 from cloudless.core.model import TaskDesired
 from cloudless.core.tasks.image_name import registry_of
@@ -29,6 +30,8 @@ class RegistryLogins:
     def __init__(self, directory: Path) -> None:
         self._files = EncryptedFiles(directory)
         self._logins: dict[tuple[str, str], ImageLogin] = {}
+        self._credentials = RegistryCredentials()
+        self._writer = CacheWriter(self._write)
 
     def find(self, desired: TaskDesired) -> ImageLogin | None:
         """Return the login for the registry of the task's image, or None if there is no login."""
@@ -48,9 +51,13 @@ class RegistryLogins:
     async def replace_all(self, credentials: RegistryCredentials) -> None:
         """Replace all logins with the logins that a coordinator has sent."""
         self._cache(credentials)
+        self._credentials = credentials
+        await self._writer.flush()
+
+    async def _write(self) -> None:
         try:
-            if credentials.logins:
-                await asyncio.to_thread(self._files.write, FILE, credentials.SerializeToString())
+            if self._credentials.logins:
+                await asyncio.to_thread(self._files.write, FILE, self._credentials.SerializeToString())
             else:
                 await asyncio.to_thread(self._files.delete_others, ())
         except (OSError, BadCredentials) as error:

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 from loguru import logger
 
+from cloudless.agent.state.bounded_writes import CacheWriter
 from cloudless.agent.state.encrypted_files import EncryptedFiles
 from cloudless.core.model import Desired, TaskDesired
 from cloudless.errors import BadCredentials, ExecutorUnavailable
@@ -71,6 +72,8 @@ class SecretStore:
         self._faults: dict[SecretRef, str] = {}
         self._response_received = asyncio.Event()
         self._writing = asyncio.Lock()
+        self._unsaved: list[SecretRef] = []
+        self._writer = CacheWriter(self._write_unsaved)
 
     # --- task references ---
 
@@ -122,17 +125,23 @@ class SecretStore:
             self._faults[ref] = fault
         elif ref in self._list_referenced():
             self._cache(ref, value)
-            async with self._writing:
+            self._unsaved.append(ref)
+            await self._writer.flush()
+        self._response_received.set()
+        self._response_received = asyncio.Event()
+
+    async def _write_unsaved(self) -> None:
+        async with self._writing:
+            unsaved, self._unsaved = [ref for ref in self._unsaved if ref in self._values], []
+            for ref in unsaved:
                 try:
-                    await self._off_loop(self._files.write, str(ref), value)
+                    await self._off_loop(self._files.write, str(ref), self._values[ref])
                 except (OSError, BadCredentials) as error:
                     logger.warning(
                         "cannot write {} to the disk cache: {}; the agent will fetch it again after a restart",
                         ref.label,
                         error,
                     )
-        self._response_received.set()
-        self._response_received = asyncio.Event()
 
     # --- values for tasks ---
 

@@ -32,6 +32,7 @@ from collections.abc import Callable
 from loguru import logger
 
 from cloudless.adapters.docker.ping import request_version
+from cloudless.adapters.host.process_priority import set_docker_priority
 from cloudless.agent.tasks.container_checks import ContainerChecks
 from cloudless.agent.tasks.docker_monitor import DockerMonitor
 from cloudless.core.model import NodeCondition
@@ -43,6 +44,8 @@ REPORT_AFTER_S = 8.0
 VERSION_PERIOD_S = 4.0
 VERSION_SLOW_S = 1.0
 VERSION_TIMEOUT_S = 10
+PRIORITY_S = 60.0
+"""How long a slow engine has the agent's CPU weight. With a permanent one, each image pull would starve the tasks."""
 
 
 class DockerHealth:
@@ -60,6 +63,11 @@ class DockerHealth:
         self._failing_since_s: float | None = None
         self._version_request: asyncio.Task[bool] | None = None
         self._version_age_s = 0.0
+        self._priority_until_s: float | None = 0.0  # The previous agent process may have raised the priority.
+
+    def raise_priority(self) -> None:
+        self._priority_until_s = self._clock.monotonic_s() + PRIORITY_S
+        set_docker_priority(is_raised=True)
 
     def list_conditions(self) -> tuple[NodeCondition, ...]:
         return () if self._condition is None else (self._condition,)
@@ -96,6 +104,7 @@ class DockerHealth:
         containerd_hung = version_wait_s >= VERSION_TIMEOUT_S
         failing = (self._docker.is_failing() or containerd_hung) and self._is_needed()
         suspected = failing or version_wait_s >= VERSION_SLOW_S
+        self._update_priority(is_slow=suspected)
         if not suspected:
             self._failing_since_s = None
         elif self._failing_since_s is None:
@@ -109,6 +118,13 @@ class DockerHealth:
             self._set_condition(await self._describe_failure(failed_s))
         kind = self._condition.kind if self._condition else ""
         await self._containers.check(failing=failing, condition=kind, is_slow=suspected and not failing)
+
+    def _update_priority(self, *, is_slow: bool) -> None:
+        if is_slow:
+            self.raise_priority()
+        elif self._priority_until_s is not None and self._clock.monotonic_s() >= self._priority_until_s:
+            self._priority_until_s = None
+            set_docker_priority(is_raised=False)
 
     def _update_cause(self, condition: NodeCondition, now_s: float) -> None:
         """Report a different cause only if it persists. An engine that is starting looks hung for a moment."""

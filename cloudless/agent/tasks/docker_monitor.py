@@ -75,6 +75,7 @@ class DockerMonitor:
         self._agent_id = agent_id
         self._runner = runner
         self.add_warning: Callable[[str, str], None] = lambda task_id, text: None
+        self.on_slow_call: Callable[[], None] = lambda: None
         self._artifacts = artifacts
         self._image_volumes = image_volumes
         self._on_change = on_change
@@ -142,7 +143,10 @@ class DockerMonitor:
 
     async def _try_connect(self) -> None:
         """Register the Docker executor if the engine responds."""
-        engine = self._engine = self._engine or Engine(self.host)
+        if self._engine is None:
+            self._engine = Engine(self.host)
+            self._engine.on_slow.append(lambda container: self.on_slow_call())
+        engine = self._engine
         if not await engine.is_listening():
             self._log_unavailable(f"no Docker engine is listening at {self.host}")
             return

@@ -217,13 +217,14 @@ class AgentAdmission:
         network = info.network if has_reached(level, feature_gates.SERVICE_NETWORK) else None
         if network is not None and not has_reached(level, feature_gates.SERVICE_FAULTS):
             network = replace(network, service_faults=())
+        conditions = truncate_conditions(info.conditions) if has_reached(level, feature_gates.NODE_CONDITIONS) else ()
+        if not has_reached(level, feature_gates.DISK_FAILOVERS):
+            conditions = tuple(replace(condition, unwritable_ms=0) for condition in conditions)
         return replace(
             info,
             network=network and truncate_network_status(network),
             devices=info.devices if has_reached(level, feature_gates.NODE_DEVICES) else (),
-            conditions=truncate_conditions(info.conditions)
-            if has_reached(level, feature_gates.NODE_CONDITIONS)
-            else (),
+            conditions=conditions,
             memory_reserve_mb=info.memory_reserve_mb if has_reached(level, feature_gates.NODE_CONDITIONS) else 0,
             memory_used_percent=info.memory_used_percent if has_reached(level, feature_gates.PROJECT_SPREADING) else 0,
         )

@@ -24,6 +24,7 @@ from cloudless.core.notifications.destinations import (
     is_paused,
     status_of,
 )
+from cloudless.core.notifications.impact import omit_impact
 from cloudless.core.notifications.messages import Message, describe_origin, format_report
 from cloudless.core.notifications.planner import NotificationPlanner
 from cloudless.core.notifications.sender import SenderSelection
@@ -98,6 +99,8 @@ class DeliveryLoop:
                 report = replace(report, resolved=tuple(p for p in report.resolved if p.key != "few-voters/"))
             if not has_reached(feature_level_of(self._view), feature_gates.INCIDENT_SITES):
                 delivered = replace(delivered, problems=tuple(replace(p, sites=()) for p in delivered.problems))
+            if not has_reached(feature_level_of(self._view), feature_gates.INCIDENT_IMPACT):
+                delivered = replace(delivered, problems=tuple(map(omit_impact, delivered.problems)))
             if report.is_empty:
                 self._status = delivered
             else:

@@ -26,10 +26,7 @@ PRUNE_TIMEOUT_S = 5.0
 
 
 class Cycle:
-    """`transfer_failed` is set if the target may have caused a failure. An `adopted` cycle skips the capture.
-
-    `is_skipped` is set if the volumes were unchanged, so that the cycle has only reset the standby's lag.
-    """
+    """`transfer_failed` is set if the target may have caused a failure. An `adopted` cycle skips the capture."""
 
     def __init__(
         self, context: StandbyContext, group: VolumeGroup, target: Disk, adopted: CycleStart | None = None
@@ -43,14 +40,12 @@ class Cycle:
         self._is_rejected = False
         self.target = target
         self.transfer_failed = False
-        self.is_skipped = False
 
     async def run(self) -> None:
         context = self._context
         context.target_node_ids.add(self.target.node_id)
         if not self._is_adopted:
-            self.is_skipped = await self._try_skip()
-            if self.is_skipped:
+            if await self._try_skip():
                 return
             self._started_s, self._started_ms = context.clock.monotonic_s(), context.clock.wall_ms()
         await self._assign()

@@ -18,8 +18,15 @@ from cloudless.core.standbys.conversion import (
     plan_inherited_protection,
     start_conversion,
 )
-from cloudless.core.standbys.failover import check_primary, find_automatic_obstacle, is_automatic, start_failover
+from cloudless.core.standbys.failover import (
+    check_primary,
+    find_automatic_obstacle,
+    is_automatic,
+    is_recovering,
+    start_failover,
+)
 from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby, find_newest_standby, is_pooled
+from cloudless.core.standbys.pool_failures import find_pool_wait
 from cloudless.core.standbys.shutdown_moves import plan_shutdown_move
 from cloudless.core.standbys.standby_choice import check_disk
 from cloudless.core.standbys.standby_records import is_failing_over, plan_checkpoint, plan_standby_update
@@ -65,15 +72,21 @@ class GroupSupervisor:
             self._failover_at_s = self._context.clock.monotonic_s() + FAILOVER_RETRY_S
             self.due_in_s = find_fence_wait(view, group.records, facts.outage, automatic=True).remaining_s or math.inf
             return None
+        is_online = not check_disk(view, group.node_id, group.agent_id)
+        if facts.outage.pool_failed_s and (
+            stop := self._plan_writer_stop(group, protection, facts.outage.pool_failed_s)
+        ):
+            return stop
         if removal := plan_invalid_stop_removal(view, group):
             return removal
         wait = self._find_failover_wait(group, facts) if is_automatic(group) else ""
         if is_automatic(group) and not wait:
             order = build_directory_id(*group.ids, view.revision)
             return start_failover(view, group, VolumeSwitch(order=order, ordered_at_ms=facts.now_ms, automatic=True))
-        if check_disk(view, group.node_id, group.agent_id):
-            return plan_standby_update(view, group, failover_wait=wait, failover_pending=self.due_in_s < math.inf)
-        status = plan_standby_update(view, group, failover_wait=wait, failover_pending=False, error=outage)
+        is_pending = self.due_in_s < math.inf
+        if not is_online:
+            return plan_standby_update(view, group, failover_wait=wait, failover_pending=is_pending)
+        status = plan_standby_update(view, group, failover_wait=wait, failover_pending=is_pending, error=outage)
         return status or self._plan_checkpoint(group, protection)
 
     def cancel(self) -> None:
@@ -85,6 +98,8 @@ class GroupSupervisor:
         view, writer_stop = self._context.view, self._plan_writer_stop(group, protection)
         if move := plan_shutdown_move(view, group, now_ms, build_move_snapshot_id(self._context)):
             return writer_stop or move
+        if is_recovering(view, group, now_ms):
+            return None
         error: str | None = ""
         if pooled := tuple(volume for volume in group.volumes if is_pooled(view, volume.record)):
             self.due_in_s = self._replicator.reconcile(VolumeGroup(pooled), protection)
@@ -97,12 +112,14 @@ class GroupSupervisor:
         status |= {"failover_wait": "", "failover_pending": False}
         return writer_stop or self._plan_checkpoint(group, protection) or plan_standby_update(view, group, **status)
 
-    def _plan_writer_stop(self, group: VolumeGroup, protection: VolumeProtection) -> Change | None:
+    def _plan_writer_stop(
+        self, group: VolumeGroup, protection: VolumeProtection, pool_failed_s: float = 0.0
+    ) -> Change | None:
         context = self._context
         if (standby := find_complete_standby(context.view, group)) is None:
             return None
         age_s = self._lags.measure_age_s(standby, protection)
-        return plan_writer_stop(context.view, group, age_s, context.build_snapshot_id())
+        return plan_writer_stop(context.view, group, age_s, context.build_snapshot_id(), pool_failed_s)
 
     def _plan_checkpoint(self, group: VolumeGroup, protection: VolumeProtection) -> Change | None:
         view, lags = self._context.view, self._lags
@@ -128,11 +145,13 @@ class GroupSupervisor:
         view = self._context.view
         if obstacle := find_automatic_obstacle(view, group, facts.lag_s):
             return obstacle
-        wait = find_fence_wait(view, group.records, facts.outage, automatic=True)
+        wait, preparation_s = find_fence_wait(view, group.records, facts.outage, automatic=True), PREPARATION_S
+        if not wait.needs_confirmation and not check_disk(view, group.node_id, group.agent_id):
+            wait, preparation_s = find_pool_wait(view, group, facts.outage, facts.now_ms), 0.0
         if wait.remaining_s is None:
             return wait.message
-        if wait.remaining_s > PREPARATION_S:
-            self.due_in_s = wait.remaining_s - PREPARATION_S
+        if wait.remaining_s > preparation_s:
+            self.due_in_s = wait.remaining_s - preparation_s
             return wait.message
         failed = find_failed_switch(group, SwitchKind.FAILOVER)
         if failed is not None and self._context.clock.monotonic_s() < self._failover_at_s:

@@ -30,7 +30,7 @@ DRAIN_RETRY_MAX_S = 60.0
 INTERRUPTION_RETRIES_S = (10.0, 60.0, 300.0, 1_800.0)
 """The delays after successive moves that stopped the tasks and then failed. The last delay repeats."""
 EXIT_TIMEOUT_S = 15.0
-"""How long a move waits for containers to exit while Docker has failed. The standby is not updated meanwhile."""
+"""How long a move waits beyond `stopGrace` while Docker has failed. The standby is not updated meanwhile."""
 
 
 @dataclass(slots=True)
@@ -87,7 +87,8 @@ class MoveRunner:
         view, now_s = self._context.view, self._context.clock.monotonic_s()
         if not (error := check_runtime(view, group)):
             return None
-        deadline_s = self._exit_deadlines_s.setdefault(_build_key(group), now_s + EXIT_TIMEOUT_S)
+        grace_s = max(task.desired.spec.stop_grace_s for task in list_group_tasks(view, group))
+        deadline_s = self._exit_deadlines_s.setdefault(_build_key(group), now_s + grace_s + EXIT_TIMEOUT_S)
         return abort_move(view, group.volumes, error) if now_s >= deadline_s else None
 
     def _start_copy(self, group: VolumeGroup) -> None:

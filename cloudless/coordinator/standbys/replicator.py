@@ -137,9 +137,9 @@ class Replicator:
     def _end_cycle(self, group: VolumeGroup, protection: VolumeProtection, cycle: Cycle, error: str) -> None:
         self.cancel()
         now_s, node_id = self._context.clock.monotonic_s(), cycle.target.node_id
-        if cycle.is_skipped:  # Idle groups are checked together, so that they share their queries and etcd writes.
-            self._started_s -= self._started_s % protection.interval_s
         if not error:
+            # Groups whose cycles start together share their queries, their etcd writes and their Btrfs commits.
+            self._started_s -= self._started_s % protection.interval_s
             self._failed_node_ids.discard(node_id)
             self._has_abandoned_copy = False
             self._retry_at_s, self._failures = None, 0
@@ -190,7 +190,9 @@ class Replicator:
         if standby.error in (self.error, _describe_obstacle(obstacle)):  # An earlier leader may have reported it.
             self._unusable_since_s = min(self._unusable_since_s, now_s - self._lags.measure_error_age_s(standby))
         has_data = standby.node_id == find_base_node_id(self._context.view, group)
-        if self._context.view.nodes[standby.node_id].spec.draining or (obstacle and not has_data):
+        node = self._context.view.nodes[standby.node_id]
+        is_unwritable = node.pool_failure is not None and node.pool_failure.unwritable_ms
+        if node.spec.draining or is_unwritable or (obstacle and not has_data):
             grace_s = 0.0
         else:
             grace_s = REPLACE_AFTER_S if has_data else REPLACE_RETRY_S

@@ -10,12 +10,11 @@ from cloudless.core.backoff import compute_backoff
 from cloudless.core.orchestration.condition_evictions import RUNTIME_GRACE_S
 from cloudless.core.plan import Change
 from cloudless.core.standbys.groups import VolumeGroup, is_moving
+from cloudless.core.standbys.pool_failures import RETURN_AFTER_S
 from cloudless.core.standbys.runtime_moves import has_runtime_failed, is_out_of_service, plan_runtime_move
 
 RETRY_S = 10.0
 RETRY_MAX_S = 300.0
-RETURN_AFTER_S = 900.0
-"""How long a group does not return to a node that it has left. Its own tasks may be the reason why Docker fails."""
 
 
 @dataclass(slots=True)

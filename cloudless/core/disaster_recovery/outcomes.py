@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from cloudless.core.artifacts.replica_placement import describe_unavailable_artifacts, list_reachable
 from cloudless.core.disaster_recovery.state_backups import list_retained_versions
 from cloudless.core.disaster_recovery.volume_sources import list_recovery_volumes
-from cloudless.core.model import VolumeRecord, WorkloadRecord
+from cloudless.core.model import TaskState, VolumeRecord, WorkloadRecord
 from cloudless.core.model.run import RunState
 from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.runs.status import read_history
@@ -58,6 +58,21 @@ def list_starting_workloads(view: View, now_ms: int) -> list[str]:
     return [
         qualified(*ref) for ref, entry in sorted(view.workloads.items()) if _is_starting(view, entry.record, now_ms)
     ]
+
+
+def is_making_progress(view: View) -> bool:
+    """Return whether a task is starting whose workload has not failed on the new hosts."""
+    starting, failed = set(), set()
+    for task in view.tasks.values():
+        node, report = view.nodes.get(task.desired.node_id), task.observed
+        if node is None or not node.reachable or report is None:
+            continue
+        ref = task.desired.namespace, task.desired.workload
+        if task.crashes or report.readiness_failure or report.state is TaskState.FAILED:
+            failed.add(ref)
+        elif report.state is TaskState.STARTING or (report.state is TaskState.RUNNING and not report.ready):
+            starting.add(ref)
+    return bool(starting - failed)
 
 
 def _is_starting(view: View, record: WorkloadRecord, now_ms: int) -> bool:

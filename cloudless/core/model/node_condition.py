@@ -9,6 +9,7 @@ from cloudless.core.model.unknown_fields import Evolving
 
 RUNTIME_DOWN = "runtime-down"
 RUNTIME_HUNG = "runtime-hung"
+DISK_FAILED = "disk-failed"
 DISK_PRESSURE = "disk-pressure"
 INODE_PRESSURE = "inode-pressure"
 MEMORY_PRESSURE = "memory-pressure"
@@ -25,7 +26,8 @@ SERVICE_MAP_STALE = "service-map-stale"
 ADDRESS_CHANGED = "address-changed"
 ADDRESS_UPDATED = "address-updated"
 
-RUNTIME_FAILURES = frozenset({RUNTIME_DOWN, RUNTIME_HUNG})
+RUNTIME_FAILURES = frozenset({RUNTIME_DOWN, RUNTIME_HUNG, DISK_FAILED})
+"""The conditions under which the agent cannot start, observe or stop containers in the usual way."""
 PRESSURES = frozenset({DISK_PRESSURE, INODE_PRESSURE, MEMORY_PRESSURE})
 LAST_RESORTS = frozenset({MEMORY_PRESSURE, TUNNEL_DOWN})
 """The conditions under which a node gets only the tasks that cannot run elsewhere."""
@@ -43,6 +45,8 @@ class NodeCondition(Evolving):
     - `warning` means that the condition is only reported and does not affect scheduling, as with a disk that is almost
       full.
     - `transient` means that the condition is expected to end without an operator's action, as with a reboot.
+    - `unwritable_ms` is set if the pool accepts no writes. It is the least time for which that had been the case when
+      the agent raised the condition.
     """
 
     kind: str
@@ -51,6 +55,7 @@ class NodeCondition(Evolving):
     since_ms: int = 0
     warning: bool = False
     transient: bool = False
+    unwritable_ms: int = 0
 
 
 def find_shutdown(conditions: Iterable[NodeCondition]) -> NodeCondition | None:

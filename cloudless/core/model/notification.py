@@ -32,7 +32,8 @@ class NotifiedProblem(Evolving):
     `severity` is the highest severity that was sent. For an offline node, `namespaces` lists the affected namespaces,
     and `included` lists the keys of the problems that were sent as part of the outage. `residual` marks a failed
     attempt that was only listed in the all-clear of an outage, and therefore gets no all-clear of its own.
-    `sites` lists the sites that were reported as down.
+    `sites` lists the sites that were reported as down. `down_ms` is the duration of the outages that have ended, and
+    `down_since_ms` is the start of the current one. `failed_over` means that a failover has discarded writes.
     """
 
     key: str
@@ -43,6 +44,9 @@ class NotifiedProblem(Evolving):
     included: tuple[str, ...] = ()
     residual: bool = False
     sites: tuple[str, ...] = ()
+    down_ms: int = 0
+    down_since_ms: int = 0
+    failed_over: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

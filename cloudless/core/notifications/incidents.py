@@ -12,9 +12,10 @@ from itertools import accumulate
 
 from cloudless.core.cluster_problem import CRITICAL, WARNING
 from cloudless.core.model import NotifiedProblem
+from cloudless.core.model.node_condition import DISK_FAILED
 from cloudless.core.notifications.messages import shorten
 from cloudless.core.notifications.node_outages import list_namespaces, outage_key_of
-from cloudless.core.problem_groups.faults import DEPLOYMENT_KINDS, WORKLOAD, is_node_outage, is_worse, key_of
+from cloudless.core.problem_groups.faults import DEPLOYMENT_KINDS, OFFLINE, WORKLOAD, is_node_outage, is_worse, key_of
 from cloudless.core.problem_groups.grouping import ProblemGroup
 from cloudless.core.problems.rule_guard import RULE_FAILED
 
@@ -35,6 +36,8 @@ def match_incidents(groups: Mapping[str, ProblemGroup], incidents: Mapping[str, 
         candidates = (by_fault[fault] for fault in map(key_of, group.problems) if fault in by_fault)
         if incident := next((other for other in candidates if _continues(group, other, groups)), None):
             matches[key] = incident.key
+        elif group.root.kind == OFFLINE and (disk_key := f"{DISK_FAILED}/{group.root.subject}") in incidents:
+            matches[key] = disk_key  # The repair of a disk usually needs a shutdown.
     return matches
 
 
@@ -78,13 +81,13 @@ def build_incident(group: ProblemGroup, now_ms: int, existing: NotifiedProblem |
     else:
         faults = [fault for fault in map(key_of, group.related) if fault.startswith(f"{WORKLOAD}/")]
     severity = group.severity if is_worse(group.severity, incident.severity) else incident.severity
-    sites = _merge_sites(incident, group)
+    sites = merge_sites(group, incident.sites)
     incident = replace(incident, severity=severity, sites=sites, notified_at_ms=now_ms, residual=False)
     return include_keys(incident, [*faults, *list_down_keys(group)])
 
 
-def _merge_sites(incident: NotifiedProblem, group: ProblemGroup) -> tuple[str, ...]:
-    sites = sorted({*incident.sites, *group.sites_down})
+def merge_sites(group: ProblemGroup, *others: Iterable[str]) -> tuple[str, ...]:
+    sites = sorted(set(group.sites_down).union(*others))
     length_max = NAMESPACED_SITES_LENGTH_MAX if group.root.namespace else SITES_LENGTH_MAX
     return tuple(site for site, length in zip(sites, accumulate(map(len, sites)), strict=True) if length <= length_max)
 

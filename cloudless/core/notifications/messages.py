@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from cloudless.core.cluster_problem import WARNING
 from cloudless.core.model import NotifiedProblem
 from cloudless.core.notifications.markup import disable_markup
-from cloudless.core.problem_groups.faults import is_rollback
+from cloudless.core.problem_groups.faults import FAILED_OVER, is_node_outage, is_rollback, key_of
 from cloudless.core.problem_groups.grouping import ProblemGroup
 from cloudless.core.problems.catalog import join_names
 from cloudless.core.redaction import redact
 from cloudless.core.state.cluster_view import View
+from cloudless.core.text.durations import format_duration
 
 TEXT_BYTES_MAX = 400
 TITLE_BYTES_MAX = 100
@@ -26,7 +27,7 @@ class Report:
     """The contents of one notification.
 
     `residual` lists the failed attempts that remain after a resolved outage. `failing_since_ms` is set if the previous
-    delivery failed.
+    delivery failed. `past_outages` describes, for the key of a new group, an outage that has already ended.
     """
 
     new: tuple[ProblemGroup, ...] = ()
@@ -35,6 +36,7 @@ class Report:
     residual: tuple[ProblemGroup, ...] = ()
     events: tuple[str, ...] = ()
     failing_since_ms: int = 0
+    past_outages: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def is_empty(self) -> bool:
@@ -53,10 +55,13 @@ class Message:
 def format_report(report: Report, origin: str) -> Message:
     """Format a report that is not empty. The title repeats the first paragraph, which is the most important."""
     paragraphs = [
-        *_describe_groups(report.new, ""),
+        *_describe_groups(report.new, "", report.past_outages),
         *([f"Event: {event}"] for event in report.events),
         *_describe_groups(report.reminders, "Reminder"),
-        *([f"Resolved: {_describe_resolved(problem)}"] for problem in report.resolved[:PROBLEMS_SHOWN_MAX]),
+        *(
+            [f"Resolved: {_describe_resolved(problem)}", *_describe_impact(problem, report)]
+            for problem in report.resolved[:PROBLEMS_SHOWN_MAX]
+        ),
         *([line] for line in _count_omitted(report.resolved, "Resolved")),
         *_describe_groups(report.residual, "Remaining"),
     ]
@@ -90,18 +95,32 @@ def shorten(text: str, bytes_max: int = TEXT_BYTES_MAX) -> str:
     return encoded[:bytes_max].decode(errors="ignore") + ("…" if len(encoded) > bytes_max else "")
 
 
-def _describe_groups(groups: Sequence[ProblemGroup], label: str) -> Iterator[list[str]]:
+def _describe_groups(
+    groups: Sequence[ProblemGroup], label: str, past_outages: Mapping[str, str] | None = None
+) -> Iterator[list[str]]:
     for group in sorted(groups, key=lambda group: group.rank)[:PROBLEMS_SHOWN_MAX]:
         root, *related = group.problems
+        headline = ": ".join(filter(None, ((past_outages or {}).get(key_of(root)), group.headline)))
+        if not label:  # An event reports each failover.
+            related = [problem for problem in related if problem.kind != FAILED_OVER]
         heading = label or ("Rolled back" if is_rollback(root) else group.severity.capitalize())
         yield [
-            f"{heading}: {shorten(group.headline)}",
+            f"{heading}: {shorten(headline)}",
             *([f"Since: {format_time(root.since_ms)}"] if root.since_ms else []),
             *(f"Related: {shorten(problem.message)}" for problem in related[:PROBLEMS_SHOWN_MAX]),
             *_count_omitted(related, "Related"),
             f"Fix: {root.fix[:_FIX_LENGTH_MAX]}",
         ]
     yield from ([line] for line in _count_omitted(groups, label or "New"))
+
+
+def _describe_impact(ended: NotifiedProblem, report: Report) -> Iterator[str]:
+    if ended.down_ms:
+        yield f"Downtime: about {format_duration(ended.down_ms / 1000)}"
+    if ended.failed_over:
+        yield "Data: a failover discarded the writes after the standby's last snapshot."
+    elif ended.down_ms and is_node_outage(ended.key) and all(g.root.kind != FAILED_OVER for g in report.residual):
+        yield "Data: there was no failover that discarded writes."
 
 
 def _describe_resolved(problem: NotifiedProblem) -> str:

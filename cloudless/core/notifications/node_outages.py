@@ -46,4 +46,4 @@ def may_result_from(problem: ClusterProblem, outage: NotifiedProblem) -> bool:
     if problem.kind in FAILED_ATTEMPTS or problem.kind == "tasks-unplaced":
         return True  # any node may store or verify the backups of a namespace, or have capacity for its tasks
     namespace, separator, _ = problem.subject.partition("/")
-    return namespace in outage.namespaces if separator else outage_key_of(key_of(problem)) == outage.key
+    return namespace in outage.namespaces if separator else outage_key_of(key_of(problem)) == outage_key_of(outage.key)

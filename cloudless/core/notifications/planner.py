@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from cloudless.core.cluster_problem import WARNING, ClusterProblem
+from cloudless.core.cluster_problem import IN_PROGRESS, WARNING, ClusterProblem
 from cloudless.core.model import NotificationStatus, NotifiedProblem
 from cloudless.core.notifications.cause_changes import CauseHistory
+from cloudless.core.notifications.impact import OutageHistory
 from cloudless.core.notifications.incidents import (
     DOWN,
     build_incident,
@@ -25,7 +26,14 @@ from cloudless.core.notifications.incidents import (
 )
 from cloudless.core.notifications.messages import Report, shorten
 from cloudless.core.notifications.node_outages import FAILED_ATTEMPTS, may_result_from
-from cloudless.core.problem_groups.faults import is_node_outage, is_rollback, is_worse, key_of, normalize_key
+from cloudless.core.problem_groups.faults import (
+    FAILED_OVER,
+    is_node_outage,
+    is_rollback,
+    is_worse,
+    key_of,
+    normalize_key,
+)
 from cloudless.core.problem_groups.grouping import ProblemGroup, group_by_cause
 
 DELAY_S = 60.0
@@ -33,6 +41,10 @@ OUTAGE_DELAY_S = 300.0
 """The delay for a problem that may result from a node that has just failed or returned. An outage does not wait."""
 RECOVERY_DELAY_S = 900.0
 """How long a failed attempt waits for the all-clear of a node that has returned, so that it can be listed there."""
+STALL_S = 900.0
+"""The delay for an expected step of an operation. It starts again whenever the step reports progress."""
+UNUSED_PORT_GAP_S = 600.0
+"""The additional delay of the all-clear for an unused port, whose warning disappears during each restart."""
 RELAPSE_S = 600.0
 """If a fault continues, a further outage is sent only after this time without one."""
 BATCH_WINDOW_S = 30.0
@@ -48,7 +60,8 @@ REMINDER_WINDOW_MS = 3_600_000
 EVENTS_PER_MESSAGE = 20
 NAMESPACED_PROBLEMS_MAX = 500
 """Bounds the size of the delivery state. Problems of nodes and of the cluster are sent regardless of this limit."""
-_OUTLASTING_KINDS = FAILED_ATTEMPTS | {"volume-failed-over", "workload-restarting"}
+_RESIDUAL_KINDS = FAILED_ATTEMPTS | {FAILED_OVER}
+_OUTLASTING_KINDS = _RESIDUAL_KINDS | {"workload-restarting"}
 """These problems remain after a node has recovered, so they do not delay its all-clear."""
 _FAILOVER_RISKS = frozenset({"volume-failover-suspended", "volume-standby-broken", "volume-standby-lagging"})
 """These problems matter most while nodes are failing, so an outage does not delay them."""
@@ -76,6 +89,7 @@ class NotificationPlanner:
         self._unsent: dict[str, ProblemGroup] = {}
         self._news: dict[str, list[str]] = {}
         self._causes: dict[str, CauseHistory] = {}
+        self._outages = OutageHistory()
         self._timers: dict[str, _Timer] = {}
         self._last_active_s: dict[str, float] = {}
         self._last_present_s: dict[str, float] = {}
@@ -86,6 +100,7 @@ class NotificationPlanner:
         self._groups = group_by_cause(problems)
         self._incident_keys = match_incidents(self._groups, self._notified)
         self._update_causes()
+        self._outages.update(self._groups, now_s)
         included = {key for incident in incidents for key in incident.included}
         self._news = {key: self._list_news(key, included) for key in self._groups}
         self._unsent = {key: group for key, group in self._groups.items() if self._news[key]}
@@ -110,16 +125,21 @@ class NotificationPlanner:
         resolved = self._select_resolved() if is_leader else {}
         residual = self._select_residual(new) if any(map(is_node_outage, resolved)) else {}
         # An outage can replace volumes. Their events wait for the message about the outage.
-        awaits_outage = not new and any(map(is_node_outage, self._unsent))
+        awaits_outage = not new and self._has_unsent_outage()
         events = self._status.pending_events[:EVENTS_PER_MESSAGE] if is_leader and not awaits_outage else ()
-        current = self._refresh_incidents() if is_leader else self._notified
+        current = self._refresh_incidents(now_ms) if is_leader else self._notified
         notified = {key: incident for key, incident in current.items() if key not in resolved}
         notified |= {key: replace(build_incident(group, now_ms), residual=True) for key, group in residual.items()}
         for key, group in (reminders | new).items():
             incident_key = self._incident_keys.get(key, key)
-            notified[incident_key] = build_incident(group, now_ms, notified.get(incident_key))
+            existing = notified.get(incident_key)
+            incident = build_incident(group, now_ms, existing)
+            notified[incident_key] = incident if existing else self._outages.add_past_outages(incident, group, now_ms)
         report = Report(
             new=tuple(new.values()),
+            past_outages={
+                key: self._outages.summarize(new[key], notified[key]) for key in new if key not in self._incident_keys
+            },
             reminders=tuple(group for key, group in reminders.items() if key not in new),
             resolved=tuple(ended for ended in resolved.values() if needs_all_clear(ended, notified.values(), now_ms)),
             residual=tuple(residual.values()),
@@ -129,7 +149,11 @@ class NotificationPlanner:
         pending_events = self._status.pending_events[len(events) :]
         return report, replace(self._status, problems=tuple(notified.values()), pending_events=pending_events)
 
-    def _refresh_incidents(self) -> dict[str, NotifiedProblem]:
+    def _has_unsent_outage(self) -> bool:
+        has_failover = any(group.root.kind == FAILED_OVER for group in self._unsent.values())
+        return any(map(is_node_outage, self._unsent)) or (has_failover and not any(map(is_node_outage, self._notified)))
+
+    def _refresh_incidents(self, now_ms: int) -> dict[str, NotifiedProblem]:
         """Add the current root causes to their incidents, and remove the faults that have ended."""
         incidents = {
             key: replace(incident, included=tuple(filter(self._is_recent, incident.included)))
@@ -137,9 +161,11 @@ class NotificationPlanner:
             else incident
             for key, incident in self._notified.items()
         }
+        groups: dict[str, list[ProblemGroup]] = {key: [] for key in incidents}
         for key, incident_key in self._incident_keys.items():
             incidents[incident_key] = include_keys(incidents[incident_key], [key])
-        return incidents
+            groups[incident_key].append(self._groups[key])
+        return {key: self._outages.refresh(incident, groups[key], now_ms) for key, incident in incidents.items()}
 
     def _is_recent(self, key: str) -> bool:
         fault_absent_s = self._now_s - self._last_present_s[key.removeprefix(DOWN)]
@@ -175,6 +201,8 @@ class NotificationPlanner:
         if group.root.silenced_until_ms:
             return []
         outages = [down_key for down_key in list_down_keys(group) if down_key not in included]
+        if incident is None and group.root.reason == IN_PROGRESS:
+            return [f"{key}#{group.root.message}"]
         if incident is None:
             return [key, *outages, *(() if is_node_outage(key) else map(key_of, group.related))]
         if incident.key in self._causes and self._causes[incident.key].has_new_cause:
@@ -192,7 +220,11 @@ class NotificationPlanner:
         return is_node_outage(notified.key) and any(may_result_from(problem, notified) for problem in ongoing)
 
     def _select_resolved(self) -> dict[str, NotifiedProblem]:
-        absent_s = {key: self._now_s - at_s for key, at_s in self._last_active_s.items() if at_s < self._now_s}
+        ended_s = {
+            key: at_s + (UNUSED_PORT_GAP_S if key.startswith("route-port-closed/") else 0.0)
+            for key, at_s in self._last_active_s.items()
+        }
+        absent_s = {key: self._now_s - at_s for key, at_s in ended_s.items() if at_s < self._now_s}
         if absent_s and min(absent_s.values()) < CLEAR_DELAY_S and max(absent_s.values()) < CLEAR_DELAY_MAX_S:
             return {}
         outages_first = sorted(absent_s, key=is_node_outage, reverse=True)  # the first problem becomes the title
@@ -206,13 +238,15 @@ class NotificationPlanner:
         return replace(ended, sites=tuple(site for site in ended.sites if site not in down))
 
     def _select_residual(self, new: dict[str, ProblemGroup]) -> dict[str, ProblemGroup]:
-        failed = [key for key, group in self._unsent.items() if group.root.kind in FAILED_ATTEMPTS and key not in new]
+        failed = [key for key, group in self._unsent.items() if group.root.kind in _RESIDUAL_KINDS and key not in new]
         capacity = max(0, NAMESPACED_PROBLEMS_MAX - len(self._notified) - len(new))
         return {key: self._unsent[key] for key in failed[:capacity]}
 
     def _select_delay_s(self, problem: ClusterProblem, outages: Sequence[NotifiedProblem]) -> float:
         if is_rollback(problem):  # A rollback is final, so it cannot flap.
             return 0.0
+        if problem.reason == IN_PROGRESS:
+            return STALL_S
         if problem.kind in _FAILOVER_RISKS:
             return DELAY_S
         if problem.kind in FAILED_ATTEMPTS and any(outage.key not in self._groups for outage in outages):

@@ -5,6 +5,7 @@
     condition               affected tasks                     they are replaced
     ──────────────────────  ─────────────────────────────────  ─────────────────────────────────────────────
     runtime down or hung    container tasks                    after `RUNTIME_GRACE_S`, or a longer `lostAfter`
+    disk failed             container tasks                    likewise
     shutting down           all tasks, unless `lostAfter`      immediately
                             is set
     disk or inode pressure  tasks that are waiting to start    immediately
@@ -98,7 +99,7 @@ def runtime_grace_s(record: WorkloadRecord) -> float:
 def is_widespread(view: View, kind: str) -> bool:
     """Return whether more than half of the reachable nodes have a condition.
 
-    Both kinds of runtime failure count as the same condition, and only nodes that have a container runtime are counted
+    All kinds of runtime failure count as the same condition, and only nodes that have a container runtime are counted
     for them. In a cluster of two nodes, the condition of one node is therefore not widespread.
     """
     kinds = RUNTIME_FAILURES if kind in RUNTIME_FAILURES else {kind}

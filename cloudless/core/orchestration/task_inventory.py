@@ -288,6 +288,8 @@ def _build_occupant(
         # `stopAfter` promises that the task never runs twice, and the agent cannot enforce it without the runtime.
         lost_after_s = math.inf if task.desired.spec.stop_after_s else runtime_grace_s(record)
     is_failed_over = task.desired.given_up and bool(task.desired.volume_ids)
+    if is_failed_over and task.is_cut_off:
+        absent_s = absent_s or 0.0
     lost = absent_s is not None and (absent_s >= lost_after_s or is_failed_over)
     condition = plan_eviction(view, record, task, unreachable_s) if task.wanted else UNAFFECTED
     eviction_reason = find_eviction_reason(node, record.spec.placement) if node is not None else ""

@@ -62,7 +62,7 @@ def restart(view: View, task: Task, now_ms: int) -> Restart:
     if (failure := find_runtime_failure(view, task)) is not None:
         hint = f"run `cloudless task stop {task.id}` to replace it with a new task"
         if task.desired.volume_ids or has_unmanaged_data(task):
-            hint = f"repair Docker on node {node.id}, which stores the task's data; `cloudless status` shows how"
+            hint = f"repair node {node.id}, which stores the task's data; `cloudless status` shows how"
         raise Conflict(f"cannot restart task {task.id} because {describe_condition(node.id, failure)}", hint=hint)
     attempt = task.observed.attempt if task.observed is not None else 0
     if task.state in _STARTING_STATES:

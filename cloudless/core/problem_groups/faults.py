@@ -7,9 +7,10 @@ stored in silences and in the delivery state of notifications.
 from __future__ import annotations
 
 from cloudless.core.cluster_problem import SEVERITIES, WARNING, ClusterProblem
-from cloudless.core.model.node_condition import SHUTTING_DOWN
+from cloudless.core.model.node_condition import DISK_FAILED, POOL_BROKEN, SHUTTING_DOWN
 
 OFFLINE = "node-offline"
+FAILED_OVER = "volume-failed-over"
 WORKLOAD = "workload"
 DEPLOYMENT_KINDS = ("release-failed", "rollout-failed")
 SYMPTOM_KINDS = ("route-port-closed", "route-failing", *DEPLOYMENT_KINDS)
@@ -44,8 +45,8 @@ def is_rollback(problem: ClusterProblem) -> bool:
 
 
 def is_node_outage(key: str) -> bool:
-    """Return whether the key identifies a node that is offline or shutting down."""
-    return key.startswith(f"{OFFLINE}/")
+    """Return whether the key identifies a node that is offline, is shutting down or has lost its storage."""
+    return key.partition("/")[0] in (OFFLINE, DISK_FAILED, POOL_BROKEN)
 
 
 def is_worse(severity: str, other: str) -> bool:

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from cloudless.core.cluster_problem import CRITICAL, SEVERITIES, WARNING, ClusterProblem
+from cloudless.core.model.node_condition import RUNTIME_FAILURES
 from cloudless.core.problem_groups.faults import (
     DEPLOYMENT_KINDS,
     SYMPTOM_KINDS,
@@ -19,7 +20,7 @@ from cloudless.core.problems.routes.access_problems import PORT_BLOCKED
 
 DETECTION_MS = 60_000
 """A consequence can start this long before its node is recorded as offline."""
-_RUNTIME_FAILURES = frozenset(
+_INDIRECT_FAILURES = frozenset(
     {"route-failing", "route-port-closed", "run-failed", "schedule-blocked", "schedule-stalled"}
     | {"workload-crash-looping", "workload-degraded", "workload-failed", "workload-restarting"}
 )
@@ -70,7 +71,9 @@ def group_by_cause(problems: Sequence[ClusterProblem]) -> dict[str, ProblemGroup
         group = groups.setdefault(key_of(root), ProblemGroup(root))
         if problem is not group.root:
             group.related.append(problem)
-    for key in sorted(filter(is_node_outage, groups)):
+    for key in sorted(
+        key for key, group in groups.items() if is_node_outage(key) or group.root.kind in RUNTIME_FAILURES
+    ):
         _merge_indirect_failures(groups[key], groups)
     return groups
 
@@ -115,8 +118,9 @@ def _merge_indirect_failures(outage: ProblemGroup, groups: dict[str, ProblemGrou
     An example is an application that has lost its database.
     """
     disrupted = {p.namespace for p in outage.related if p.severity == CRITICAL and p.kind in WORKLOAD_KINDS}
+    disrupted |= {p.namespace for p in outage.related if p.kind == "volume-primary-down"}
     for key, group in list(groups.items()):
         root = group.root
         is_older = 0 < root.since_ms < outage.root.since_ms - DETECTION_MS
-        if root.kind in _RUNTIME_FAILURES and root.namespace in disrupted and not is_older:
+        if root.kind in _INDIRECT_FAILURES and root.namespace in disrupted and not is_older:
             outage.related += groups.pop(key).problems

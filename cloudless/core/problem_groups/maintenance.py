@@ -9,14 +9,20 @@ from collections.abc import Mapping, Sequence
 
 from cloudless.core.cluster_problem import ERROR, ClusterProblem
 from cloudless.core.model import Silence
-from cloudless.core.model.node_condition import NAME_SERVER_DOWN, PROXY_DOWN, RUNTIME_FAILURES, SHUTTING_DOWN
+from cloudless.core.model.node_condition import (
+    DISK_FAILED,
+    NAME_SERVER_DOWN,
+    PROXY_DOWN,
+    RUNTIME_FAILURES,
+    SHUTTING_DOWN,
+)
 from cloudless.core.problem_groups.faults import key_of
 from cloudless.core.standbys.standby_status import list_standby_statuses
 from cloudless.core.state.cluster_view import View
 
 MAINTENANCE_PREFIX = "maintenance/"
 _HOST_KINDS = (
-    RUNTIME_FAILURES
+    RUNTIME_FAILURES - {DISK_FAILED}
     | {SHUTTING_DOWN, PROXY_DOWN, NAME_SERVER_DOWN, "node-offline", "node-unreachable", "node-cannot-start-tasks"}
     | {"coordinator-down", "coordinator-unhealthy", "reboot-unfinished"}
 )

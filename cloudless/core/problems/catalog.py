@@ -88,6 +88,7 @@ _NODES = (
 )
 _CONDITIONS = (
     ProblemKind(node_condition.RUNTIME_DOWN, ERROR, "Docker is not running."),
+    ProblemKind(node_condition.DISK_FAILED, ERROR, "Writes to the agent's disk fail or hang."),
     ProblemKind(node_condition.RUNTIME_HUNG, ERROR, "Docker is running, but does not respond."),
     ProblemKind(node_condition.DISK_PRESSURE, ERROR, "A disk that tasks need has too little free space."),
     ProblemKind(node_condition.INODE_PRESSURE, ERROR, "A disk that tasks need has too few free inodes."),

@@ -8,8 +8,12 @@ from functools import cached_property
 
 from cloudless.core.external_access.routes import list_routes
 from cloudless.core.model import FailoverMode, TaskDesired, VolumeRecord
+from cloudless.core.network.zones.zone_catalog import is_managed
 from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.catalog import join_names
+from cloudless.core.standbys.failover import find_suspension
+from cloudless.core.standbys.groups import find_volume_group
+from cloudless.core.standbys.runtime_moves import describe_runtime_move
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.preview_catalog import find_preview
 from cloudless.core.volume_backups.restore_advice import suggest_restore
@@ -27,7 +31,8 @@ class NodeContents:
     `hidden_volumes` counts the volumes in namespaces that the caller may not see. They are not listed in `volumes`.
     `replicated` lists those of `volumes` that have a standby. `failing_over` lists the volumes that fail over
     automatically, and `backed_up` lists the other volumes that have a backup.
-    `has_routes` is true if the cluster has a route that the caller may see.
+    `has_routes` is true if the cluster has a route that the caller may see and whose DNS records it does not manage.
+    `moving` lists the volumes that leave the node because Docker has failed.
     """
 
     tasks: tuple[TaskDesired, ...] = ()
@@ -37,6 +42,21 @@ class NodeContents:
     replicated: tuple[str, ...] = ()
     failing_over: tuple[str, ...] = ()
     has_routes: bool = False
+    moving: tuple[str, ...] = ()
+
+    def describe_takeover(self, host: str, *, is_data_readable: bool) -> Iterator[str]:
+        """Yield what happens to the protected volumes of a host that has a fault but is online."""
+        if is_data_readable:
+            if self.moving:
+                yield f"Keep {host} running. The cluster tries to move {join_names(self.moving)} without loss."
+            return
+        if self.failing_over:
+            yield f"The cluster is failing {join_names(self.failing_over)} over to another node."
+        if manual := [name for name in self.replicated if name not in self.failing_over]:
+            yield (
+                f"There is no automatic failover of {join_names(manual)}. If you cannot repair {host} and can lose the "
+                f"latest writes, run {_FAIL_OVER}."
+            )
 
     def describe_recovery(self, host: str) -> str:
         """Return the advice for a host that cannot be restarted. The advice names the data that would be lost."""
@@ -103,18 +123,22 @@ class ContentsIndex:
             replicated,
             tuple(name for name in visible if name in automatic),
             self._has_routes,
+            tuple(name for name in replicated if describe_runtime_move(self._view, *name.split("/"))),
         )
 
     def _expects_failover(self, record: VolumeRecord) -> bool:
         """A host's coordinator is reported as down before its node is, so the failover may not be pending yet."""
         node, protection = self._view.nodes.get(record.node_id), record.protection
-        if node is not None and node.reachable and protection is not None and protection.failover is FailoverMode.AUTO:
-            return bool(suggest_failover(self._view, record.namespace, record.name))
+        is_working = node is not None and node.reachable and node.pool_failure is None
+        if is_working and protection is not None and protection.failover is FailoverMode.AUTO:
+            group = find_volume_group(self._view, record.namespace, record.name)
+            return group is not None and not find_suspension(self._view, group, 0.0)
         return bool(describe_pending_failover(self._view, record.namespace, record.name))
 
     @cached_property
     def _has_routes(self) -> bool:
-        return any(self._may_see(route.workload.namespace) for route in list_routes(self._view))
+        visible = (entry for entry in list_routes(self._view) if self._may_see(entry.workload.namespace))
+        return not all(is_managed(self._view, entry.host, entry.workload.namespace) for entry in visible)
 
     @cached_property
     def _volumes_by_node(self) -> dict[str, list[VolumeRecord]]:

@@ -14,6 +14,7 @@ from cloudless.core.model.node_condition import (
     ADDRESS_CHANGED,
     CERTIFICATE_EXPIRING,
     NAME_SERVER_DOWN,
+    POOL_BROKEN,
     PRESSURES,
     PROXY_DOWN,
     RUNTIME_FAILURES,
@@ -55,7 +56,7 @@ def find_node_problems(
         for condition in {condition.kind: condition for condition in node.info.conditions}.values():
             contents = NodeContents() if condition.warning else get_contents(node.id)
             visible = redact_download_failure(condition) if restricted else condition
-            yield _report_condition(node.id, visible, contents)
+            yield _report_condition(node, visible, contents)
         yield from _find_missing_features(node.info)
         if (network := node.info.network) is not None:
             yield from _find_network_faults(node.info, redact_faults(network) if restricted else network)
@@ -94,12 +95,15 @@ def _report_offline(info: NodeInfo, since_ms: int, contents: NodeContents) -> Cl
     )
 
 
-def _report_condition(node_id: str, condition: NodeCondition, contents: NodeContents) -> ClusterProblem:
+def _report_condition(node: Node, condition: NodeCondition, contents: NodeContents) -> ClusterProblem:
+    node_id, takeover = node.id, []
+    if condition.kind in RUNTIME_FAILURES or condition.kind == POOL_BROKEN:
+        takeover = list(contents.describe_takeover(node_id, is_data_readable=node.pool_failure is None))
     return build_problem(
         condition.kind,
         node_id,
         f"node {node_id}: {condition.message or condition.kind}",
-        condition.fix or _READ_AGENT_LOG.format(node=node_id),
+        " ".join((*takeover, condition.fix or _READ_AGENT_LOG.format(node=node_id))),
         severity=WARNING if condition.warning and condition.kind not in _NON_BLOCKING_ERRORS else ERROR,
         since_ms=condition.since_ms,
         causes=(),

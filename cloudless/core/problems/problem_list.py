@@ -23,6 +23,7 @@ from cloudless.core.problems.coordinator_problems import (
     find_coordinator_problems,
     list_self_reported,
 )
+from cloudless.core.problems.host_failures import link_disk_failures
 from cloudless.core.problems.image_problems import find_mixed_versions
 from cloudless.core.problems.node_contents import ContentsIndex, NodeContents
 from cloudless.core.problems.node_problems import blocks_tasks, find_node_problems
@@ -181,6 +182,7 @@ def list_problems(
     if uses_standbys(view):
         problems += guard.run(find_standby_problems, view, now_ms, may_see, nodes)
     problems = guard.run(link_address_changes, problems) or problems
+    problems = guard.run(link_disk_failures, problems) or problems
     return sorted(problems, key=lambda problem: problem.severity == WARNING)
 
 

@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from cloudless.core.cluster_problem import WARNING, ClusterProblem
+from cloudless.core.cluster_problem import IN_PROGRESS, WARNING, ClusterProblem
 from cloudless.core.model import VolumeFailover, VolumeRecord
-from cloudless.core.model.node_condition import DISK_PRESSURE, POOL_BROKEN, POOL_FULL, SHUTTING_DOWN
+from cloudless.core.model.node_condition import DISK_FAILED, DISK_PRESSURE, POOL_BROKEN, POOL_FULL, SHUTTING_DOWN
 from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.catalog import build_problem, join_names
 from cloudless.core.standbys.failover import find_suspension, is_being_replaced
@@ -18,8 +18,8 @@ from cloudless.core.state.cluster_view import View, list_records
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.standby_state import describe_pending_failover, suggest_failover
 
-_OUTAGES = frozenset({"node-offline", SHUTTING_DOWN})
-_CAUSES = _OUTAGES | {DISK_PRESSURE, POOL_FULL, POOL_BROKEN}
+_OUTAGES = frozenset({"node-offline", SHUTTING_DOWN, DISK_FAILED, POOL_BROKEN})
+_CAUSES = _OUTAGES | {DISK_PRESSURE, POOL_FULL}
 """The kinds of node problems that can stop replication."""
 _KINDS = {
     StandbyState.PREPARING: ("volume-standby-incomplete", "{volumes} cannot fail over yet"),
@@ -46,7 +46,7 @@ def find_standby_problems(
             history = tuple(replace(failover, displaced_id="") for failover in record.failovers)
             groups.setdefault((record.namespace, history), []).append(record)
     for records in groups.values():
-        yield _report_failovers(view, records)
+        yield _report_failovers(view, records, node_problems)
 
 
 def _report_standby(view: View, status: StandbyStatus, node_problems: Sequence[ClusterProblem]) -> ClusterProblem:
@@ -67,6 +67,7 @@ def _report_standby(view: View, status: StandbyStatus, node_problems: Sequence[C
         since_ms=min((problem.since_ms for problem in related if problem.kind in _OUTAGES), default=0),
         causes=[problem.id for problem in related],
         actions=actions,
+        reason=IN_PROGRESS if status.state is StandbyState.PREPARING else "",
         volumes=volumes,
     )
 
@@ -83,6 +84,7 @@ def _report_suspension(status: StandbyStatus, reason: str) -> ClusterProblem:
         if is_expected
         else "Fix the reported cause; automatic failover then resumes.",
         severity=WARNING if is_expected else "",
+        reason=IN_PROGRESS if is_expected else "",
         volumes=volumes,
     )
 
@@ -116,12 +118,15 @@ def _suggest_fix(view: View, status: StandbyStatus) -> tuple[str, list[ProblemAc
     return fix, [action]
 
 
-def _report_failovers(view: View, records: Sequence[VolumeRecord]) -> ClusterProblem:
+def _report_failovers(
+    view: View, records: Sequence[VolumeRecord], node_problems: Sequence[ClusterProblem]
+) -> ClusterProblem:
     namespace, names, failovers = records[0].namespace, [record.name for record in records], records[0].failovers
     volumes = [f"{namespace}/{name}" for name in names]
     details = build_action("volume get", namespace, names[0])
     acknowledge = build_action("volume acknowledge", namespace, names[0])
     latest = failovers[-1]
+    outages = (p for p in node_problems if p.kind in _OUTAGES and p.subject == latest.from_node_id)
     captured_at = datetime.fromtimestamp(latest.captured_at_ms / 1000, UTC)
     count = f" {len(failovers)} times, most recently" if len(failovers) > 1 else ""
     if any(find_directory(view, latest.from_node_id, record.failovers[-1].displaced_id) for record in records):
@@ -137,6 +142,7 @@ def _report_failovers(view: View, records: Sequence[VolumeRecord]) -> ClusterPro
         f"`cloudless volume cleanup {namespace}` to delete any old copies, or {acknowledge} to keep them.",
         actions=[details, acknowledge],
         since_ms=latest.completed_at_ms,
+        causes=[outage.id for outage in outages if outage.since_ms <= latest.completed_at_ms],
         volumes=volumes,
     )
 

@@ -9,10 +9,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
 
-from cloudless.core.cluster_problem import CRITICAL, ERROR, ClusterProblem
+from cloudless.core.cluster_problem import CRITICAL, ERROR, IN_PROGRESS, ClusterProblem
 from cloudless.core.legacy_messages import strip_start_marker
 from cloudless.core.model import ExecutorKind, TaskState, VolumeRecord, WorkloadMode
-from cloudless.core.model.node_condition import RUNTIME_FAILURES
+from cloudless.core.model.node_condition import DISK_FAILED, RUNTIME_FAILURES
 from cloudless.core.orchestration.per_node_planner import count_desired_tasks
 from cloudless.core.orchestration.prefetch.prefetch_status import describe_prefetch_failure, list_blocking_occupants
 from cloudless.core.orchestration.runs.status import find_current_step, needs_pre_deploy, read_history
@@ -54,7 +54,7 @@ from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups.restore_advice import suggest_restore
 from cloudless.core.volumes.image_volumes import IMAGE_MOUNT, build_image_volume_name
 from cloudless.core.volumes.names import build_volume_name
-from cloudless.core.volumes.restore_state import describe_restore_wait
+from cloudless.core.volumes.restore_state import describe_restore_wait, find_restore
 from cloudless.core.volumes.standby_state import describe_pending_failover, suggest_failover
 from cloudless.core.volumes.volume_lookup import find_volume, is_handing_over
 
@@ -108,14 +108,23 @@ class WorkloadAnalysis:
     def _find_restore_wait(self) -> ClusterProblem | None:
         namespace, name = self._record.namespace, self._record.name
         mounts = [*(mount for mount in self._record.spec.volumes if mount.persistent), IMAGE_MOUNT]
-        names = (build_volume_name(name, mount, slot.number) for slot in self._unready for mount in mounts)
+        names = [build_volume_name(name, mount, slot.number) for slot in self._unready for mount in mounts]
         if not (reason := describe_restore_wait(self._view, namespace, names)):
             return None
         action = build_action("volume list", namespace)
         fix = f"Run {action} to see the state of the restore."
         tasks = [task for slot in self._unready for task in _tasks_in(slot)]
+        volumes = filter(None, (find_volume(self._view, namespace, name) for name in names))
+        restores = filter(None, (find_restore(stored.record) for stored in volumes))
+        code = IN_PROGRESS if any(restore.node_id and not restore.message for restore in restores) else ""
         return self._report(
-            "workload-waiting", f"{self._name} cannot start a task: {reason}", fix, 0, tasks=tasks, actions=[action]
+            "workload-waiting",
+            f"{self._name} cannot start a task: {reason}",
+            fix,
+            0,
+            tasks=tasks,
+            actions=[action],
+            reason=code,
         )
 
     def _find_volume_wait(self) -> ClusterProblem | None:
@@ -393,8 +402,14 @@ class WorkloadAnalysis:
     @cached_property
     def _is_outage(self) -> bool:
         """Whether no task accepts connections. A container can do so even while Docker is down."""
-        serves = any(_is_serving(occupant) for slot in self._slots for occupant in slot.occupants)
+        serving = (occupant.task for slot in self._slots for occupant in slot.occupants if _is_serving(occupant))
+        serves = not all(map(self._has_failed_volume, serving))
         return bool(self._desired) and not self._ready and not serves
+
+    def _has_failed_volume(self, task: Task) -> bool:
+        """A database that cannot write often keeps passing its health check."""
+        node = self._view.nodes.get(task.desired.node_id)
+        return bool(node and task.desired.volume_ids and any(c.kind == DISK_FAILED for c in node.conditions))
 
     @cached_property
     def _tasks_by_slot(self) -> dict[int, list[Task]]:

@@ -15,7 +15,9 @@ def map_pending_failovers(view: View, unreachable_node_ids: Collection[str]) -> 
     """Return the waiting replicas by the node of their standby and by task ID."""
     pending: dict[str, dict[str, Task]] = {}
     for volume, standby in _list_complete_standbys(view) if unreachable_node_ids else ():
-        for task_id in view.tasks_on(volume.node_id) if volume.node_id in unreachable_node_ids else ():
+        node = view.nodes.get(volume.node_id)
+        has_failed = volume.node_id in unreachable_node_ids or (node is not None and node.runtime_failure)
+        for task_id in view.tasks_on(volume.node_id) if has_failed else ():
             task = view.tasks[task_id]
             is_fenced_replica = task.active and task.desired.fence is not None and not task.desired.run
             if is_fenced_replica and volume.id in task.desired.volume_ids.values():

@@ -12,10 +12,13 @@ from cloudless.core.standbys.groups import (
     VolumeGroup,
     find_complete_standby,
     find_directory,
+    find_newest_standby,
     find_volume_group,
     is_moving,
+    list_volume_records,
 )
 from cloudless.core.standbys.lag_bound import bound_lag_s
+from cloudless.core.standbys.pool_failures import is_serving
 from cloudless.core.standbys.standby_choice import check_pool, check_workloads
 from cloudless.core.standbys.standby_records import is_failing_over
 from cloudless.core.standbys.switch_records import get_switch, merge_changes, start_switch, update_switch
@@ -24,10 +27,13 @@ from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.restore_state import find_restore
 from cloudless.core.volumes.standby_state import find_standby, find_switch
+from cloudless.core.volumes.status import find_tasks_using
 from cloudless.core.volumes.task_binding import describe_newer_copy
 from cloudless.core.volumes.volume_fencing import NodeOutage, find_fence_wait
 from cloudless.core.volumes.volume_lookup import find_volume, list_stale_nodes
 from cloudless.errors import Conflict, NotFound
+
+RECOVERY_PRIORITY_S = 20.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +87,18 @@ def start_failover(view: View, group: VolumeGroup, request: VolumeSwitch) -> Cha
 def is_fenced(view: View, group: VolumeGroup) -> bool:
     """Return whether the leader can determine without a user that the group's tasks have stopped."""
     return not find_fence_wait(view, group.records, NodeOutage(), automatic=False).needs_confirmation
+
+
+def is_recovering(view: View, group: VolumeGroup, now_ms: int) -> bool:
+    """Return whether a new standby must wait, because its copy and downloads would slow the start after a failover."""
+    if not _has_just_failed_over(group.records[0], now_ms) or find_newest_standby(view, group) is not None:
+        return False
+    records = (record for record in list_volume_records(view) if _has_just_failed_over(record, now_ms))
+    return not all(any(map(is_serving, find_tasks_using(view, record.id, record.node_id))) for record in records)
+
+
+def _has_just_failed_over(record: VolumeRecord, now_ms: int) -> bool:
+    return any(abs(now_ms - failover.completed_at_ms) < RECOVERY_PRIORITY_S * 1000 for failover in record.failovers)
 
 
 def is_automatic(group: VolumeGroup) -> bool:

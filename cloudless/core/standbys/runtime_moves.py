@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 
-from cloudless.core.model import TaskState
 from cloudless.core.model.node_condition import RUNTIME_DOWN
 from cloudless.core.orchestration.condition_evictions import is_run_once_job, is_widespread
 from cloudless.core.orchestration.volumes.move_requests import can_move_incrementally, plan_volume_move
@@ -22,6 +21,7 @@ from cloudless.core.standbys.groups import (
     is_moving,
     list_group_tasks,
 )
+from cloudless.core.standbys.pool_failures import is_serving
 from cloudless.core.standbys.switch_records import build_directory_id
 from cloudless.core.state.cluster_view import Task, View, find_runtime_failure
 from cloudless.errors import Conflict, NotFound
@@ -61,17 +61,16 @@ def plan_runtime_move(view: View, group: VolumeGroup, now_ms: int, avoid: Collec
 def describe_runtime_move(view: View, namespace: str, name: str) -> str:
     """Return the advice for a volume that can leave its node because Docker has failed, or ""."""
     group = find_volume_group(view, namespace, name)
-    if group is None or not has_runtime_failed(view, group):
+    if group is None or not has_runtime_failed(view, group) or check_primary(view, group):
         return ""
     can_move = is_out_of_service(view, group) and plan_runtime_move(view, group, 0, avoid=()) is not None
     if not can_move and not any(map(is_moving, group.records)):
         return ""
-    return f"Repair Docker. Keep {group.node_id} running, so that the cluster can try to move the volume without loss."
+    return f"Keep {group.node_id} running, so that the cluster can try to move the volume without loss."
 
 
 def _is_down(view: View, task: Task) -> bool:
     """A job may have finished and must not be repeated, and a task that is still stopping would block the move."""
     if task.desired.run or is_run_once_job(task) or not task.wanted:
         return False
-    is_serving = task.state is TaskState.RUNNING and task.observed is not None and task.observed.ready
-    return not is_serving and find_runtime_failure(view, task) is not None
+    return not is_serving(task) and find_runtime_failure(view, task) is not None

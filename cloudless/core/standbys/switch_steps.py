@@ -6,7 +6,8 @@
     revert      clone the snapshot ─► tasks stop ─► one change switches the volumes
     failover    clone the snapshot ─► the fence expires, or a user has confirmed ─► one change switches the volumes
 
-A failover is aborted if the primary returns before that change, because the primary has the newer data.
+If only the pool has failed, the agent stops the tasks instead of the fence. A failover is aborted if the primary
+returns before the last change, because the primary has the newer data.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from cloudless.core.plan import Change
 from cloudless.core.standbys.conversion import find_restart_obstacle
 from cloudless.core.standbys.failover import check_primary, find_automatic_obstacle, find_failover_obstacle
 from cloudless.core.standbys.groups import VolumeGroup, find_directory, is_pooled, list_group_tasks
+from cloudless.core.standbys.pool_failures import find_pool_wait
 from cloudless.core.standbys.standby_choice import check_disk, check_pool
 from cloudless.core.standbys.switch_records import (
     abort_switch,
@@ -93,12 +95,15 @@ def _plan_conversion(view: View, group: VolumeGroup, facts: SwitchFacts) -> Swit
 
 def _plan_promotion(view: View, group: VolumeGroup, facts: SwitchFacts) -> Change | None:
     switch = get_switch(group.records[0])
-    wait = find_fence_wait(view, group.records, facts.outage, automatic=switch.automatic)
-    if (switch.automatic and wait.remaining_s is None) or (wait.needs_confirmation and not switch.confirmed):
+    is_online = not check_disk(view, group.node_id, group.agent_id)
+    needs_fence = switch.automatic and not is_online
+    wait = find_fence_wait(view, group.records, facts.outage, automatic=needs_fence)
+    if (needs_fence and wait.remaining_s is None) or (wait.needs_confirmation and not switch.confirmed):
         return abort_switch(view, group, wait.message)
-    if not check_disk(view, group.node_id, group.agent_id):  # Only the pool has failed, so the agent stops the tasks.
+    if is_online:
         if switch.phase is SwitchPhase.PREPARING:
-            return update_switch(group, phase=SwitchPhase.STOPPING)
+            obstacle = find_pool_wait(view, group, facts.outage, facts.now_ms).message if switch.automatic else ""
+            return abort_switch(view, group, obstacle) if obstacle else update_switch(group, phase=SwitchPhase.STOPPING)
         if wait.writers:
             return _set_message(group, wait.message)
     if wait.remaining_s == 0 or wait.needs_confirmation:

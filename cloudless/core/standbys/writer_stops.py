@@ -3,6 +3,8 @@
 The leader records a `WriterStop`. The record applies only while the cluster state shows that no task has run since, so
 it is safe even if the primary fails before the leader has removed it. The tasks of a host that has shut down resume
 only in a new session of its agent, and opening that session removes the node's `shutting-down` condition.
+
+A failed pool also stops the writers, for as long as the node reports the same failure.
 """
 
 from __future__ import annotations
@@ -31,12 +33,16 @@ def limit_lag_s(view: View, group: VolumeGroup, lag_s: float) -> float:
     return 0.0 if standby.snapshot_id >= stop.snapshot_id else min(lag_s, stop.lag_ms / 1000)
 
 
-def plan_writer_stop(view: View, group: VolumeGroup, age_s: float, next_snapshot_id: str) -> Change | None:
+def plan_writer_stop(
+    view: View, group: VolumeGroup, age_s: float, next_snapshot_id: str, pool_failed_s: float = 0.0
+) -> Change | None:
     """Record that the writers have stopped or resumed. `age_s` is the current age of the standby's snapshot."""
     if not has_reached(feature_level_of(view), feature_gates.WRITER_STOPS) or _find_valid_stop(view, group):
         return None
     if (attempts := _list_stopped_attempts(view, group)) is None:
         return plan_standby_update(view, group, writer_stop=None)
+    if (failure := view.nodes[group.node_id].pool_failure) and failure.unwritable_ms:
+        age_s = max(0.0, age_s - pool_failed_s - failure.unwritable_ms / 1000)
     stop = WriterStop(lag_ms=math.ceil(age_s * 1000), snapshot_id=next_snapshot_id, attempts=attempts)
     return plan_standby_update(view, group, writer_stop=stop)
 
@@ -63,6 +69,13 @@ def _list_stopped_attempts(view: View, group: VolumeGroup) -> tuple[str, ...] | 
     is_shut_down, volume_ids = find_shutdown(node.info.conditions) is not None, set(group.ids)
     on_node = (view.tasks[task_id] for task_id in sorted(view.tasks_on(node.id)))
     tasks = [task for task in on_node if not volume_ids.isdisjoint(task.desired.volume_ids.values())]
+    if (failure := node.pool_failure) and has_reached(feature_level_of(view), feature_gates.DISK_FAILOVERS):
+        if failure.unwritable_ms:
+            return (f"{failure.kind}/{failure.since_ms}",)
+        if not any(task.state in (TaskState.RUNNING, TaskState.STOPPING) for task in tasks):
+            # Each start that waits for the pool is a new attempt, but changes neither of these fields.
+            reports = filter(None, (task.observed for task in tasks))
+            return tuple(f"{report.task_id}/{report.restarts}/{report.down_since_ms}" for report in reports)
     if not all(task.ended or (is_shut_down and task.state in _WAITING) for task in tasks):
         return None
     return tuple(f"{task.id}/{task.observed.attempt}" for task in tasks if task.observed is not None)

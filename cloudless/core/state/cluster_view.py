@@ -36,8 +36,9 @@ from cloudless.core.model import (
     WorkloadRecord,
 )
 from cloudless.core.model.node import REBOOT_LABEL
-from cloudless.core.model.node_condition import RUNTIME_FAILURES, TUNNEL_DOWN
+from cloudless.core.model.node_condition import POOL_BROKEN, RUNTIME_FAILURES, TUNNEL_DOWN
 from cloudless.core.plan import Precondition
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.store_events import R, StoredEntry
 from cloudless.core.tasks.state_transitions import is_final
 from cloudless.core.versions import has_reached
@@ -69,8 +70,14 @@ class Node:
 
     @property
     def runtime_failure(self) -> NodeCondition | None:
-        """The condition that reports that the container runtime is down or hung, if the node has one."""
+        """The condition that reports a failure of the container runtime or the disk, if the node has one."""
         return next((condition for condition in self.conditions if condition.kind in RUNTIME_FAILURES), None)
+
+    @property
+    def pool_failure(self) -> NodeCondition | None:
+        """The pool's failure in the node's last report, even if the node has become unreachable since."""
+        conditions = self.info.conditions if self.info is not None else ()
+        return next((condition for condition in conditions if condition.kind == POOL_BROKEN), None)
 
     @property
     def is_isolated(self) -> bool:
@@ -145,6 +152,10 @@ class Task(NamedTuple):
         terminated.
         """
         return self.wanted and not self.ended
+
+    @property
+    def is_cut_off(self) -> bool:
+        return not self.wanted and self.observed is not None and self.observed.reason_code == ReasonCode.CUT_OFF
 
     @property
     def crashes(self) -> int:

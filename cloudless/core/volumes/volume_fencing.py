@@ -33,11 +33,13 @@ class NodeOutage:
     """The leader's measurements of a node's outage, on its monotonic clock.
 
     `unreachable_s` is how long the node's status has been unreachable without interruption. `quorum_age_s` is the time
-    since the quorum returned, or infinity if the node has sent a heartbeat since then.
+    since the quorum returned, or infinity if the node has sent a heartbeat since then. `pool_failed_s` is the time
+    since the node reported the current failure of its pool.
     """
 
     unreachable_s: float = 0.0
     quorum_age_s: float = math.inf
+    pool_failed_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,6 +73,8 @@ def find_fence_wait(view: View, group: Sequence[VolumeRecord], outage: NodeOutag
         remaining_s, message = None, f"node {node.id} is reachable"
     elif node.reachable and writers:
         remaining_s, message = None, f"waiting for task {writers[0].id} to exit on node {node.id}"
+        if writers[0].observed and writers[0].observed.message:
+            message += f" ({writers[0].observed.message})"
     else:
         remaining_s, message = _find_timed_wait(node.id, group, writers, outage, automatic=automatic)
     return FenceWait(
@@ -92,7 +96,8 @@ def list_writers(view: View, group: Sequence[VolumeRecord]) -> tuple[Task, ...]:
     return tuple(
         task
         for task in tasks
-        if not task.ended and not task.desired.given_up and not volume_ids.isdisjoint(task.desired.volume_ids.values())
+        if not (task.ended or task.desired.given_up or task.is_cut_off)
+        and not volume_ids.isdisjoint(task.desired.volume_ids.values())
     )
 
 

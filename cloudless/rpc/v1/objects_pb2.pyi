@@ -1523,6 +1523,7 @@ class NodeCondition(_message.Message):
     SINCE_MS_FIELD_NUMBER: _builtins.int
     WARNING_FIELD_NUMBER: _builtins.int
     TRANSIENT_FIELD_NUMBER: _builtins.int
+    UNWRITABLE_MS_FIELD_NUMBER: _builtins.int
     kind: _builtins.str
     """The kind of fault, such as `runtime-down` or `disk-pressure`. Later releases may add kinds."""
     message: _builtins.str
@@ -1535,6 +1536,8 @@ class NodeCondition(_message.Message):
     """Whether the condition is only reported and does not affect scheduling."""
     transient: _builtins.bool
     """Whether the condition is expected to end without an operator's action, as with a reboot."""
+    unwritable_ms: _builtins.int
+    """If the pool accepts no writes, the least time for which that had been the case when the condition was raised."""
     def __init__(
         self,
         *,
@@ -1544,10 +1547,11 @@ class NodeCondition(_message.Message):
         since_ms: _builtins.int = ...,
         warning: _builtins.bool = ...,
         transient: _builtins.bool = ...,
+        unwritable_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["fix", b"fix", "kind", b"kind", "message", b"message", "since_ms", b"since_ms", "transient", b"transient", "warning", b"warning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["fix", b"fix", "kind", b"kind", "message", b"message", "since_ms", b"since_ms", "transient", b"transient", "unwritable_ms", b"unwritable_ms", "warning", b"warning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -7867,11 +7871,20 @@ class NotifiedProblem(_message.Message):
     INCLUDED_FIELD_NUMBER: _builtins.int
     RESIDUAL_FIELD_NUMBER: _builtins.int
     SITES_FIELD_NUMBER: _builtins.int
+    DOWN_MS_FIELD_NUMBER: _builtins.int
+    DOWN_SINCE_MS_FIELD_NUMBER: _builtins.int
+    FAILED_OVER_FIELD_NUMBER: _builtins.int
     key: _builtins.str
     summary: _builtins.str
     severity: _builtins.str
     notified_at_ms: _builtins.int
     residual: _builtins.bool
+    down_ms: _builtins.int
+    """The duration of the outages that have ended."""
+    down_since_ms: _builtins.int
+    """The start of the current outage."""
+    failed_over: _builtins.bool
+    """Whether a failover has discarded writes."""
     @_builtins.property
     def namespaces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -7891,10 +7904,13 @@ class NotifiedProblem(_message.Message):
         included: _abc.Iterable[_builtins.str] | None = ...,
         residual: _builtins.bool = ...,
         sites: _abc.Iterable[_builtins.str] | None = ...,
+        down_ms: _builtins.int = ...,
+        down_since_ms: _builtins.int = ...,
+        failed_over: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["included", b"included", "key", b"key", "namespaces", b"namespaces", "notified_at_ms", b"notified_at_ms", "residual", b"residual", "severity", b"severity", "sites", b"sites", "summary", b"summary"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["down_ms", b"down_ms", "down_since_ms", b"down_since_ms", "failed_over", b"failed_over", "included", b"included", "key", b"key", "namespaces", b"namespaces", "notified_at_ms", b"notified_at_ms", "residual", b"residual", "severity", b"severity", "sites", b"sites", "summary", b"summary"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -72,8 +72,8 @@ class Project:
         command = ["docker", "--host", self._testbed.docker_host, "pull", f"{self._testbed.images.registry}/{image}"]
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
 
-    def change_all_services(self) -> None:
-        services = {name: {"environment": {"RELEASE": "2"}} for name in self.list_services()}
+    def change_all_services(self, release: int = 2) -> None:
+        services = {name: {"environment": {"RELEASE": str(release)}} for name in self.list_services()}
         (self.directory / "compose.override.yaml").write_text(yaml.safe_dump({"services": services}))
 
     def list_services(self) -> list[str]:

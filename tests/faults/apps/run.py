@@ -107,7 +107,7 @@ def _run_row(row: Row, options: argparse.Namespace) -> bool:
 
 def _run_steps(row: Row, testbed: Testbed, backup_url: str, results: Path | None) -> bool:
     progress = Progress([_create_application(testbed, name) for name in row.examples])
-    steps = Steps(testbed, progress.for_each, backup_url)
+    steps = Steps(testbed, progress.for_each, backup_url, os.environ.get("CLOUDLESS_FAULTS_SEED", row.name))
     environment = {"machine": machine_facts(), "versions": versions()}
     for step in row.steps:
         started_s = time.monotonic()

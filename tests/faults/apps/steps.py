@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from tests.faults.apps.application import Application, retry
 from tests.faults.apps.checkouts import release_from_each_checkout
 from tests.faults.apps.mistakes import follow_advice, make_mistakes, release_errors
 from tests.faults.apps.project import Project, run_logged
+from tests.faults.apps.random_faults import RandomFaults
 from tests.faults.hosts.cluster import SSH_OPTIONS
 from tests.faults.scorecard.testbed import Testbed
 
@@ -21,10 +23,11 @@ _UNFLUSHED_FILE = "/var/lib/unflushed"
 class Steps:
     """Each public method is the step with the same name in `rows.py`."""
 
-    def __init__(self, testbed: Testbed, for_each: ForEach, backup_url: str) -> None:
+    def __init__(self, testbed: Testbed, for_each: ForEach, backup_url: str, seed: str) -> None:
         self._testbed, self._cluster = testbed, testbed.cluster
         self._for_each = for_each
         self._backup_url = backup_url
+        self._seed = seed
         self._run = partial(run_logged, testbed)
         self._victim, *self._survivors = self._cluster.hosts.values()
         self._recovery_key = str(testbed.directory / "recovery.key")
@@ -76,13 +79,21 @@ class Steps:
             self._victim.run("sync --file-system /var/lib")  # The kernel does this after about 30 seconds.
         self._for_each(lambda application: application.unflushed.add(application.add_record()))
         self._victim.run(f"echo lost >{_UNFLUSHED_FILE}")
-        self._victim.cut_power(drop_unflushed_writes=True)
+        self._victim.cut_power()
         if self._survivors:
             self._for_each(Application.verify)
         self._victim.switch_on()
         self._victim.wait_until_booted()
         self._testbed.wait_for_nodes()
         assert "lost" not in self._victim.run(f"cat {_UNFLUSHED_FILE}", check=False), "an unflushed write survived"
+
+    def random(self) -> None:
+        faults = RandomFaults(self._testbed, self._seed)
+        with ThreadPoolExecutor(1) as pool:
+            injection = pool.submit(faults.run)
+            self._for_each(faults.use)
+            injection.result()
+        self._testbed.wait_for_nodes()
 
     def restore(self) -> None:
         self._for_each(_back_up)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 import subprocess
 import tempfile
@@ -49,7 +50,7 @@ class WordPress(Application):
         self._call("wp.newPost", {"post_title": record, "post_status": "publish", "post_excerpt": path})
 
     def read(self) -> set[str]:
-        paths = {post["post_title"]: post["post_excerpt"] for post in self._call("wp.getPosts", {"number": 100})}
+        paths = {post["post_title"]: post["post_excerpt"] for post in self._call("wp.getPosts", {"number": 1000})}
         return {record for record, path in paths.items() if path and _has_attachment(self.project, record, path)}
 
     def _call(self, method: str, argument: dict[str, Any]) -> Any:
@@ -77,7 +78,8 @@ class Gitea(Application):
         self._call("POST", self._ISSUES, title=record)
 
     def read(self) -> set[str]:
-        titles = {issue["title"] for issue in self._call("GET", self._ISSUES)}
+        pages = (self._call("GET", f"{self._ISSUES}?page={number}") for number in itertools.count(1))
+        titles = {issue["title"] for page in itertools.takewhile(bool, pages) for issue in page}
         return titles.intersection(self._run_in_clone("git fsck; ls").split())
 
     def _call(self, method: str, path: str, **body: Any) -> Any:
@@ -122,7 +124,7 @@ class Synapse(Application):
         self._call("PUT", f"client/v3/rooms/{self._room}/send/m.room.message/{record}", json=message)
 
     def read(self) -> set[str]:
-        events = self._call("GET", f"client/v3/rooms/{self._room}/messages?dir=b&limit=100")["chunk"]
+        events = self._call("GET", f"client/v3/rooms/{self._room}/messages?dir=b&limit=1000")["chunk"]
         files = (event["content"] for event in events if "url" in event["content"])
         # Synapse does not flush uploads, and never completes the download of a file that a power cut has truncated.
         files = (file for file in files if file["body"] not in self.unflushed)

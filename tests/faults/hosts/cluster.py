@@ -157,7 +157,7 @@ class HostCluster:
             try:
                 host.save_journal()
             finally:
-                host.cut_power()
+                host.cut_power(drop_unflushed_writes=False)
 
 
 def _copy(source: Path, target: Path) -> None:

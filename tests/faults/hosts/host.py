@@ -1,7 +1,7 @@
 """A test host, with its own systemd, sshd, Docker engine, network, disk and memory limit.
 
 A host consists of Linux namespaces, so it shares the kernel and the page cache with this machine. A power cut therefore
-discards unflushed writes only on request, and only in /var/lib. Hosts need the sandbox of `scripts/faults`.
+discards unflushed writes only in /var/lib. Hosts need the sandbox of `scripts/faults`.
 """
 
 from __future__ import annotations
@@ -97,7 +97,7 @@ class Host:
         """Return whether systemd has exited while the power is still on."""
         return self._process is not None and self._process.poll() is not None
 
-    def cut_power(self, *, drop_unflushed_writes: bool = False) -> None:
+    def cut_power(self, *, drop_unflushed_writes: bool = True) -> None:
         """Stop the host immediately. Its link goes down first, so that no peer receives a TCP reset."""
         if self._process is None:
             return
@@ -111,7 +111,7 @@ class Host:
         _ip(f"netns delete {self.name}")
         for cgroup in self._cgroups:
             subprocess.run(["find", cgroup, "-depth", "-type", "d", "-delete"], check=False)
-        if drop_unflushed_writes:  # The next boot must not reuse the file system that was shut down.
+        if init and drop_unflushed_writes:  # The next boot must not reuse the file system that was shut down.
             wait_until(lambda: not self._list_loop_devices(), period_s=0.2)
 
     def run(self, script: str, *, check: bool = True) -> str:
@@ -124,6 +124,30 @@ class Host:
         )
         assert not (check and result.returncode), f"`{script}` failed on {self.name}: {result.stdout}{result.stderr}"
         return result.stdout
+
+    def get_path(self, path: str) -> Path:
+        """Return the path at which this process reaches a file of the running host."""
+        return Path(f"/proc/{self._find_init().pid}/root{path}")
+
+    def fail_disk(self) -> None:
+        """Make /var/lib return I/O errors until the next boot."""
+        self._shut_down_disk(self._find_init())
+
+    def limit_cpu(self, cores: float | None) -> None:
+        for cgroup in self._cgroups:
+            for setting, unlimited in (("cpu.cfs_quota_us", "-1"), ("cpu.max", "max")):
+                if (cgroup / setting).exists():
+                    (cgroup / setting).write_text(str(round(cores * 100_000)) if cores else unlimited)
+
+    def measure_cpu_s(self) -> float:
+        for cgroup in self._cgroups:
+            if (cgroup / "cpuacct.usage").exists():
+                return int((cgroup / "cpuacct.usage").read_text()) / 1e9
+        return int((self._cgroups[0] / "cpu.stat").read_text().split()[1]) / 1e6
+
+    def measure_written_bytes(self) -> int:
+        (device,) = self._list_loop_devices()
+        return int(Path(f"/sys/block/{device.name}/stat").read_text().split()[6]) * 512
 
     def save_journal(self) -> None:
         if self._find_init():

@@ -5,55 +5,59 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import Literal
 
+from tests.faults.hosts import faults
 from tests.faults.scorecard.host_outage import find_database_host, prepare_database_host
 from tests.faults.scorecard.shop import Shop
 from tests.faults.scorecard.testbed import POLL_S
 from tests.waiting import wait_until
 
+_LIST_CONNECTIONS = "for pid in $(pgrep -x postgres); do nsenter -t $pid -n ss -Htn state established; done"
 _SETTLING_S = 20
 """The time after the repair in which a late move or a second database would appear."""
 
 
 @dataclass(frozen=True)
 class HostFault:
-    """`cause` and `repair` are shell commands for the host."""
-
-    cause: str
-    repair: str
+    fault: faults.Fault
     duration_s: float
-    moves_database: bool
+    outcome: Literal["stays", "moves", "fails over"]
+    cause: str = ""
+    """A regular expression for the cause that the notification must name."""
 
     def prepare(self, shop: Shop) -> None:
-        prepare_database_host(shop)
+        loss_limit_s = prepare_database_host(shop)
+        if self.outcome == "fails over":
+            shop.loss_limit_s = loss_limit_s
 
     def run(self, shop: Shop) -> Iterator[str]:
         host = find_database_host(shop)
-        try:
-            host.run(self.cause)
+        with self.fault(host):
             time.sleep(self.duration_s)
-        finally:
-            host.run(self.repair)
+            if self.outcome != "stays":
+                shop.save_diagnostics("during-fault.log")
+                if shop.visitor.writes[-1].error:
+                    yield "The site did not recover during the fault."
+                if host.run(_LIST_CONNECTIONS, check=False):
+                    yield "The old database still has a connection."
+            repaired_s = shop.visitor.writes[-1].ended_s
         time.sleep(_SETTLING_S)
         shop.testbed.wait_for_nodes()
         wait_until(lambda: not shop.visitor.writes[-1].error, POLL_S)
-        has_moved = find_database_host(shop) is not host
-        if has_moved != self.moves_database:
-            yield "The database left its host." if has_moved else "The database stayed on its host."
+        if any(write.ended_s >= repaired_s for write in shop.visitor.find_lost_writes() or ()):
+            yield "A write was lost after the repair."
+        has_stayed = find_database_host(shop) is host
+        if has_stayed != (self.outcome == "stays"):
+            yield "The database stayed on its host." if has_stayed else "The database left its host."
 
     def find_expected_notification(self, shop: Shop) -> str | None:
-        return None
+        return f"down.*{self.cause}" if self.cause else None
 
 
-DOCKER_DOWN = HostFault(
-    cause="systemctl mask --now docker.socket docker",
-    repair="systemctl unmask docker.socket docker; systemctl start docker",
-    duration_s=90,
-    moves_database=True,
-)
-DOCKER_RESTART = HostFault(
-    cause="systemctl stop docker.socket docker", repair="systemctl start docker", duration_s=20, moves_database=False
-)
-DISK_STALL = HostFault(
-    cause="fsfreeze --freeze /var/lib", repair="fsfreeze --unfreeze /var/lib", duration_s=30, moves_database=False
-)
+DOCKER_DOWN = HostFault(faults.docker_down, 90, "moves", "Docker is not running")
+DOCKER_RESTART = HostFault(faults.docker_down, 20, "stays")
+DISK_STALL = HostFault(faults.disk_hang, 30, "stays")
+DISK_ERRORS = HostFault(faults.disk_errors, 90, "fails over", "disk.*rejects writes")
+DISK_HANG = HostFault(faults.disk_hang, 300, "fails over", "disk.*has not completed a write")
+SYSTEM_HANG = HostFault(faults.system_hang, 75, "fails over", "is offline")

@@ -23,9 +23,9 @@ class HostOutage:
     is_reboot: bool
 
     def prepare(self, shop: Shop) -> None:
-        guarantees = prepare_database_host(shop)
+        loss_limit_s = prepare_database_host(shop)
         if not self.is_reboot:
-            shop.loss_limit_s = float(re.findall(r"The worst case is ([\d.]+) s", guarantees)[0])
+            shop.loss_limit_s = loss_limit_s
 
     def run(self, shop: Shop) -> Iterator[str]:
         host = find_database_host(shop)
@@ -35,7 +35,7 @@ class HostOutage:
             if self.is_reboot:
                 host.power_off("reboot")
             else:
-                host.cut_power(drop_unflushed_writes=True)
+                host.cut_power()
             time.sleep(OFF_S)
             if shop.visitor.writes[-1].error:
                 yield "The site did not recover while the host was off."
@@ -50,14 +50,14 @@ class HostOutage:
         return None if self.is_reboot else "failed over"
 
 
-def prepare_database_host(shop: Shop) -> str:
-    """Make the database's host the leader, send the visitor to the other hosts, and return the printed guarantees."""
+def prepare_database_host(shop: Shop) -> float:
+    """Make the database's host the leader, send the visitor to the other hosts, and return the printed loss limit."""
     guarantees = shop.wait_for_standbys()
     host = find_database_host(shop)
     shop.testbed.cluster.cli("cluster", "transfer-leader", host.name)
     shop.visitor.use_addresses([address for address in shop.testbed.addresses if address != host.address])
     shop.warm_up_s = _WARM_UP_S
-    return guarantees
+    return float(re.findall(r"The worst case is ([\d.]+) s", guarantees)[0])
 
 
 def find_database_host(shop: Shop) -> Host:

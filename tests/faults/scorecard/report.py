@@ -47,7 +47,8 @@ Encryption between the hosts is on, except in the upgrades from an earlier relea
 From `power-cut` on, the database and an uploads volume are protected with automatic failover. In `power-cut` and
 `reboot`, the database's host is also the leader. It stays off for {OFF_S} s, and the visitor uses only the
 other two hosts. In `reboot`, the notification about the offline host may state that the standby waits for that host.
-A power cut drops unflushed writes. The `docker-` and `disk-` rows affect the same host, and ignore notifications.
+A power cut drops unflushed writes. The `docker-`, `disk-` and `system-` rows affect the same host. If the database
+leaves, the notification must name the site and the cause, and no write after the repair may be lost.
 In `cpu-saturation`, no container of the site may stop and no volume may fail over. The site's
 containers get the same share of the CPUs as each busy container, so requests can time out.
 

@@ -7,7 +7,14 @@ from dataclasses import replace
 
 from tests.faults.scorecard.cpu_saturation import CONTAINERS_PER_HOST, CpuSaturation
 from tests.faults.scorecard.encryption import NOTIFICATION_LIMIT_S, BlockedTunnel, EncryptionSwitch
-from tests.faults.scorecard.host_faults import DISK_STALL, DOCKER_DOWN, DOCKER_RESTART
+from tests.faults.scorecard.host_faults import (
+    DISK_ERRORS,
+    DISK_HANG,
+    DISK_STALL,
+    DOCKER_DOWN,
+    DOCKER_RESTART,
+    SYSTEM_HANG,
+)
 from tests.faults.scorecard.host_outage import HostOutage
 from tests.faults.scorecard.images import FOREIGN_ARCHITECTURE
 from tests.faults.scorecard.managed_dns import WithManagedDns
@@ -27,7 +34,7 @@ from tests.faults.scorecard.upgrade import Upgrade
 
 _CRASH = Release("crash", cause="PAYMENT_KEY is not set")
 _UPLOADS = {"customize": add_uploads_volume, "outage_limit_s": 30}
-_HOST_FAULT = {"customize": add_protected_volumes, "outage_limit_s": 90, "tolerated_notification": "."}
+_HOST_FAULT = {"customize": add_protected_volumes, "outage_limit_s": 90}
 _UPGRADE = {"customize": add_protected_volumes, "installed_release": "0.11.0"}
 
 ROWS = (
@@ -116,6 +123,9 @@ ROWS = (
     Row("docker-down", "Docker stops on the database's host and cannot start", DOCKER_DOWN, **_HOST_FAULT),
     Row("docker-restart", "Docker needs 20 seconds to restart; the database must stay", DOCKER_RESTART, **_HOST_FAULT),
     Row("disk-stall", "Writes to the disk hang for 30 seconds; the database must stay", DISK_STALL, **_HOST_FAULT),
+    Row("disk-errors", "The disk of the database's host returns errors", DISK_ERRORS, **_HOST_FAULT),
+    Row("disk-hang", "Writes to the disk hang for five minutes", DISK_HANG, add_protected_volumes, outage_limit_s=120),
+    Row("system-hang", "The disk, the agent, the coordinator and Docker hang", SYSTEM_HANG, **_HOST_FAULT),
     Row(
         "reboot-all",
         "`node reboot --all` reboots every host",

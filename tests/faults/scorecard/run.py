@@ -82,6 +82,7 @@ def parse_options(arguments: list[str]) -> argparse.Namespace:
         help=f"in the release rows that allow no failed request, add requests that take {SLOW_REQUEST_S} s, "
         f"and use a timeout of {SLOW_TIMEOUT_S:g} s",
     )
+    parser.add_argument("--release", default="", help="measure an earlier release, such as 0.12.0, for comparison")
     parser.add_argument("--json", type=Path, help="merge the results into this JSON file")
     parser.add_argument("--keep", action="store_true", help="keep the logs even if all goals are met")
     parser.add_argument(
@@ -123,7 +124,10 @@ def _run_cluster(release: str, names: list[str], options: argparse.Namespace) ->
     trial = Trial(_SCENARIO, Path(tempfile.mkdtemp(prefix="faults-site-")), binary_lookup.find().path)
     print(f"Starting the cluster in {trial.root}.", flush=True)
     try:
-        met = _run_rows(Testbed(trial, release, options.hosts), names, options)
+        testbed = Testbed(trial, release or options.release, options.hosts)
+        if options.release and not release:
+            testbed.cluster.cli("network", "set", "--encryption", "on")
+        met = _run_rows(testbed, names, options)
     finally:
         for error in trial.close():
             print(f"The cleanup failed: {error}", file=sys.stderr)

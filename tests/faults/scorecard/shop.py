@@ -102,9 +102,11 @@ class Shop:
         output = "".join(host.run(command) for host in self._cluster.hosts.values())
         return sorted(output.replace('"', "").splitlines())
 
-    def save_diagnostics(self) -> None:
+    def save_diagnostics(self, name: str = "cluster.log") -> None:
         commands = (("compose", "history", "-o", "wide"), ("task", "list", "-o", "wide"), ("events",), ("status",))
         results = (self._cluster.run("-n", self.name, *command) for command in commands)
-        (self.directory / "cluster.log").write_text("\n".join(result.stdout + result.stderr for result in results))
+        (self.directory / name).write_text("\n".join(result.stdout + result.stderr for result in results))
+        messages = (message["message"] for _, message in self.testbed.webhook.arrivals)
+        (self.directory / "notifications.log").write_text("\n\n---\n".join(messages))
         failures = (f"{request.address}: {request.error}\n" for request in self.visitor.list_failures())
         (self.directory / "failed-requests.log").write_text("".join(failures))

@@ -106,7 +106,7 @@ class Visitor:
             return []
         for address in self._addresses:
             try:
-                lost = self.acknowledged - set(self._send(address, "GET", _ORDERS).split())
+                lost = set(self.acknowledged) - set(self._send(address, "GET", _ORDERS).split())
                 return sorted(self.writes[int(number)] for number in lost)
             except (OSError, HTTPException):
                 continue

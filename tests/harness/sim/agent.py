@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -20,13 +21,20 @@ from cloudless.agent.coordinators.session_pool import SessionPool
 from cloudless.agent.coordinators.session_stream import StreamBroken
 from cloudless.agent.network.component_interface import NetworkParts
 from cloudless.agent.network.service_network import ServiceNetwork
-from cloudless.agent.state.journal import AgentState, Journal, _from_entry, _to_entry, start_incarnation
+from cloudless.agent.state.journal import (
+    WRITE_TIMEOUT_S,
+    AgentState,
+    Journal,
+    _from_entry,
+    _to_entry,
+    start_incarnation,
+)
 from cloudless.agent.state.volumes import VolumeMetadata
 from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.file_injection import TaskFiles
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core.model import NodeCondition, Port, Resources
+from cloudless.core.model import NodeCondition, NodeInfo, Port, Resources
 from cloudless.core.tasks.network_drives import MOUNT
 from cloudless.core.tasks.node_features import (
     FIELDS_OF_0_3,
@@ -77,6 +85,8 @@ class Disk:
     secrets: dict[str, bytes] = field(default_factory=dict)
     volumes: dict[str, VolumeMetadata] = field(default_factory=dict)
     slow_max_s: float = DISK_MAX_S
+    failed_since_s: float | None = None
+    is_hung: bool = False
 
 
 @dataclass(slots=True)
@@ -130,6 +140,11 @@ class MemoryJournal(Journal):
         return
 
     async def _wait(self) -> None:
+        disk = self._host.disk
+        while disk.is_hung and asyncio.get_running_loop().time() < disk.failed_since_s + WRITE_TIMEOUT_S:
+            await asyncio.sleep(0.5)
+        if disk.failed_since_s is not None:
+            raise OSError(errno.EIO, "Input/output error")
         await asyncio.sleep(self._random.uniform(0, self._host.disk.slow_max_s))
         if not self._host.before_write():
             await asyncio.sleep(0)  # dead: it does not come back
@@ -280,11 +295,7 @@ class AgentLife:
         if self.reports_incarnation:
             info = replace(info, incarnation=head.incarnation)
         parts = SessionDependencies(
-            info=lambda: (
-                replace(info, volumes=self.volumes.volumes, conditions=self.conditions)
-                if self.volumes is not None
-                else info
-            ),
+            info=lambda: self._describe(info),
             limits=limits,
             clock=host.clock,
             random=random,
@@ -305,9 +316,20 @@ class AgentLife:
             group.create_task(network.run())
             group.create_task(links.run())
             if fences is not None:
+                group.create_task(self._watch_host(reports.changed.set))
                 group.create_task(fences.run(links.send_heartbeats))
             if self.certificates is not None:
                 group.create_task(self.certificates.run(links.addresses))
+
+    def _describe(self, info: NodeInfo) -> NodeInfo:
+        return (
+            replace(info, volumes=self.volumes.volumes, conditions=self.conditions)
+            if self.volumes is not None
+            else info
+        )
+
+    async def _watch_host(self, on_change: Callable[[], None]) -> None:
+        return
 
     def _build_executor(self, random: Random) -> SimExecutor:
         return SimExecutor(self.host, random, self._world.tell)

@@ -47,6 +47,9 @@ OUTAGES = (
     "none",
     "shutdown",
     "short-terms",
+    "disk-errors",
+    "disk-hang",
+    "docker-down",
 )
 VOLUME_COMMANDS = (
     "move",
@@ -242,7 +245,7 @@ def draw_standbys(seed: int, *, size: str = SMALL, coordinators: int = 0) -> Opt
         standbys=Standbys(outage=outage, commands=commands, automatic=automatic),
         # Heartbeats between coordinators are a large part of the cost of a run.
         coordinators=drawn.coordinators
-        if coordinators or size == FULL or seed % 2 == 0 or outage == "short-terms"
+        if coordinators or size == FULL or seed // len(OUTAGES) % 2 == 0 or outage == "short-terms"
         else 1,
         agents=drawn.agents + 1 if size == FULL else random.choice((2, 3, 3)),
         fault_pause_s=random.choice((2.0, 5.0, 15.0)),

@@ -361,7 +361,7 @@ class World:
 
 def _choose_feature_level(options: Options) -> str:
     if options.standbys:
-        return "0.12"
+        return "0.13"
     return "0.9" if options.schedules else "0.3" if options.networked else "0.2" if options.volumes else ""
 
 

@@ -120,3 +120,15 @@ def test_a_late_response_of_docker_is_checked_against_the_current_deadline(watch
     renewed.set()
     watchdog.containers.thread.join(DEADLINE_S)
     assert requests[1:] == killed
+
+
+def test_a_hung_disk_delays_no_kill(watchdog, monkeypatch):
+    killed, resumed = [], threading.Event()
+    monkeypatch.setattr(watchdog.shims, "find", lambda task_id: resumed.wait() and [])
+    monkeypatch.setattr(watchdog.cgroups, "kill", killed.append)
+    watchdog.mark_expired(1000.0)
+    try:
+        watchdog.stop_expired()
+        assert killed == ["limited", "free"]
+    finally:
+        resumed.set()

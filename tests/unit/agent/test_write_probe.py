@@ -8,7 +8,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from cloudless.adapters.clock_and_ids import SystemClock
-from cloudless.agent.pool import pool_monitor, write_probe
+from cloudless.agent.pool import pool_monitor
+from cloudless.agent.state import write_probe
 from tests.harness.virtual_time import running
 from tests.waiting import NEVER_S, until
 
@@ -21,6 +22,7 @@ def write():
 @pytest.fixture
 def monitor(write, monkeypatch):
     monkeypatch.setattr(write_probe, "PERIOD_S", 0.01)
+    monkeypatch.setattr(write_probe, "CONFIRMATION_DELAY_S", 0.01)
     monkeypatch.setattr(pool_monitor, "RETRY_PERIOD_S", 0.01)
     pool = SimpleNamespace(write_test_block=write, grow=AsyncMock(return_value=SimpleNamespace(available_bytes=1)))
     return pool_monitor.PoolMonitor(pool, SystemClock(), lambda: None)
@@ -30,7 +32,7 @@ async def test_an_io_error_breaks_the_pool_but_a_full_disk_does_not(monitor, wri
     write.side_effect = OSError(errno.EIO, "Input/output error")
     async with running(monitor.run()):
         await until(lambda: monitor.has_condition("pool-broken"))
-        assert monitor.condition.message == "the disk of the volume pool rejects writes: Input/output error"
+        assert monitor.condition.message == "the volume pool rejects writes: Input/output error"
         write.side_effect = OSError(errno.ENOSPC, "No space left on device")
         await until(lambda: monitor.condition is None)
 
@@ -44,7 +46,7 @@ async def test_a_write_that_hangs_breaks_the_pool_until_it_completes(monitor, wr
             await until(lambda: monitor.has_condition("pool-broken"))
             assert "has not completed a write" in monitor.condition.message
         finally:
-            monkeypatch.setattr(write_probe, "TIMEOUT_S", NEVER_S)
+            monkeypatch.setattr(write_probe, "TIMEOUT_S", int(NEVER_S))
             resumed.set()
         await until(lambda: monitor.condition is None)
 
@@ -57,12 +59,12 @@ async def test_a_write_that_hangs_and_then_fails_does_not_clear_the_fault(monkey
     resumed = threading.Event()
     monkeypatch.setattr(write_probe, "PERIOD_S", 0)
     monkeypatch.setattr(write_probe, "TIMEOUT_S", 0)
-    probe = write_probe.WriteProbe(fail_late, SystemClock())
+    probe = write_probe.WriteProbe(fail_late, SystemClock(), lambda: None)
     async with running(probe.run()):
         try:
-            await until(lambda: "has not completed" in probe.fault)
+            await until(lambda: probe.failure)
         finally:
-            monkeypatch.setattr(write_probe, "PERIOD_S", NEVER_S)
+            monkeypatch.setattr(write_probe, "CONFIRMATION_DELAY_S", NEVER_S)
             resumed.set()
-        await until(lambda: "has not completed" not in probe.fault)
-        assert probe.fault.endswith("Input/output error")
+        await until(lambda: "has not completed" not in probe.failure.symptom)
+        assert probe.failure.symptom.endswith("Input/output error")

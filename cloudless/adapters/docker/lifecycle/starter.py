@@ -15,6 +15,7 @@ from cloudless.adapters.docker.container_config import (
     LABEL_TASK,
     LABEL_VOLUME,
     build_container_config,
+    container_name,
     exclusive_volumes,
 )
 from cloudless.adapters.docker.container_restarts import hash_settings
@@ -73,6 +74,7 @@ class ContainerStarter:
     async def start(self, request: StartRequest, name: str) -> Instance:
         existing = await self._containers.find_owned(name)
         if existing is not None and existing.started:
+            self._containers.clear_abandoned(name)
             return await self._monitor.resolve_exit_reason(name, existing)
         volumes, sources = [await self._host_paths.find_all(paths) for paths in (request.volumes, request.sources)]
         on_host = replace(request, volumes=volumes, sources=sources)
@@ -93,6 +95,8 @@ class ContainerStarter:
         await check_named_volumes(self._engine, request)
         if request.reuses_container:
             document["Labels"][LABEL_SETTINGS] = hash_settings(document, request.networks)
+        self._require_wanted(request)
+        self._containers.clear_abandoned(name)
         try:
             if existing is not None or not await self._restart_container(request, document):
                 await self._start_new_container(request, name, document, existing)
@@ -124,8 +128,16 @@ class ContainerStarter:
         else:
             await self._record_container_id(request.task_id, created.id)
         await self._inherit_files(request, name, document)
+        self._require_wanted(request)
         with tracing.child("start container"):
             await self._start_container(name, document, request.networks)
+
+    def _require_wanted(self, request: StartRequest) -> None:
+        """The preparation may have waited for a hung disk, and the task's volume may have failed over since."""
+        name = container_name(request.task_id, request.attempt)
+        if name in self._containers.starting and self._containers.starting[name].is_set():
+            self._containers.mark_abandoned(name)
+            raise TemporaryError("the task was stopped before it started")
 
     async def _record_container_id(self, task_id: str, container_id: str) -> None:
         """Record every container for the watchdog, because a task can get a volume fence while it is running."""
@@ -171,6 +183,8 @@ class ContainerStarter:
         except EngineApiError as refused:
             # An earlier request that got no response has created the container for the same attempt.
             existing = await self._containers.find_owned(name) if refused.status == 409 else None
+            if existing is None and refused.status == 409:
+                raise EngineUnavailableError(f"the Docker engine is still creating container {name}") from refused
             if existing is None:
                 snap = (await self._features.describe()).snap
                 raise classify_start_error(refused, 0, _command(document), snap=snap) from refused

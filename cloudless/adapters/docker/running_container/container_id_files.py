@@ -1,4 +1,4 @@
-"""Record the container ID of each task in a file, so that the watchdog can find its cgroup while Docker hangs."""
+"""Record the container ID of each task in tmpfs, so that its cgroup can be found while Docker or the disk hangs."""
 
 from __future__ import annotations
 
@@ -7,24 +7,40 @@ from pathlib import Path
 
 from loguru import logger
 
+from cloudless.adapters.host.tmpfs_files import create_parent_dirs, find_memory_dir
+
 DIRECTORY = "container-ids"
 
 
 class ContainerIdFiles:
-    """The methods block. The files are not synced to disk, because no container survives a reboot."""
+    """The methods block. A host without a writable tmpfs uses the data directory."""
 
     def __init__(self, data_dir: Path) -> None:
-        self._directory = data_dir / DIRECTORY
+        self._on_disk = data_dir.resolve() / DIRECTORY
+        memory_dir = find_memory_dir(data_dir)
+        self.directory = memory_dir / DIRECTORY if memory_dir else self._on_disk
+
+    def migrate(self) -> None:
+        """Copy the files that releases before 0.13 wrote to the disk. Their watchdog may still read the originals."""
+        with suppress(OSError, ValueError):
+            for path in self._on_disk.iterdir():
+                copy = self.directory / path.name
+                if not copy.exists() or copy.stat().st_mtime < path.stat().st_mtime:
+                    self.write(path.name, path.read_text())
 
     def write(self, task_id: str, container_id: str) -> None:
-        path = self._directory / task_id
+        path = self.directory / task_id
         try:
-            self._directory.mkdir(mode=0o700, exist_ok=True)
+            if self.directory == self._on_disk:
+                self.directory.mkdir(mode=0o700, exist_ok=True)
+            else:
+                create_parent_dirs(self.directory)
             if not path.exists() or path.read_bytes() != container_id.encode():
                 path.write_bytes(container_id.encode())
         except OSError as error:  # the watchdog can still stop the container through Docker
             logger.warning("cannot record the container ID of task {task}: {}", error, task=task_id)
 
     def delete(self, task_id: str) -> None:
-        with suppress(OSError):
-            (self._directory / task_id).unlink()
+        for directory in (self.directory, self._on_disk):
+            with suppress(OSError):
+                (directory / task_id).unlink()

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from ipaddress import IPv4Network
 from typing import NamedTuple
@@ -32,6 +32,8 @@ from cloudless.core.network.dns.docker_networks import (
 )
 from cloudless.core.network.kernel.host_network import is_loopback_address
 from cloudless.core.network.service_map import MappedService, ServiceMap
+from cloudless.core.tasks.state_machine_types import LocalTask
+from cloudless.core.tasks.state_transitions import is_final
 from cloudless.errors import ExecutorError, TemporaryError
 from cloudless.settings import AgentSettings
 
@@ -54,7 +56,12 @@ class _Bridge(NamedTuple):
 class ContainerNetworks:
     """Creates and removes Docker networks. Methods return networks in the format of `StartRequest.networks`."""
 
-    def __init__(self, settings: AgentSettings, find_cluster_id: Callable[[], str]) -> None:
+    def __init__(
+        self, settings: AgentSettings, find_cluster_id: Callable[[], str], tasks: Collection[LocalTask] = ()
+    ) -> None:
+        self._tasks = tasks
+        self._requested: set[tuple[str, str]] = set()
+        """The namespace of each task that has started, with the name of each of its networks."""
         self._engine = Engine(settings.docker_host)
         self._networks = Networks(self._engine, settings.container_range)
         self._container_range = settings.container_range
@@ -67,6 +74,7 @@ class ContainerNetworks:
         """Return the namespace's Docker bridge network, creating it if necessary. This network is used in kernel mode.
         Raises ExecutorError.
         """
+        self._requested.add((namespace, network_name(NODE, namespace)))
         bridge, now_s = bridge_name(namespace), asyncio.get_running_loop().time()
         self._bridges = {name: known for name, known in self._bridges.items() if now_s < known.expires_s}
         if (known := self._bridges.get(bridge)) and known.interface_index == _find_interface_index(bridge):
@@ -107,6 +115,7 @@ class ContainerNetworks:
         which has no nftables rules. Raises ExecutorError.
         """
         planned = plan_aliases(services, service, container).items()
+        self._requested |= {(service.namespace, network_name(self._find_cluster_id(), key)) for key, _ in planned}
         return {await self._ensure(services, self._find_cluster_id(), namespace): names for namespace, names in planned}
 
     async def run(self) -> None:
@@ -137,12 +146,18 @@ class ContainerNetworks:
             self._may_have_networks = True
             self._schedule.reset()
 
+    def _list_needed(self) -> set[str]:
+        """Return the networks of the assigned tasks. On a slow host, a start can outlast several sweeps."""
+        namespaces = {task.desired.namespace for task in self._tasks if not is_final(task.state)}
+        self._requested = {(namespace, name) for namespace, name in self._requested if namespace in namespaces}
+        return {name for _, name in self._requested}
+
     async def _sweep(self, *, immediately: bool) -> bool:
         """Remove unused networks, and return whether Docker responded."""
         if self._may_have_networks and await self._engine.is_listening():
             with suppress(ExecutorError):
                 self._may_have_networks = await self._networks.sweep(
-                    (NODE, self._find_cluster_id()), immediately=immediately
+                    (NODE, self._find_cluster_id()), () if immediately else self._list_needed(), immediately=immediately
                 )
                 return True
         return False

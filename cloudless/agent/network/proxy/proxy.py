@@ -14,6 +14,7 @@ import asyncio
 import os
 import re
 from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -29,6 +30,7 @@ from cloudless.agent.network.proxy.listen_address import choose_address
 from cloudless.agent.network.proxy.request_log_switch import RequestLogSwitch
 from cloudless.agent.network.proxy.request_tracker import RequestTracker
 from cloudless.agent.network.proxy.supervisor import STOP_GRACE_S, Supervisor
+from cloudless.agent.state.bounded_writes import CacheWriter
 from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import NodeCondition, NodeNetwork
 from cloudless.core.network.proxy.caddy_config_snippets import CHALLENGES, NODE_UNREADY, TOKEN, UNREADY
@@ -86,6 +88,9 @@ class Proxy:
         self._files: dict[str, dict[str, str]] = {}
         self._closed_upstreams: set[str] = set()
         self._written_files: dict[str, dict[str, str]] = {}
+        self._writer = CacheWriter(self._sync_files)
+        self._thread = ThreadPoolExecutor(1, "proxy-files")
+        self._write_error = ""
         self._fault = ""
         self._ports = (0, 0)
         self._console_host = ""
@@ -147,7 +152,7 @@ class Proxy:
         self._is_shutting_down = True
         if self._files:
             self._files = self._files | {UNREADY: self._files[UNREADY] | {NODE_UNREADY: ""}}
-            self._write_files()
+            self._writer.request()
         return any(self._ports)
 
     async def close(self, limit_s: float) -> None:
@@ -171,7 +176,7 @@ class Proxy:
             UNREADY: dict.fromkeys(unready, ""),
             CHALLENGES: {token: answer for token, answer in challenges.items() if re.fullmatch(TOKEN, token)},
         }
-        self._write_files()
+        await self._write_files()
         if has_lost_tasks(before, upstreams):
             await asyncio.sleep(UPSTREAM_EXPIRY_S)
         if any(self._supervisor.ports):
@@ -188,38 +193,46 @@ class Proxy:
                 self._files = {}
             return ""
         await self._names.ensure_running()
-        if self._request_log.should_log():
+        if await self._request_log.should_log():
             plan = (*plan, RequestLogging())
         rejections = await self._supervisor.serve(plan, self._names.port)
         self._closed_upstreams = set()
-        return self._write_files() or self._names.fault or rejections
+        return await self._write_files() or self._names.fault or rejections
 
     async def _close_exposed_upstreams(self) -> None:
         """After a failed reload, Caddy would keep serving a route without its new restriction."""
         self._closed_upstreams = list_exposed_upstreams(self._supervisor.loaded, self._plan or ())
-        if self._closed_upstreams and self._write_files():
+        if not self._closed_upstreams:
+            return
+        await self._write_files()
+        if not self._closed_upstreams.issubset(self._written_files.get(UNREADY, ())):
             await self._supervisor.stop()
 
-    def _write_files(self) -> str:
+    async def _write_files(self) -> str:
         """Write the files that the proxy reads. They are needed for ACME challenges, for the health endpoint and for
         services that are not ready. Return an error message, or "" on success.
         """
+        if self._list_wanted_files() != self._written_files:
+            await self._writer.flush()
+        return self._write_error
+
+    def _list_wanted_files(self) -> dict[str, dict[str, str]]:
         wanted = dict(self._files)
         if self._closed_upstreams:
             wanted[UNREADY] = wanted.get(UNREADY, {}) | dict.fromkeys(self._closed_upstreams, "")
-        if wanted != self._written_files:
-            self._written_files = {}
-            try:
-                self._home.prepare()
-                for directory, files in wanted.items():
-                    self._home.sync_files(directory, files)
-            except OSError as error:
-                return (
-                    f"the proxy cannot respond to ACME challenges until directory {self._home.path} is writable: "
-                    f"{error.strerror}"
-                )
-            self._written_files = wanted
-        return ""
+        return wanted
+
+    async def _sync_files(self) -> None:
+        wanted, self._written_files = self._list_wanted_files(), {}
+        try:
+            await asyncio.get_running_loop().run_in_executor(self._thread, self._home.sync_directories, wanted)
+        except OSError as error:
+            self._write_error = (
+                f"the proxy cannot respond to ACME challenges until directory {self._home.path} is writable: "
+                f"{error.strerror}"
+            )
+        else:
+            self._written_files, self._write_error = wanted, ""
 
     def _update_status(self, fault: str) -> None:
         self.health.error = "" if any(self._supervisor.ports) else fault  # a running proxy serves the other routes

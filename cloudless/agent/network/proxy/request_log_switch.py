@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 
 from loguru import logger
@@ -22,11 +23,11 @@ class RequestLogSwitch:
         self._is_prepared = False
         self._error = ""
 
-    def should_log(self) -> bool:
+    async def should_log(self) -> bool:
         if not self._is_enabled or not self._has_feature_level():
             self._is_prepared = False
         elif not self._is_prepared:
-            self._prepare_file()
+            await asyncio.to_thread(self._prepare_file)
         return self._is_prepared
 
     def invalidate(self) -> None:

@@ -120,7 +120,7 @@ class Supervisor:
 
     async def _start(self, plan: tuple[Item, ...], names_port: int) -> None:
         binary = await self._validator.get_binary()
-        self._home.prepare()
+        await asyncio.to_thread(self._home.prepare)
         with ExitStack() as sockets:
             note = self._address.listen(self._home, sockets)
             checked = await self._validator.check(plan)

@@ -3,20 +3,27 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.client.transport.sync_client import Client
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1 import volume_protection_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
+from cloudless.rpc.v1.workload_pb2 import GetTaskRequest
 
 _MODES = {None: None, "manual": objects_pb2.FAILOVER_MODE_MANUAL, "auto": objects_pb2.FAILOVER_MODE_AUTO}
+_STARTING_STATES = (
+    objects_pb2.TASK_STATE_UNSPECIFIED,
+    objects_pb2.TASK_STATE_ACCEPTED,
+    objects_pb2.TASK_STATE_STARTING,
+)
 ERROR_TOLERANCE_S = 30.0
 """How long a standby may report an error before a wait fails. The leader retries during this time."""
 
@@ -75,9 +82,21 @@ def wait_protected(client: Client, namespace: str, name: str, timeout_s: float) 
                 f"the standby of volume {name} is not ready: {standby.message}",
                 hint=f"the cluster keeps trying until you run `cloudless volume unprotect {namespace}/{name}`",
             )
+        if standby.state == "READY" and (task_id := _find_starting_task(client, volumes)):
+            return False, volumes, f"waiting for task {task_id} to start"
         return standby.state == "READY", volumes, standby.message
 
     return wait_for(poll, timeout_s, f"protected: volume {name}")
+
+
+def _find_starting_task(client: Client, volumes: Sequence[PersistentVolume]) -> str:
+    """Find a task that has restarted for the move into the pool. A failed attempt ends the wait."""
+    for task_id in dict.fromkeys(task_id for volume in volumes for task_id in volume.task_ids):
+        with suppress(NotFound):
+            report = client.call(rpc.GET_TASK, GetTaskRequest(task_id=task_id)).task.observed
+            if report.state in _STARTING_STATES and not report.restarts:
+                return task_id
+    return ""
 
 
 def wait_failed_over(client: Client, namespace: str, name: str, order: str, timeout_s: float) -> list[PersistentVolume]:

@@ -34,6 +34,8 @@ from cloudless.rpc.v1.common_pb2 import WriteOptions
 
 POLL_PERIOD_S = 0.5
 START_TIMEOUT_S = 300.0
+"""How long the recovery waits after the last task that was starting without a failure."""
+START_WAIT_MAX_S = 3600.0
 
 
 class ClusterRecovery:
@@ -178,7 +180,10 @@ class ClusterRecovery:
         await self._write(self._plan_start)
         clock = self._access.clock
         deadline_s = clock.monotonic_s() + START_TIMEOUT_S
-        while clock.monotonic_s() < deadline_s:
+        latest_s = clock.monotonic_s() + START_WAIT_MAX_S
+        while clock.monotonic_s() < min(deadline_s, latest_s):
+            if outcomes.is_making_progress(self._access.view):
+                deadline_s = clock.monotonic_s() + START_TIMEOUT_S
             if not (starting := outcomes.list_starting_workloads(self._access.view, clock.wall_ms())):
                 return
             await self._wait(f"waiting for workloads to become ready: {join_names(starting)}")

@@ -12,7 +12,7 @@ from cloudless.core import feature_gates
 from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import DnsZone
 from cloudless.core.model.node import PUBLIC_ADDRESS_LABEL
-from cloudless.core.model.node_condition import NAME_SERVER_DOWN, PROXY_DOWN, SHUTTING_DOWN
+from cloudless.core.model.node_condition import DISK_FAILED, NAME_SERVER_DOWN, PROXY_DOWN, SHUTTING_DOWN
 from cloudless.core.network.settings import is_proxy_node, network_of
 from cloudless.core.state.cluster_view import Node, View
 from cloudless.core.tasks.node_features import field_feature_of
@@ -75,6 +75,7 @@ def list_healthy(view: View) -> list[Node]:
     staying = (node for node in view.nodes.values() if not node.spec.draining and not node.in_planned_reboot)
     serving = [node for node in staying if is_serving(view, node)]
     serving = [node for node in serving if not node.is_isolated] or serving
+    serving = [node for node in serving if not any(c.kind == DISK_FAILED for c in node.conditions)] or serving
     return list(filter(_serves_all_routes, serving)) or serving
 
 

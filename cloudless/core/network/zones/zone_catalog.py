@@ -69,6 +69,12 @@ def describe_failure(view: View, zone: DnsZone) -> str:
     return get_status(view, zone.name).error
 
 
+def is_managed(view: View, host: str, namespace: str) -> bool:
+    """Return whether the cluster withdraws a failed node from the records of a host name."""
+    zone = find_zone(view, host, namespace)
+    return zone is not None and not describe_failure(view, zone) and bool(get_name(view, zone.name, host).values)
+
+
 def build_challenge(host: str, key_authorization: str) -> tuple[str, str]:
     """Return the name and value of the TXT record for a DNS-01 challenge (RFC 8555, section 8.4)."""
     digest = base64.urlsafe_b64encode(hashlib.sha256(key_authorization.encode()).digest()).decode().rstrip("=")

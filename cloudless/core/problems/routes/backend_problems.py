@@ -100,6 +100,8 @@ class BackendAnalysis:
             for report in self._task_reports
             if report.fault.port and (report.fault.reason != reasons.PORT_STARTING or report.fault.port in failing)
         ]
+        # Without Docker, a closed port says nothing about the application.
+        closed = [report for report in closed if not self._facts.view.nodes[report.node_id].runtime_failure]
         if not closed:
             return None
         fault = min(

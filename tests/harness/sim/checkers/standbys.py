@@ -64,7 +64,10 @@ class NewestPromoted(Checker):
 
     def _check_primary(self, volume: VolumeRecord) -> None:
         world = self.world
-        if world.truth.nodes[volume.node_id].reachable:
+        node = world.truth.nodes[volume.node_id]
+        if node.reachable and node.pool_failure:
+            world.coverage.add("failover from a failed disk")
+        elif node.reachable:
             raise self.refuse(f"{volume.name} fails over although {volume.node_id} is online")
         has_booted = world.off_since_s.get(volume.node_id, world.loop.now_s) > world.blackout_at_s
         if not has_booted and world.loop.now_s < world.blackout_at_s + BLACKOUT_WAIT_S:
@@ -75,7 +78,9 @@ class LossBounded(Checker):
     """An automatic failover loses no more than `volume protect` has printed."""
 
     def on_Switched(self, switched: Switched) -> None:
-        loss_s = measure_loss_s(switched.old.read(self.world.loop.now_s), switched.new.periods)
+        content = switched.old.read(self.world.loop.now_s)
+        unwritable = self.world.pools[switched.before.node_id].unwritable
+        loss_s = measure_loss_s(content, switched.new.periods, unwritable)
         if switched.is_automatic and loss_s > self.world.promised_loss_s:
             raise self.refuse(f"{switched.after.name} loses {loss_s:.1f} s, above {self.world.promised_loss_s:g} s")
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from random import Random
 from signal import SIGKILL, SIGTERM
 from types import SimpleNamespace
@@ -14,11 +15,13 @@ from cloudless.agent.coordinators.assignments import AssignmentGate
 from cloudless.agent.coordinators.fence_monitor import FenceMonitor
 from cloudless.agent.snapshots.files import StoredSnapshot
 from cloudless.agent.snapshots.final_replication import wait_for_replication
+from cloudless.agent.tasks.actions.task_cutoff import PERIOD_S, TaskCutoff
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core.model import NodeCondition, TaskDesired, TaskState
-from cloudless.core.model.node_condition import SHUTTING_DOWN
+from cloudless.core.model import NodeCondition, NodeInfo, TaskDesired, TaskState
+from cloudless.core.model.node_condition import POOL_BROKEN, SHUTTING_DOWN
 from cloudless.core.tasks.fence_lease import FenceDeadline
 from cloudless.core.tasks.node_features import FIELD_RELEASES, PROTECT_VOLUMES, SERVICE_MAP, field_feature_of
+from cloudless.core.tasks.state_machine_types import Probed, ProbePurpose
 from cloudless.ports import StartRequest
 from tests.harness.sim.agent import ABILITIES, AgentLife, Host, SimExecutor
 from tests.harness.sim.events import Tell
@@ -36,13 +39,23 @@ class Runtime:
     A frozen runtime starts no task and delivers no stop signal. The watchdog can then only kill through the cgroup.
     """
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: Host, name: str) -> None:
         self._host = host
+        self.name = name
+        self.conditions: tuple[NodeCondition, ...] = ()
+        self.has_cgroups = True
         self.is_frozen = False
         self.deadlines: Sequence[FenceDeadline] = ()
 
     async def send_deadlines(self, deadlines: Sequence[FenceDeadline]) -> None:
         self.deadlines = deadlines
+
+    async def kill(self, task_id: str) -> int | None:
+        if not self.has_cgroups:
+            return None
+        for key in (key for key in self._host.machine.attempts if key[0] == task_id):
+            self._host.machine.end(*key, signal_number=SIGKILL)
+        return int(self._host.disk.is_hung)
 
     def enforce_deadlines(self) -> None:
         now_s, machine = self._host.clock.monotonic_s(), self._host.machine
@@ -62,6 +75,12 @@ class _FreezableExecutor(SimExecutor):
     def __init__(self, host: Host, random: Random, tell: Tell, runtime: Runtime) -> None:
         super().__init__(host, random, tell)
         self._runtime = runtime
+        self.name = runtime.name
+
+    async def wait(self, task_id: str, attempt: int) -> Any:
+        instance = await super().wait(task_id, attempt)
+        await self._runtime.wait_until_thawed()
+        return instance
 
     async def prepare(self, request: StartRequest) -> Any:
         await self._runtime.wait_until_thawed()
@@ -124,6 +143,25 @@ class StandbyAgent(AgentLife):
             list_snapshots=list_snapshots, has_volume=volumes.has, lock_volume=lambda _: asyncio.Lock()
         )
         await wait_for_replication(store, [volume.id for volume in volumes.volumes if volume.pooled], clock)
+
+    def _describe(self, info: NodeInfo) -> NodeInfo:
+        info = replace(super()._describe(info), conditions=self.conditions + self._runtime.conditions)
+        if all(condition.kind != POOL_BROKEN for condition in info.conditions):
+            return info
+        return replace(info, capabilities=tuple(name for name in info.capabilities if name != PROTECT_VOLUMES))
+
+    async def _watch_host(self, on_change: Callable[[], None]) -> None:
+        runner, runtime, reported = self.runner, self._runtime, ()
+        cutoff = TaskCutoff(runner.tasks, runner.post_event, lambda: runtime.conditions, runtime.kill, self.host.clock)
+        while True:
+            await asyncio.sleep(PERIOD_S)
+            if runtime.conditions != reported:
+                on_change()
+            if runtime.name == "docker":
+                for task in runner.tasks.values():
+                    runner.post_event(task.id, Probed(task.attempt, ProbePurpose.READINESS, not runtime.conditions))
+            reported = runtime.conditions
+            await cutoff.check()
 
     def _build_executor(self, random: Random) -> SimExecutor:
         return _FreezableExecutor(self.host, random, self._world.tell, self._runtime)

@@ -25,6 +25,7 @@ class Period:
     end_s: float = math.inf
 
 
+NEVER = Period(0.0, 0.0)
 Content = Mapping[Writer, Period]
 
 
@@ -64,13 +65,17 @@ class Pool:
     pooled_ids: set[str] = field(default_factory=set)
     is_full: bool = False
     send_delay_s: float = 0.0
+    unwritable: Period = NEVER
 
 
-def measure_loss_s(original: Content, copy: Content) -> float:
-    """Return the time from the first to the last write that a copy lacks."""
+def measure_loss_s(original: Content, copy: Content, unwritable: Period = NEVER) -> float:
+    """Return the time from the first to the last write that a copy lacks, without the time of a disk failure."""
     missing = [
         Period(copy[writer].end_s if writer in copy else period.start_s, period.end_s)
         for writer, period in original.items()
         if writer not in copy or copy[writer].end_s < period.end_s
     ]
-    return max(period.end_s for period in missing) - min(period.start_s for period in missing) if missing else 0.0
+    if not missing:
+        return 0.0
+    start_s, end_s = min(period.start_s for period in missing), max(period.end_s for period in missing)
+    return end_s - start_s - max(0.0, min(end_s, unwritable.end_s) - max(start_s, unwritable.start_s))

@@ -9,7 +9,10 @@ from random import Random
 from typing import Any
 
 from cloudless.agent.host_shutdown import STANDBY_WAIT_S
+from cloudless.agent.state.write_probe import CONFIRMATION_DELAY_S, TIMEOUT_S
+from cloudless.core.model.node_condition import DISK_FAILED, POOL_BROKEN, RUNTIME_DOWN, NodeCondition
 from cloudless.errors import CloudlessError
+from tests.harness.sim.standbys.data import Period
 from tests.harness.sim.standbys.users import StandbyUsers
 from tests.harness.sim.standbys.world import StandbyWorld
 
@@ -69,6 +72,40 @@ class Outages:
         self._world.runtimes[node_id].is_frozen = True
         await self._random.choice((self._freeze_agent, self._partition))(node_id)
         self._world.runtimes[node_id].is_frozen = False
+
+    async def _disk_errors(self, node_id: str, detection_s: float = CONFIRMATION_DELAY_S) -> None:
+        host, runtime = self._world.hosts[node_id], self._world.runtimes[node_id]
+        host.disk.failed_since_s, runtime.is_frozen = self._world.loop.now_s, True
+        self._world.pools[node_id].unwritable = Period(host.disk.failed_since_s)
+        await asyncio.sleep(detection_s + self._random.uniform(0, 1))
+        pool = NodeCondition(kind=POOL_BROKEN, since_ms=host.clock.wall_ms(), unwritable_ms=int(detection_s * 1000))
+        disk = [NodeCondition(kind=DISK_FAILED)] * self._random.randint(0, 1)
+        await self._report_fault(node_id, (pool, *disk))
+        self._world.pools[node_id].unwritable = Period(host.disk.failed_since_s, self._world.loop.now_s)
+        host.disk.failed_since_s, host.disk.is_hung = None, False
+
+    async def _disk_hang(self, node_id: str) -> None:
+        self._world.hosts[node_id].disk.is_hung = True
+        await self._disk_errors(node_id, TIMEOUT_S)
+
+    async def _docker_down(self, node_id: str) -> None:
+        """The containers no longer respond, but they keep writing until they are killed."""
+        self._world.runtimes[node_id].is_frozen = True
+        await self._report_fault(node_id, (NodeCondition(kind=RUNTIME_DOWN),), duration_min_s=16)
+
+    async def _report_fault(
+        self, node_id: str, conditions: tuple[NodeCondition, ...], duration_min_s: float = 0
+    ) -> None:
+        """The agent may be unable to kill its tasks, or may hang too."""
+        runtime, random = self._world.runtimes[node_id], self._random
+        runtime.conditions, runtime.has_cgroups = conditions, random.random() < 0.8
+        await asyncio.sleep(duration_min_s)
+        if random.random() < 0.3:
+            await asyncio.sleep(random.uniform(0, 18))
+            await self._freeze_agent(node_id)
+        else:
+            await self._wait_for_return(node_id)
+        runtime.conditions, runtime.has_cgroups, runtime.is_frozen = (), True, False
 
     async def _lag_then_partition(self, node_id: str) -> None:
         for pool in self._world.pools.values():

@@ -166,6 +166,10 @@ class SimStandbyStorage:
             await asyncio.sleep(self._random.uniform(0, max(OPERATION_MAX_S, agent.host.disk.slow_max_s)))
             if agent.runner is None or not agent.runner.tasks_loaded:
                 raise TemporaryError(f"node {disk.node_id} has not loaded its volumes yet")
+            while agent.host.disk.is_hung:
+                await asyncio.sleep(PROGRESS_PERIOD_S)
+            if agent.host.disk.failed_since_s is not None:
+                raise TemporaryError(f"the disk of node {disk.node_id} has failed")
             agent.volumes.require_own_disk(disk.agent_id)
             result = await operation(agent)
             if note:

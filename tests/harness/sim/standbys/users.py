@@ -158,6 +158,8 @@ class StandbyUsers:
             "rollout": {"maxSurge": 0, "maxUnavailable": 1, "minReady": 0},
             **fields,
         }
+        if self._world.executor == "docker":
+            spec |= {"executor": "docker", "image": f"app@sha256:{0:064}"}
         manifest = {"apiVersion": "cloudless/v1", "kind": "Workload", "metadata": {"name": name}, "spec": spec}
         return await self._send("workloads", ApplyWorkloadRequest(manifest=json.dumps(manifest)))
 

@@ -11,9 +11,10 @@ from cloudless.coordinator.controllers.workload_scheduler import WorkloadSchedul
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, FailoverMode, HeldVolume, TaskState, VolumeProtection
-from cloudless.core.model.node_condition import POOL_FULL, RUNTIME_DOWN, SHUTTING_DOWN, NodeCondition
+from cloudless.core.model.node_condition import POOL_BROKEN, POOL_FULL, RUNTIME_DOWN, SHUTTING_DOWN, NodeCondition
 from cloudless.core.standbys.groups import find_complete_standby, find_volume_group, list_volume_records
 from cloudless.core.standbys.standby_status import list_standby_statuses
+from cloudless.core.tasks.node_features import PROTECT_VOLUMES
 from cloudless.core.volumes.standby_state import find_standby
 from cloudless.core.volumes.status import find_tasks_using
 from cloudless.core.volumes.volume_lookup import find_volume
@@ -110,6 +111,10 @@ class ProtectedCluster(Serving):
         self.shutting_down, self.full_pools = set(), set()
         self.without_docker = {}
         """Maps a node to the state of its containers: "exited", "serving" or "hung"."""
+        self.broken_pools = {}
+        """Maps a node to the `unwritable_ms` of its pool."""
+        self.stop_reason = None
+        """If set, stopped tasks stay STOPPING with this reason code."""
         self._terms, self._sequences = count(1), count(1)
 
     @property
@@ -181,7 +186,7 @@ class ProtectedCluster(Serving):
             state = TaskState.RUNNING if task.wanted else TaskState.STOPPED
             state = TaskState.BACKOFF if task.wanted and node_id in self.shutting_down else state
             containers = self.without_docker.get(node_id, "serving")
-            if containers == "hung" and not task.wanted and not task.ended:
+            if (containers == "hung" or self.stop_reason is not None) and not task.wanted and not task.ended:
                 state = TaskState.STOPPING
             is_ready = state is TaskState.RUNNING and containers == "serving"
             if task.state is state and task.observed.ready == is_ready:
@@ -192,6 +197,8 @@ class ProtectedCluster(Serving):
                     directory = HeldVolume(id=record.id, namespace="default", name=record.name, pooled=pooled)
                     self.pools.directories[node_id].setdefault(record.id, directory)
             observed = replace(report(task.id, next(self._sequences), state, node_id), started_at_ms=1, ready=is_ready)
+            if state is TaskState.STOPPING:
+                observed = replace(observed, reason_code=self.stop_reason or "")
             await self.cluster.put(keys.task_observed(task.id), observed)
 
     async def _report_node(self, node_id):
@@ -206,16 +213,20 @@ class ProtectedCluster(Serving):
             info = replace(info, conditions=(NodeCondition(kind=POOL_FULL, message="full"),))
         if node_id in self.without_docker:
             info = replace(info, conditions=(NodeCondition(kind=RUNTIME_DOWN, message="Docker is not running"),))
+        if node_id in self.broken_pools:
+            condition = NodeCondition(kind=POOL_BROKEN, unwritable_ms=self.broken_pools[node_id])
+            capabilities = tuple(name for name in info.capabilities if name != PROTECT_VOLUMES)
+            info = replace(info, conditions=(*info.conditions, condition), capabilities=capabilities)
         if info != node.info:
             await self.cluster.put(keys.node_info(node_id), info)
 
 
 @asynccontextmanager
-async def protected_cluster(protection=AUTO, volumes=(DATA,), build_pools=Pools, **spec):
+async def protected_cluster(protection=AUTO, volumes=(DATA,), build_pools=Pools, level="0.12", **spec):
     """Yield a cluster whose task runs on n1. With a protection, the standby on n3 is complete."""
     async with leading() as store:
         cluster = ProtectedCluster(store, build_pools)
-        await store.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.12"))
+        await store.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
         for node_id in ZONES:
             await store.set_reachable(node_id, node_id == "n1")
         await eventually(lambda: len(cluster.view.nodes) == len(ZONES))

@@ -21,7 +21,7 @@ async def test_cycles_run_at_a_fixed_rate_and_keep_one_snapshot():
     async with protected_cluster() as cluster:
         cluster.pools.delay_s = 2
         await CLOCK.sleep(42)
-        assert [round(later - earlier) for earlier, later in pairwise(cluster.pools.captures_s)] == [10] * 4
+        assert [round(later - earlier) for earlier, later in pairwise(cluster.pools.captures_s[1:])] == [10] * 3
         assert cluster.pools.count_snapshots() == [1, 0, 1]
 
 

@@ -107,7 +107,8 @@ def test_an_unacknowledged_failover_does_not_delay_the_all_clear_of_its_node(ops
     warning, failover = problem("disk-pressure", "h2", WARNING), problem("volume-failed-over", "shop/data", WARNING)
     ops.run(100, warning)
     ops.run(100, warning, OFFLINE, failover)
-    assert ops.run(65, failover) == ["Resolved: node-offline h1 (and 1 more)", f"Warning: {failover.message}"]
+    assert ops.run(65, failover) == ["Resolved: node-offline h1 (and 1 more)"]
+    assert f"Remaining: {failover.message}" in ops.messages[-1].body
 
 
 def test_a_long_power_cut_of_a_host_with_a_database_jobs_and_backups_is_one_message_and_one_all_clear(ops):

@@ -1,0 +1,60 @@
+"""Decide whether a node that is still online gives up a group because its pool or disk has failed.
+
+No final snapshot is possible, so the group fails over. The node still has its lease, and therefore the agent must
+confirm that the tasks have exited or are cut off. They are stopped only after the standby has been cloned.
+"""
+
+from __future__ import annotations
+
+from cloudless.core import feature_gates
+from cloudless.core.model import TaskState
+from cloudless.core.model.node_condition import DISK_FAILED, DISK_PRESSURE, POOL_BROKEN
+from cloudless.core.orchestration.condition_evictions import is_widespread
+from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby, list_group_tasks
+from cloudless.core.state.cluster_view import Task, View, feature_level_of
+from cloudless.core.versions import has_reached
+from cloudless.core.volumes.volume_fencing import FenceWait, NodeOutage
+
+UNWRITABLE_GRACE_S = 15.0
+"""The time in which the other nodes report a failure of shared storage."""
+UNAVAILABLE_GRACE_S = 45.0
+"""The time in which a pool may still be mounted after a boot."""
+RETURN_AFTER_S = 900.0
+"""How long a group does not return to a node that it has left. Its own tasks may have caused the fault."""
+
+
+def find_pool_wait(view: View, group: VolumeGroup, outage: NodeOutage, now_ms: int) -> FenceWait:
+    """Return the wait before the tasks on a reachable node may be stopped for an automatic failover."""
+    failure = view.nodes[group.node_id].pool_failure
+    if failure is None or not has_reached(feature_level_of(view), feature_gates.DISK_FAILOVERS):
+        return FenceWait(remaining_s=None, message=f"node {group.node_id} is reachable")
+    if not failure.unwritable_ms and any(map(is_serving, list_group_tasks(view, group))):
+        return FenceWait(remaining_s=None, message="a task that uses the volume still works")
+    if cause := _find_shared_cause(view, group, now_ms):
+        return FenceWait(remaining_s=None, message=cause)
+    grace_s = UNWRITABLE_GRACE_S if failure.unwritable_ms else UNAVAILABLE_GRACE_S
+    failed_s = outage.pool_failed_s
+    if not failure.unwritable_ms:  # A task that is briefly unready still works.
+        reports = filter(None, (task.observed for task in list_group_tasks(view, group)))
+        failed_s = min([failed_s, *(abs(now_ms - report.down_since_ms) / 1000 for report in reports)])
+    if failed_s >= grace_s:
+        return FenceWait(remaining_s=0.0)
+    return FenceWait(remaining_s=grace_s - failed_s, message=f"waiting {grace_s:g} s for the pool to recover")
+
+
+def is_serving(task: Task) -> bool:
+    return task.state is TaskState.RUNNING and task.observed is not None and task.observed.ready
+
+
+def _find_shared_cause(view: View, group: VolumeGroup, now_ms: int) -> str:
+    """Return why the standby's node would probably get the same fault, or ""."""
+    if is_widespread(view, POOL_BROKEN) or is_widespread(view, DISK_FAILED):
+        return "most nodes have a fault"
+    kinds = {condition.kind for condition in view.nodes[group.node_id].conditions}
+    if DISK_PRESSURE in kinds and DISK_FAILED not in kinds:
+        return f"the disk of node {group.node_id} is full, and the volume may fill the standby's disk too"
+    failovers = (failover for record in group.records for failover in record.failovers)
+    left_ids = {past.from_node_id for past in failovers if abs(now_ms - past.completed_at_ms) < RETURN_AFTER_S * 1000}
+    if (standby := find_complete_standby(view, group)) and standby.node_id in left_ids:
+        return f"the volume failed over from node {standby.node_id} less than {RETURN_AFTER_S / 60:g} minutes ago"
+    return ""

@@ -1,0 +1,53 @@
+"""A host's failure is one message and one all-clear, which state the downtime and the loss."""
+
+from dataclasses import replace
+
+from cloudless.core.cluster_problem import CRITICAL, IN_PROGRESS, WARNING
+from cloudless.core.notifications.planner import NotificationPlanner
+from cloudless.core.problems.host_failures import link_disk_failures
+from tests.unit.core.notifications.test_planner import OFFLINE, Destination, problem
+
+DISK = problem("disk-failed", "h1", workloads=["shop/db"])
+HOST = link_disk_failures(
+    [DISK, *(problem(kind, "h1") for kind in ("pool-broken", "runtime-hung", "coordinator-down"))]
+)
+DATABASE = problem("workload-waiting", "shop/db", CRITICAL, causes=[DISK.id])
+SITE = problem("route-failing", "shop/web", CRITICAL, routes=["https://shop.test/"])
+FAILOVER = problem("volume-failed-over", "shop/data", WARNING, causes=[DISK.id])
+
+
+def test_an_outage_that_ends_before_its_message_is_still_reported():
+    ops = Destination()
+    assert ops.run(35, *HOST, DATABASE, SITE) == []
+    assert ops.run(600, *HOST, FAILOVER) == ["Error: shop.test was down for about 30s: disk-failed h1"]
+    assert ops.run(600, FAILOVER) == ["Resolved: the outage of shop.test (disk-failed h1)"]
+    assert "Downtime: about 30s\nData: a failover discarded" in ops.messages[-1].body
+
+
+def test_the_downtime_survives_a_restart_of_the_leader():
+    ops = Destination()
+    assert ops.run(300, *HOST, DATABASE, SITE) == ["Critical: shop.test is down: disk-failed h1"]
+    ops.planner = NotificationPlanner()
+    assert ops.run(300, *HOST, DATABASE, SITE) + ops.run(100, *HOST) + ops.run(200, OFFLINE) == []
+    assert len(ops.run(100)) == 1
+    assert "Downtime: about 10m" in ops.messages[-1].body
+    assert "no failover" in ops.messages[-1].body
+
+
+def test_a_failover_names_the_outage_if_the_host_has_already_returned():
+    ops = Destination()
+    ops.run(35, OFFLINE, replace(DATABASE, causes=(OFFLINE.id,)))
+    assert ops.run(600, FAILOVER) == [f"Warning: shop/db was down for about 30s: {FAILOVER.message}"]
+
+
+def test_a_restore_is_sent_only_if_it_stalls():
+    ops, restore = Destination(), replace(DATABASE, reason=IN_PROGRESS)
+    for size in ("1 GB", "2 GB", "3 GB"):
+        assert ops.run(600, replace(restore, message=size)) == []
+    assert ops.run(600, replace(restore, message="3 GB")) == ["Critical: 3 GB"]
+
+
+def test_a_restart_does_not_resolve_an_unused_port():
+    ops, port = Destination(), problem("route-port-closed", "shop/web", WARNING)
+    assert len(ops.run(100, port) + ops.run(330) + ops.run(100, port)) == 1
+    assert ops.run(700) == [f"Resolved: {port.message}"]
