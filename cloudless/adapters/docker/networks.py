@@ -86,7 +86,7 @@ class Networks:
             owned = {row["Id"] for row in networks if (row.get("Labels") or {}).get(LABEL_OWNER) in owners}
             rows = await self._engine.call(lambda client: client.containers(all=not immediately)) if owned else ()
             unused = owned - {network for row in filter(_needs_networks, rows) for network in _networks_of(row)}
-            unused -= {row["Id"] for row in networks if row["Name"] in needed_names}
+            unused -= {row["Id"] for row in networks if row.get("Name") in needed_names}
             for network in sorted(unused if immediately else unused & self._unused):
                 with suppress(EngineApiError):  # the network is in use again, or another agent removed it
                     await self._engine.call(functools.partial(_remove, network))

@@ -67,6 +67,8 @@ class ContactMonitor:
         self._received_s = self._last_contact.heard_s
         self._stop_reasons: dict[str, str] = {}
         self._heartbeat_sent_s = 0.0
+        self._in_use = asyncio.Event()
+        self._in_use.set()  # the first update replaces the watchdog of the previous agent process
         runner.stop_if_overdue = self.stop_if_overdue
 
     def record_message(self, sent_s: float) -> None:
@@ -95,6 +97,8 @@ class ContactMonitor:
 
     def stop_if_overdue(self, task: LocalTask) -> str:
         """Stop a task whose `stopAfter` limit has expired, and return the reason. Return "" for any other task."""
+        if task.desired.spec.stop_after_s:  # The runner calls this method for every event of a task.
+            self._in_use.set()
         if task.desired.spec.stop_after_s and task.id not in self._stop_reasons and (reason := self._find_reason(task)):
             self._stop_reasons[task.id] = reason
             logger.warning("task {task}: {}", reason, task=task.id)
@@ -127,7 +131,17 @@ class ContactMonitor:
 
         async with asyncio.TaskGroup() as loops:
             for step in (check_deadlines, self._save_last_contact, self._update_watchdog):
-                loops.create_task(_repeat(step))
+                loops.create_task(self._repeat(step))
+
+    async def _repeat(self, step: Callable[[], Awaitable[None]]) -> None:
+        while True:
+            await self._in_use.wait()
+            await step()
+            if self._fed == (0.0, ()) and not any(
+                task.desired.spec.stop_after_s for task in self._runner.tasks.values()
+            ):
+                self._in_use.clear()
+            await asyncio.sleep(POLL_PERIOD_S)
 
     async def find_start_blocker(self) -> str:
         """Return the reason why tasks cannot start now, or "" if they can.
@@ -198,9 +212,3 @@ class ContactMonitor:
         return any(
             (task.wanted and not is_final(task.state)) or not self._runner.is_journaled(task.id) for task in overdue
         )
-
-
-async def _repeat(step: Callable[[], Awaitable[None]]) -> None:
-    while True:
-        await step()
-        await asyncio.sleep(POLL_PERIOD_S)

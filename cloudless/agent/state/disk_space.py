@@ -97,6 +97,8 @@ class DiskMonitor:
             since_ms = (
                 existing.since_ms if existing and existing.warning == condition.warning else self._clock.wall_ms()
             )
+            if condition.kind == DISK_FAILED and (failure := self._probe.failure):
+                since_ms = failure.since_ms - failure.unwritable_ms
             conditions.setdefault(condition.kind, replace(condition, since_ms=since_ms))
         if conditions == self._conditions:
             return

@@ -71,6 +71,7 @@ class Members:
         self.list: tuple[Member, ...] = ()
         self.status: MemberStatus | None = None
         self._status_received_s = -math.inf
+        self._listed_status: MemberStatus | None = None
         self.leader_cooldown_until_s: dict[int, float] = {}
         """Members that must not become the etcd leader until the given time, after a failed transfer or before a pause.
         """
@@ -122,7 +123,7 @@ class Members:
         """
         while True:
             try:
-                await self.refresh()
+                await self.refresh(only_after_changes=True)
                 await self._hand_over_before_shutdown()
             except CloudlessError as error:
                 logger.debug("cannot refresh the etcd member list or transfer the etcd leadership: {}", error)
@@ -133,11 +134,15 @@ class Members:
         if self.raft_leader_name() in shutting_down and any(map(self._linked, self.voters() - shutting_down)):
             await self.transfer_raft_leadership()
 
-    async def refresh(self) -> None:
+    async def refresh(self, *, only_after_changes: bool = False) -> None:
         """Fetch the status and the member list from etcd. On Unavailable, the old list is kept."""
         self.status = await self._admin.status()
         self._status_received_s = self._clock.monotonic_s()
+        status = self.status
+        if only_after_changes and status == self._listed_status:  # Each membership change advances the Raft index.
+            return
         previous, self.list = self.list, await self._admin.members()
+        self._listed_status = status
         if _count_voters(self.list) == 1 < _count_voters(previous):
             # Another coordinator may have served the removal, or its response may have been lost.
             await self._admin.persist_commit_index()
