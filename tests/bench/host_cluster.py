@@ -83,9 +83,13 @@ class HostBench:
         for _ in range(RESTARTS):
             time.sleep(INTERVAL_S / 2)
             started_s = time.monotonic()
-            restart()
-            wait_until(lambda: _accepts_clients(host.address, port), 0.2)
-            self._record(name, time.monotonic() - started_s)
+            with ThreadPoolExecutor(1) as pool:
+                command = pool.submit(restart)
+                wait_until(lambda: not _accepts_clients(host.address, port), 0.5)
+                wait_until(lambda: _accepts_clients(host.address, port), 0.2)
+                self._record(name, time.monotonic() - started_s)
+                command.result()
+            self._record(f"{name}_command", time.monotonic() - started_s)
         host.limit_cpu(None)
 
     def _measure_idle(self, name: str, volume_count: int) -> float:

@@ -114,7 +114,7 @@ SUMMARY = (
     ), method=(
         "Each idle figure is extrapolated from one minute, shortly after the deployment and without encryption. It "
         "omits the hourly transfer of unchanged volumes. The slow host also runs a coordinator, and runs no cloudless "
-        "service while Docker Compose is measured."
+        "service while Docker Compose is measured. `compose restart` returns later, because it observes the new task."
     )),
     Layout(("backup",), "Volume backups",
         "An agent backs up the volume of a running task to an empty repository on the same disk, and restores it.", (

@@ -30,6 +30,7 @@ _MEASUREMENTS = {
     "recovery": ("time until ten PostgreSQL projects work after a power cut", "s"),
     "restart": ("time to restart PostgreSQL on a quarter of a core", "s"),
     "restart_baseline": ("time to restart PostgreSQL on a quarter of a core with Docker Compose", "s"),
+    "restart_command": ("time until `compose restart` returns on a quarter of a core", "s"),
 }
 _RATIOS = {
     "added_writes": ("disk writes for twenty unchanged volumes relative to release 0.12", at_most(0.05)),

@@ -10,6 +10,7 @@ from cloudless.adapters.docker.engine import EngineLimits
 from cloudless.adapters.docker.engine_errors import EngineUnavailableError
 from cloudless.adapters.docker.networks import LABEL_OWNER, Networks
 from cloudless.adapters.docker.start_prerequisites import resume_while_slow
+from cloudless.adapters.docker.storage.writable_layer import is_image_directory
 from cloudless.adapters.host import process_priority
 from tests.harness.virtual_time import virtually
 
@@ -44,3 +45,16 @@ def test_only_a_default_weight_is_raised_and_restored(tmp_path, monkeypatch):
     for is_raised, expected in ((True, {"4999", "300"}), (False, {"100", "300"})):
         process_priority.set_docker_priority(is_raised=is_raised)
         assert {path.read_text() for path in tmp_path.glob("*/cpu.weight")} == expected
+
+
+def test_a_restart_skips_only_the_directories_that_equal_those_of_the_image(tmp_path):
+    for layer in ("lower", "upper"):
+        (tmp_path / layer / "run/app").mkdir(parents=True)
+        (tmp_path / layer / "file").write_text(layer)
+    (tmp_path / "upper/run/app").chmod(0o1777)
+    (tmp_path / "upper/new").mkdir()
+    container = {
+        "GraphDriver": {"Data": {"LowerDir": f"{tmp_path}/init:{tmp_path}/lower", "UpperDir": f"{tmp_path}/upper"}}
+    }
+    assert [path for path in ("/run", "/run/app", "/file", "/new") if is_image_directory(container, path)] == ["/run"]
+    assert not is_image_directory({}, "/run")

@@ -12,8 +12,10 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
+import os
 import posixpath
 import shutil
+import stat
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import closing, suppress
@@ -92,8 +94,10 @@ async def _copy_changed_files(engine: Engine, source: Mapping[str, Any], target_
         changes = {change["Path"]: change["Kind"] for change in _list_changes(client, source["Id"])}
         mounts = [mount["Destination"] for mount in source.get("Mounts") or ()]
         resolved = [path if path in changes else resolve_path(client, target_name, path) for path in mounts]
-        if changed := select_changes(changes, resolved):
-            archive = _read_changes(client, source["Id"], changed, resolved)
+        changed = select_changes(changes, resolved)
+        reads = [read for read in plan_reads(changed, resolved) if read[1] or not is_image_directory(source, read[0])]
+        if reads:
+            archive = _read_changes(client, source["Id"], changed, reads)
             url = f"/containers/{target_name}/archive"
             request_stream(
                 client, "PUT", url, params={"path": "/"}, body=archive, idle_timeout_s=IDLE_TIMEOUT_S
@@ -132,6 +136,20 @@ def plan_reads(changed: Mapping[str, int], mounts: Collection[str]) -> Iterator[
         yield path, is_whole
         if not is_whole:
             pending.extend(children[path])
+
+
+def is_image_directory(container: Mapping[str, Any], path: str) -> bool:
+    """Return whether a directory is known to have the owner and the mode that it has in the image.
+
+    Docker lists each parent of a change, and starts a process for each read. Only overlay2 reveals the layers.
+    """
+    layers = (container.get("GraphDriver") or {}).get("Data") or {}
+    with suppress(OSError, KeyError, StopIteration):
+        originals = (layer + path for layer in layers["LowerDir"].split(":") if os.path.lexists(layer + path))
+        old, new = os.lstat(next(originals)), os.lstat(layers["UpperDir"] + path)
+        is_same = (old.st_mode, old.st_uid, old.st_gid) == (new.st_mode, new.st_uid, new.st_gid)
+        return is_same and stat.S_ISDIR(new.st_mode)
+    return False
 
 
 class _Connection:
@@ -179,12 +197,14 @@ def resolve_path(client: Any, container: str, path: str, hidden: Collection[str]
     return resolved
 
 
-def _read_changes(client: Any, container: str, changed: Mapping[str, int], mounts: Collection[str]) -> Iterator[bytes]:
+def _read_changes(
+    client: Any, container: str, changed: Mapping[str, int], reads: Collection[tuple[str, bool]]
+) -> Iterator[bytes]:
     """Stream the changed files of a container as a single tar archive."""
     import tarfile
 
     if _can_mount(client, container):
-        for path, is_whole in plan_reads(changed, mounts):
+        for path, is_whole in reads:
             with _request(client, "GET", f"{container}/archive", path=path) as response:
                 yield from _relocate(response, posixpath.dirname(path), changed, is_whole=is_whole)
     else:
