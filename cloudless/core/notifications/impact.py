@@ -90,7 +90,7 @@ class OutageHistory:
         return replace(incident, down_ms=incident.down_ms + max(0, now_ms - incident.down_since_ms), down_since_ms=0)
 
     def _find_start_ms(self, outage: _Outage, now_ms: int) -> int:
-        """A problem's own start time may be that of a much older cause, or come from a wrong clock."""
+        """A problem's own start time may come from a much older cause, or from a wrong clock."""
         seen_ms = self._to_wall_ms(outage.first_seen_s, now_ms)
         return outage.since_ms if max(0, seen_ms - 2 * DETECTION_MS) < outage.since_ms < seen_ms else seen_ms
 

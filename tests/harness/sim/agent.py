@@ -141,7 +141,7 @@ class MemoryJournal(Journal):
 
     async def _wait(self) -> None:
         disk = self._host.disk
-        while disk.is_hung and asyncio.get_running_loop().time() < disk.failed_since_s + WRITE_TIMEOUT_S:
+        while disk.is_hung and asyncio.get_running_loop().time() < (disk.failed_since_s or 0) + WRITE_TIMEOUT_S:
             await asyncio.sleep(0.5)
         if disk.failed_since_s is not None:
             raise OSError(errno.EIO, "Input/output error")

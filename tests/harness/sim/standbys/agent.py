@@ -151,7 +151,8 @@ class StandbyAgent(AgentLife):
         return replace(info, capabilities=tuple(name for name in info.capabilities if name != PROTECT_VOLUMES))
 
     async def _watch_host(self, on_change: Callable[[], None]) -> None:
-        runner, runtime, reported = self.runner, self._runtime, ()
+        assert self.runner is not None
+        runner, runtime, reported = self.runner, self._runtime, self._runtime.conditions
         cutoff = TaskCutoff(runner.tasks, runner.post_event, lambda: runtime.conditions, runtime.kill, self.host.clock)
         while True:
             await asyncio.sleep(PERIOD_S)

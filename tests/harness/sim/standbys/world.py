@@ -29,7 +29,7 @@ class StandbyWorld(World):
     def __init__(self, options: Options, *, keep_trace: bool = False) -> None:
         super().__init__(options, keep_trace=keep_trace)
         self.pools = {node_id: Pool() for node_id in self.node_ids}
-        self.executor = "docker" if options.standbys.outage == "docker-down" else "process"
+        self.executor = "docker" if options.standbys and options.standbys.outage == "docker-down" else "process"
         self.runtimes = {node_id: Runtime(host, self.executor) for node_id, host in self.hosts.items()}
         self.off_since_s: dict[str, float] = {}
         self.blackout_at_s = 0.0
