@@ -76,6 +76,7 @@ class Engine:
         self.connection_error = ""
         self.on_change: list[Callable[[], None]] = []
         self.last_pushed_image: tuple[str, dict[str, Any]] = ("", {})
+        self.on_image_added: Callable[[], object] = lambda: None
         self.on_slow: list[Callable[[str], None]] = []
         self._limiter = CallLimiter(
             self.limits.calls_max, self.limits.slow_calls_max, self.limits.slow_call_s, self._notify_slow_call

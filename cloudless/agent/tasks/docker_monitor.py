@@ -28,6 +28,8 @@ from cloudless.adapters.docker.engine_info import EngineInfo
 from cloudless.adapters.docker.images.pulled_image_ledger import PulledImageLedger
 from cloudless.adapters.docker.running_container.container_id_files import ContainerIdFiles
 from cloudless.adapters.docker.volume_drivers import find_drivers
+from cloudless.adapters.host.durable_files import sync_filesystem
+from cloudless.agent.state.bounded_writes import CacheWriter
 from cloudless.agent.tasks.exec_tasks.executor import ExecTaskExecutor
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
 from cloudless.agent.tasks.runner import TaskRunner
@@ -141,10 +143,17 @@ class DockerMonitor:
             if self._running is not None:
                 self._running.cancel()
 
+    async def _flush_images(self) -> None:
+        """Docker does not flush the files of a new image, so a power cut would leave the image damaged."""
+        for directory in self.engine_info.data_dirs:
+            with suppress(OSError):  # A containerized agent may not see Docker's directories.
+                await asyncio.to_thread(sync_filesystem, directory)
+
     async def _try_connect(self) -> None:
         """Register the Docker executor if the engine responds."""
         if self._engine is None:
             self._engine = Engine(self.host)
+            self._engine.on_image_added = CacheWriter(self._flush_images).request
             self._engine.on_slow.append(lambda container: self.on_slow_call())
         engine = self._engine
         if not await engine.is_listening():

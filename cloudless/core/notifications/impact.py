@@ -101,7 +101,7 @@ class OutageHistory:
 def _belongs_to(outage: _Outage, group: ProblemGroup) -> bool:
     """A host may return before its message is due. The failover is then the only remaining problem."""
     if group.root.kind == FAILED_OVER:
-        return outage.namespace == group.root.namespace and any(map(is_node_outage, outage.causes))
+        return outage.namespace == group.root.namespace and any(map(is_node_outage, sorted(outage.causes)))
     return not outage.causes.isdisjoint(map(key_of, group.problems))
 
 

@@ -249,7 +249,7 @@ class NotificationPlanner:
             return STALL_S
         if problem.kind in _FAILOVER_RISKS:
             return DELAY_S
-        if problem.kind in FAILED_ATTEMPTS and any(outage.key not in self._groups for outage in outages):
+        if problem.kind in _RESIDUAL_KINDS and any(outage.key not in self._groups for outage in outages):
             return RECOVERY_DELAY_S
         return OUTAGE_DELAY_S if any(may_result_from(problem, outage) for outage in outages) else DELAY_S
 

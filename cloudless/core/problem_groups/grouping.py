@@ -9,6 +9,7 @@ from cloudless.core.cluster_problem import CRITICAL, SEVERITIES, WARNING, Cluste
 from cloudless.core.model.node_condition import RUNTIME_FAILURES
 from cloudless.core.problem_groups.faults import (
     DEPLOYMENT_KINDS,
+    FAILED_OVER,
     SYMPTOM_KINDS,
     WORKLOAD,
     is_node_outage,
@@ -119,8 +120,10 @@ def _merge_indirect_failures(outage: ProblemGroup, groups: dict[str, ProblemGrou
     """
     disrupted = {p.namespace for p in outage.related if p.severity == CRITICAL and p.kind in WORKLOAD_KINDS}
     disrupted |= {p.namespace for p in outage.related if p.kind == "volume-primary-down"}
+    failed_over_ms = {p.namespace: p.since_ms for p in outage.related if p.kind == FAILED_OVER}
     for key, group in list(groups.items()):
         root = group.root
         is_older = 0 < root.since_ms < outage.root.since_ms - DETECTION_MS
-        if root.kind in _INDIRECT_FAILURES and root.namespace in disrupted and not is_older:
+        is_disrupted = root.namespace in disrupted or 0 < root.since_ms <= failed_over_ms.get(root.namespace, 0)
+        if root.kind in _INDIRECT_FAILURES and is_disrupted and not is_older:
             outage.related += groups.pop(key).problems

@@ -9,8 +9,10 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 
+from cloudless.core.model import ExecutorKind
 from cloudless.core.model.node_condition import RUNTIME_DOWN
 from cloudless.core.orchestration.condition_evictions import is_run_once_job, is_widespread
+from cloudless.core.orchestration.volumes.colocation import find_dependent_workloads
 from cloudless.core.orchestration.volumes.move_requests import can_move_incrementally, plan_volume_move
 from cloudless.core.plan import Change
 from cloudless.core.standbys.failover import check_primary, is_automatic
@@ -40,7 +42,9 @@ def is_out_of_service(view: View, group: VolumeGroup) -> bool:
         return False
     if tasks := list_group_tasks(view, group):
         return all(_is_down(view, task) for task in tasks)
-    return any(record.move is not None for record in group.records)  # An earlier attempt has stopped the tasks.
+    # A release or an earlier attempt may have stopped the tasks, whose replacements cannot start.
+    specs = (record.spec for record, _ in find_dependent_workloads(view, group.namespace, group.names))
+    return any(spec.executor is ExecutorKind.DOCKER and spec.replicas and not spec.schedule for spec in specs)
 
 
 def plan_runtime_move(view: View, group: VolumeGroup, now_ms: int, avoid: Collection[str]) -> Change | None:

@@ -8,9 +8,12 @@ keeps the layers that it has downloaded, so a retry resumes from there.
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
 from typing import TYPE_CHECKING, Any, TypeVar
+
+from loguru import logger
 
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_errors import EngineApiError, classify_pull_error
@@ -33,6 +36,7 @@ REGISTRY_TIMEOUT_S = 17.0
 ROOT_USERS = ("", "0", "root")
 PUSHED_TAG_PREFIX = "cloudless.invalid/"
 """The prefix of the tags that agents assign to pushed images. No real registry can have this name."""
+_TRUNCATED_LAYER = re.compile(r"readlink .*/overlay2\S*: (invalid argument|no such file)")
 
 
 class Images:
@@ -138,7 +142,7 @@ class Images:
         Raises ImageMissing if `image` refers to a pushed image by an agent's tag or by its ID, because a pushed image
         belongs to one namespace.
         """
-        document = await inspect_image(self._engine, image)
+        document = await find_intact_image(self._engine, image)
         tags = (document or {}).get("RepoTags") or ()
         if image.startswith(PUSHED_TAG_PREFIX) or (
             tags and "@" not in image and all(tag.startswith(PUSHED_TAG_PREFIX) for tag in tags)
@@ -157,6 +161,7 @@ class Images:
             recording = self.ledger.record_pull(self._engine, pull.image) if self.ledger else nullcontext()
             async with self._slots, recording:
                 await self._pull(pull, config)
+            self._engine.on_image_added()
         except EngineApiError as refused:
             raise pull.classify_error(refused.message, refused.status) from refused
         except TimeoutError as error:
@@ -199,6 +204,22 @@ async def inspect_image(engine: Engine, image: str) -> dict[str, Any] | None:
     if image.startswith(PUSHED_TAG_PREFIX):
         engine.last_pushed_image = (image, document.get("Config") or {})
     return document
+
+
+async def find_intact_image(engine: Engine, image: str) -> dict[str, Any] | None:
+    """Like `inspect_image`, but remove an image whose overlay2 layers a power cut has truncated.
+
+    Docker can neither run such an image nor repair it with a pull.
+    """
+    try:
+        return await inspect_image(engine, image)
+    except EngineApiError as refused:
+        if not _TRUNCATED_LAYER.search(refused.message):
+            raise
+    logger.warning("removing image {}, because its layers are damaged", image)
+    newest = (await engine.get(f"/images/{image}/history"))[0]
+    await engine.call(lambda client: client.remove_image(newest["Id"], force=True))
+    return None
 
 
 async def read_image_config(engine: Engine, image: str) -> dict[str, Any]:

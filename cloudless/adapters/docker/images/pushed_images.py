@@ -17,7 +17,12 @@ from loguru import logger
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_errors import EngineApiError
 from cloudless.adapters.docker.images.image_loader import load_image, read_image
-from cloudless.adapters.docker.images.image_puller import PUSHED_TAG_PREFIX, ProgressCallback, inspect_image
+from cloudless.adapters.docker.images.image_puller import (
+    PUSHED_TAG_PREFIX,
+    ProgressCallback,
+    find_intact_image,
+    inspect_image,
+)
 from cloudless.adapters.docker.query_schedule import QuerySchedule
 from cloudless.core.artifacts.docker_save_archive import SavedImage
 from cloudless.core.artifacts.image_layout import ImageLayout, parse_image_layout
@@ -48,7 +53,7 @@ class PushedImages:
         """
         tag = pushed_image_tag(self._agent_id, digest)
         index = await self._artifacts.ensure(namespace, digest, lambda message: report(f"image {image}: {message}"))
-        if await inspect_image(self._engine, tag) is not None:
+        if await find_intact_image(self._engine, tag) is not None:
             return
         report(f"loading image {image}")
         try:
@@ -60,6 +65,7 @@ class PushedImages:
         async with base_lock, self._locks.setdefault(digest, asyncio.Lock()), self._slots:
             if digest not in self._loaded or await inspect_image(self._engine, tag) is None:
                 await self._load(saved, digest, image)
+                self._engine.on_image_added()
 
     def find_layout(self, digest: str) -> ImageLayout | None:
         """Read the layout of an image that this node stores, without loading the image. This blocks."""

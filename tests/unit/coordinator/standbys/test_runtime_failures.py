@@ -67,3 +67,16 @@ async def test_a_job_that_may_have_finished_is_not_repeated_on_the_standby():
         cluster.without_docker = {"n1": "exited"}
         await CLOCK.sleep(60)
         assert (cluster.volume.node_id, cluster.volume.move) == ("n1", None)
+
+
+@virtually
+@pytest.mark.parametrize(("replicas", "node_id"), [(1, "n3"), (0, "n1")])
+async def test_a_volume_whose_task_a_release_has_stopped_moves_if_a_replica_waits(replicas, node_id):
+    async with protected_cluster(**CONTAINER) as cluster:
+        cluster.without_docker = {"n1": "exited"}
+        await CLOCK.sleep(2)
+        await cluster.apply("v2", volumes=[DATA], replicas=replicas, **CONTAINER)
+        await CLOCK.sleep(20)
+        assert not cluster.cluster.wanted()
+        await CLOCK.sleep(30)
+        assert cluster.volume.node_id == node_id

@@ -51,3 +51,8 @@ def test_a_restart_does_not_resolve_an_unused_port():
     ops, port = Destination(), problem("route-port-closed", "shop/web", WARNING)
     assert len(ops.run(100, port) + ops.run(330) + ops.run(100, port)) == 1
     assert ops.run(700) == [f"Resolved: {port.message}"]
+
+
+def test_a_route_failure_that_outlasts_the_failover_does_not_blame_the_application():
+    problems = replace(FAILOVER, since_ms=2), replace(SITE, since_ms=1)
+    assert Destination().run(100, *HOST, *problems) == ["Critical: shop.test is down: disk-failed h1"]

@@ -268,7 +268,7 @@ def test_a_rejected_restart_suggests_a_replacement_only_for_a_task_without_local
     task = stage.break_runtime(serving=False)
     with pytest.raises(Conflict) as raised:
         restart(stage.cluster.machine, task, stage.now_ms)
-    assert ("task stop" in raised.value.hint, "repair Docker" in raised.value.hint) == (not volumes, bool(volumes))
+    assert ("task stop" in raised.value.hint, "repair node" in raised.value.hint) == (not volumes, bool(volumes))
 
 
 STOP_FIRST = [
