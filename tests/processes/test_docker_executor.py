@@ -741,8 +741,27 @@ async def test_a_start_that_happens_after_it_was_given_up_is_undone(
         await agent.freeze()
 
     monkeypatch.setattr(agent.executor._starter, "_create", create_and_freeze)
+    monkeypatch.setattr("cloudless.adapters.docker.start_prerequisites.SLOW_START_MAX_S", 0)
     with pytest.raises(ExecutorUnavailable):
         await agent.start()
     agent.thaw()
     await agent.until(lambda: agent.daemon.containers() == [])
     assert await agent.executor.adopt() == ()
+
+
+async def test_a_start_continues_with_its_container_after_the_engine_has_stalled(agent, monkeypatch):
+    start, stalled = agent.executor._starter._start_container, []
+
+    async def stall_once(*arguments):
+        if stalled:
+            return await start(*arguments)
+        stalled.extend(row["Id"] for row in agent.daemon.containers())
+        await agent.freeze()
+        try:
+            return await start(*arguments)
+        finally:
+            agent.thaw()
+
+    monkeypatch.setattr(agent.executor._starter, "_start_container", stall_once)
+    assert (await agent.start()).running
+    assert [row["Id"] for row in agent.daemon.containers()] == stalled

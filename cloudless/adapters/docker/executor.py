@@ -141,7 +141,11 @@ class DockerExecutor:
         async with self._lock(request.task_id):
             with self._containers.mark_starting(name) as stopped:
                 start = functools.partial(self._starter.start, self._with_local_image(request), name)
-                return await resume_while_slow(self._engine, start, stopped)
+                unanswered = self._starter.unanswered_starts
+                try:
+                    return await resume_while_slow(self._engine, start, stopped, lambda: request.task_id in unanswered)
+                finally:
+                    unanswered.discard(request.task_id)
 
     async def stop(self, task_id: str, attempt: int, *, grace_s: float) -> None:
         """Initiate the graceful shutdown of a task's container. This method does not wait for the container to exit.

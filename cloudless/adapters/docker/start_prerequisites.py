@@ -34,9 +34,12 @@ async def wait_for_engine(engine: Engine, report: ProgressCallback, stopped: asy
 
 
 async def resume_while_slow(
-    engine: Engine, start: Callable[[], Awaitable[Instance]], stopped: asyncio.Event
+    engine: Engine, start: Callable[[], Awaitable[Instance]], stopped: asyncio.Event, needs_result: Callable[[], bool]
 ) -> Instance:
-    """Repeat an idempotent start after a timeout. A new attempt would discard the work that the engine has done."""
+    """Repeat an idempotent start after a timeout. A new attempt would discard the work that the engine has done.
+
+    While `needs_result` is true, even a stopped task waits. Its volume must not leave the node before a late start.
+    """
     loop = asyncio.get_running_loop()
     deadline_s = loop.time() + SLOW_START_MAX_S
     while True:
@@ -44,7 +47,8 @@ async def resume_while_slow(
             return await start()
         except EngineUnavailableError:
             await asyncio.sleep(engine.limits.retry_s)
-            if not await engine.is_listening() or stopped.is_set() or loop.time() >= deadline_s:
+            is_over = stopped.is_set() or loop.time() >= deadline_s
+            if (is_over and not needs_result()) or not await engine.is_listening():
                 raise
 
 

@@ -18,11 +18,12 @@ from tests.harness.virtual_time import virtually
 @virtually
 async def test_a_start_continues_after_a_timeout_unless_its_task_is_stopped():
     engine, stopped = SimpleNamespace(limits=EngineLimits(), is_listening=AsyncMock()), asyncio.Event()
-    start = AsyncMock(side_effect=[EngineUnavailableError("timeout"), "started"] * 2)
-    assert await resume_while_slow(engine, start, stopped) == "started"
+    start = AsyncMock(side_effect=[EngineUnavailableError("timeout"), "started"] * 3)
+    assert await resume_while_slow(engine, start, stopped, lambda: False) == "started"
     stopped.set()
+    assert await resume_while_slow(engine, start, stopped, lambda: True) == "started"
     with pytest.raises(EngineUnavailableError):
-        await resume_while_slow(engine, start, stopped)
+        await resume_while_slow(engine, start, stopped, lambda: False)
 
 
 async def test_the_network_of_a_task_without_a_container_is_kept():

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import functools
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any
 
@@ -70,9 +71,12 @@ class ContainerStarter:
         self._disk_reserve_bytes = disk_reserve_bytes
         self._id_files = id_files
         self._add_warning = add_warning
+        self.unanswered_starts: set[str] = set()
+        """The tasks with volumes whose container the engine may still start."""
 
     async def start(self, request: StartRequest, name: str) -> Instance:
         existing = await self._containers.find_owned(name)
+        self.unanswered_starts.discard(request.task_id)  # The engine locks a container while it starts.
         if existing is not None and existing.started:
             self._containers.clear_abandoned(name)
             return await self._monitor.resolve_exit_reason(name, existing)
@@ -116,7 +120,7 @@ class ContainerStarter:
             return False
         self._monitor.forget_external_stop(previous["Id"])
         await self._record_container_id(request.task_id, previous["Id"])
-        with tracing.child("start container"):
+        with self._track_start(request):
             return await self._restarts.restart(request, previous["Id"], document)
 
     async def _start_new_container(
@@ -128,9 +132,19 @@ class ContainerStarter:
         else:
             await self._record_container_id(request.task_id, created.id)
         await self._inherit_files(request, name, document)
-        self._require_wanted(request)
-        with tracing.child("start container"):
+        with self._track_start(request):
             await self._start_container(name, document, request.networks)
+
+    @contextmanager
+    def _track_start(self, request: StartRequest) -> Iterator[None]:
+        self._require_wanted(request)
+        try:
+            with tracing.child("start container"):
+                yield
+        except EngineUnavailableError:
+            if request.volumes:
+                self.unanswered_starts.add(request.task_id)
+            raise
 
     def _require_wanted(self, request: StartRequest) -> None:
         """The preparation may have waited for a hung disk, and the task's volume may have failed over since."""
