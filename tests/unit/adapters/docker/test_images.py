@@ -131,6 +131,7 @@ class RefusingEngine:
 
     def __init__(self, good: str) -> None:
         self.good = good
+        self.on_image_added = lambda: None
         self.given: list[str] = []
 
     @asynccontextmanager
