@@ -61,7 +61,7 @@ class Images:
             raise ImageMissing(f"cannot pull image {image}: the image name {problem}")
         if self.ledger is not None:
             await self.ledger.wait_for_removal()
-        if policy is not ImagePullPolicy.ALWAYS and await self._is_present(image):
+        if policy is not ImagePullPolicy.ALWAYS and await self._is_present(image, policy):
             return
         if policy is ImagePullPolicy.NEVER:
             raise ImageMissing(
@@ -136,13 +136,15 @@ class Images:
                 hint="set `securityContext.runAsUser`, or use an image with a non-root `USER`",
             )
 
-    async def _is_present(self, image: str) -> bool:
+    async def _is_present(self, image: str, policy: ImagePullPolicy) -> bool:
         """Return whether the image is present on this node.
 
         Raises ImageMissing if `image` refers to a pushed image by an agent's tag or by its ID, because a pushed image
         belongs to one namespace.
         """
-        document = await find_intact_image(self._engine, image)
+        # A damaged image that may not be pulled could be the only copy, so it stays.
+        find_image = inspect_image if policy is ImagePullPolicy.NEVER else find_intact_image
+        document = await find_image(self._engine, image)
         tags = (document or {}).get("RepoTags") or ()
         if image.startswith(PUSHED_TAG_PREFIX) or (
             tags and "@" not in image and all(tag.startswith(PUSHED_TAG_PREFIX) for tag in tags)
