@@ -22,7 +22,7 @@ from cloudless.core.standbys.failover import (
     check_primary,
     find_automatic_obstacle,
     is_automatic,
-    is_recovering,
+    should_delay_standby,
     start_failover,
 )
 from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby, find_newest_standby, is_pooled
@@ -98,7 +98,7 @@ class GroupSupervisor:
         view, writer_stop = self._context.view, self._plan_writer_stop(group, protection)
         if move := plan_shutdown_move(view, group, now_ms, build_move_snapshot_id(self._context)):
             return writer_stop or move
-        if is_recovering(view, group, now_ms):
+        if should_delay_standby(view, group, now_ms):
             return None
         error: str | None = ""
         if pooled := tuple(volume for volume in group.volumes if is_pooled(view, volume.record)):

@@ -33,7 +33,7 @@ from cloudless.core.volumes.volume_fencing import NodeOutage, find_fence_wait
 from cloudless.core.volumes.volume_lookup import find_volume, list_stale_nodes
 from cloudless.errors import Conflict, NotFound
 
-RECOVERY_PRIORITY_S = 20.0
+STANDBY_DELAY_MAX_S = 20.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +89,7 @@ def is_fenced(view: View, group: VolumeGroup) -> bool:
     return not find_fence_wait(view, group.records, NodeOutage(), automatic=False).needs_confirmation
 
 
-def is_recovering(view: View, group: VolumeGroup, now_ms: int) -> bool:
+def should_delay_standby(view: View, group: VolumeGroup, now_ms: int) -> bool:
     """Return whether a new standby must wait, because its copy and downloads would slow the start after a failover."""
     if not _has_just_failed_over(group.records[0], now_ms) or find_newest_standby(view, group) is not None:
         return False
@@ -98,7 +98,7 @@ def is_recovering(view: View, group: VolumeGroup, now_ms: int) -> bool:
 
 
 def _has_just_failed_over(record: VolumeRecord, now_ms: int) -> bool:
-    return any(abs(now_ms - failover.completed_at_ms) < RECOVERY_PRIORITY_S * 1000 for failover in record.failovers)
+    return any(abs(now_ms - failover.completed_at_ms) < STANDBY_DELAY_MAX_S * 1000 for failover in record.failovers)
 
 
 def is_automatic(group: VolumeGroup) -> bool:
