@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import gc
 import os
 import signal
@@ -83,6 +84,12 @@ def main(*, supervised: bool = False) -> int:
     except CloudlessError as error:
         report_fatal_error(error)
         return exit_code_of(error, supervised=supervised)
+    except OSError as error:
+        if error.errno not in (errno.EIO, errno.EROFS, errno.ENOSPC):
+            raise
+        hint = "check the disk's free space and the kernel log (`dmesg`), and repair or replace the host"
+        report_fatal_error(CloudlessError(f"the coordinator cannot use its disk: {error}", hint=hint))
+        return 1
     finally:
         stop_tracing()
     if restarts is not None:

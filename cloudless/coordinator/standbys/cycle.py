@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+from functools import partial
 
 from loguru import logger
 
@@ -38,6 +39,7 @@ class Cycle:
         self._id, self._started_s, self._started_ms = start.snapshot_id, start.at_s, start.at_ms
         self._is_adopted = adopted is not None
         self._is_rejected = False
+        self.copied_bytes: dict[str, int] = {}
         self.target = target
         self.transfer_failed = False
 
@@ -107,7 +109,8 @@ class Cycle:
         try:
             for record, snapshot in zip(self._group.records, snapshots, strict=True):
                 base_volume_id = find_base_volume_id(self._context.view, record)
-                await storage.transfer(self._source, self.target, snapshot, lambda copied_bytes: None, base_volume_id)
+                on_copied = partial(self._count_copied, record.id)
+                await storage.transfer(self._source, self.target, snapshot, on_copied, base_volume_id)
         except CloudlessError as error:
             self.transfer_failed = True
             if isinstance(error, InsufficientDiskSpace) and error.reason_code != ReasonCode.SOURCE_POOL_FULL:
@@ -115,6 +118,9 @@ class Cycle:
                     plan_fallback_removal(self._context.view, self._group, self.target.node_id)
                 )
             raise
+
+    def _count_copied(self, volume_id: str, copied_bytes: int) -> None:
+        self.copied_bytes[volume_id] = max(copied_bytes, self.copied_bytes.get(volume_id, 0))
 
     async def _record(self) -> None:
         context, node_id, agent_id = self._context, self.target.node_id, self.target.agent_id

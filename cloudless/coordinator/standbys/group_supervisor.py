@@ -9,6 +9,7 @@ from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.lag_tracker import LagTracker
 from cloudless.coordinator.standbys.move_copy import build_move_snapshot_id
 from cloudless.coordinator.standbys.replicator import Replicator
+from cloudless.core import feature_gates
 from cloudless.core.model import SwitchKind, VolumeProtection, VolumeSwitch
 from cloudless.core.plan import Change
 from cloudless.core.standbys.conversion import (
@@ -33,11 +34,14 @@ from cloudless.core.standbys.standby_records import is_failing_over, plan_checkp
 from cloudless.core.standbys.switch_records import build_directory_id
 from cloudless.core.standbys.switch_steps import SwitchFacts
 from cloudless.core.standbys.writer_stops import plan_invalid_stop_removal, plan_writer_stop
+from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.text.qualified_names import qualified
+from cloudless.core.versions import has_reached
 from cloudless.core.volumes.volume_fencing import find_fence_wait
 
 PREPARATION_S = 3.0
 """How long before the end of the fence the standby is cloned. A snapshot that arrives after that is not promoted."""
+PROGRESS_PERIOD_S = 30.0
 FAILOVER_RETRY_S = 10.0
 CONVERSION_RETRY_S = 60.0
 CONVERSION_BACKOFF_FACTOR = 4
@@ -53,6 +57,7 @@ class GroupSupervisor:
         self._lags = lags
         self._replicator = Replicator(context, lags)
         self._failover_at_s = -math.inf
+        self._progress_due_s = context.clock.monotonic_s() + PROGRESS_PERIOD_S
         self._failed_conversion_order = ""
         self._conversion_at_s = 0.0
         self._conversion_delay_s = CONVERSION_RETRY_S
@@ -110,7 +115,17 @@ class GroupSupervisor:
             error = f"{unconverted.describe()} cannot be moved into the pool: {obstacle}"
         status: dict[str, Any] = {} if error is None else {"error": error}
         status |= {"failover_wait": "", "failover_pending": False}
+        status |= self._sample_progress(group)
         return writer_stop or self._plan_checkpoint(group, protection) or plan_standby_update(view, group, **status)
+
+    def _sample_progress(self, group: VolumeGroup) -> dict[str, int]:
+        view, now_s = self._context.view, self._context.clock.monotonic_s()
+        if find_complete_standby(view, group):
+            return {"copied_bytes": 0}
+        if now_s < self._progress_due_s or not has_reached(feature_level_of(view), feature_gates.FIRST_COPY_PROGRESS):
+            return {}
+        self._progress_due_s = now_s + PROGRESS_PERIOD_S
+        return {"copied_bytes": self._replicator.copied_bytes}
 
     def _plan_writer_stop(
         self, group: VolumeGroup, protection: VolumeProtection, pool_failed_s: float = 0.0

@@ -93,6 +93,10 @@ class Replicator:
         self._started_s = now_s
         return math.inf
 
+    @property
+    def copied_bytes(self) -> int:
+        return sum(self._running[0].copied_bytes.values()) if self._running else 0
+
     def cancel(self) -> None:
         if self._adoption is not None:
             self._adoption.cancel()

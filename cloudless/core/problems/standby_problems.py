@@ -21,6 +21,7 @@ from cloudless.core.volumes.standby_state import describe_pending_failover, sugg
 _OUTAGES = frozenset({"node-offline", SHUTTING_DOWN, DISK_FAILED, POOL_BROKEN})
 _CAUSES = _OUTAGES | {DISK_PRESSURE, POOL_FULL}
 """The kinds of node problems that can stop replication."""
+_RECENT_FAILOVER_MS = 120_000
 _KINDS = {
     StandbyState.PREPARING: ("volume-standby-incomplete", "{volumes} cannot fail over yet"),
     StandbyState.LAGGING: ("volume-standby-lagging", "the standby of {volumes} is too far behind"),
@@ -46,7 +47,7 @@ def find_standby_problems(
             history = tuple(replace(failover, displaced_id="") for failover in record.failovers)
             groups.setdefault((record.namespace, history), []).append(record)
     for records in groups.values():
-        yield _report_failovers(view, records, node_problems)
+        yield _report_failovers(view, records, node_problems, now_ms)
 
 
 def _report_standby(view: View, status: StandbyStatus, node_problems: Sequence[ClusterProblem]) -> ClusterProblem:
@@ -119,7 +120,7 @@ def _suggest_fix(view: View, status: StandbyStatus) -> tuple[str, list[ProblemAc
 
 
 def _report_failovers(
-    view: View, records: Sequence[VolumeRecord], node_problems: Sequence[ClusterProblem]
+    view: View, records: Sequence[VolumeRecord], node_problems: Sequence[ClusterProblem], now_ms: int
 ) -> ClusterProblem:
     namespace, names, failovers = records[0].namespace, [record.name for record in records], records[0].failovers
     volumes = [f"{namespace}/{name}" for name in names]
@@ -142,9 +143,16 @@ def _report_failovers(
         f"`cloudless volume cleanup {namespace}` to delete any old copies, or {acknowledge} to keep them.",
         actions=[details, acknowledge],
         since_ms=latest.completed_at_ms,
-        causes=[outage.id for outage in outages if outage.since_ms <= latest.completed_at_ms],
+        causes=[outage.id for outage in outages if _has_caused(outage, latest, now_ms)],
         volumes=volumes,
     )
+
+
+def _has_caused(outage: ClusterProblem, failover: VolumeFailover, now_ms: int) -> bool:
+    """The start of a disk failure comes from the node's clock, which may be fast."""
+    if outage.kind in (DISK_FAILED, POOL_BROKEN) and now_ms - failover.completed_at_ms < _RECENT_FAILOVER_MS:
+        return True
+    return outage.since_ms <= failover.completed_at_ms
 
 
 def _format_volumes(volumes: Sequence[str]) -> str:

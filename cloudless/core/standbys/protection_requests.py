@@ -28,8 +28,8 @@ from cloudless.core.volumes.volume_fencing import fence_duration_s
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_move, find_volume
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
 
-DETECTION_S = 11.0
-"""The time until a dead node is marked as unreachable with the default settings, including a leader election."""
+DETECTION_S = 6.0
+"""The time until a dead node is marked as unreachable with the default settings. An election overlaps with it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 
-from cloudless.core.model import ExecutorKind
+from cloudless.core.model import ExecutorKind, WorkloadRecord
 from cloudless.core.model.node_condition import RUNTIME_DOWN
 from cloudless.core.orchestration.condition_evictions import is_run_once_job, is_widespread
+from cloudless.core.orchestration.status_summary import summarize_workload
 from cloudless.core.orchestration.volumes.colocation import find_dependent_workloads
 from cloudless.core.orchestration.volumes.move_requests import can_move_incrementally, plan_volume_move
 from cloudless.core.plan import Change
@@ -43,8 +44,8 @@ def is_out_of_service(view: View, group: VolumeGroup) -> bool:
     if tasks := list_group_tasks(view, group):
         return all(_is_down(view, task) for task in tasks)
     # A release or an earlier attempt may have stopped the tasks, whose replacements cannot start.
-    specs = (record.spec for record, _ in find_dependent_workloads(view, group.namespace, group.names))
-    return any(spec.executor is ExecutorKind.DOCKER and spec.replicas and not spec.schedule for spec in specs)
+    workloads = find_dependent_workloads(view, group.namespace, group.names)
+    return any(_needs_container(view, record) for record, _ in workloads)
 
 
 def plan_runtime_move(view: View, group: VolumeGroup, now_ms: int, avoid: Collection[str]) -> Change | None:
@@ -71,6 +72,13 @@ def describe_runtime_move(view: View, namespace: str, name: str) -> str:
     if not can_move and not any(map(is_moving, group.records)):
         return ""
     return f"Keep {group.node_id} running, so that the cluster can try to move the volume without loss."
+
+
+def _needs_container(view: View, record: WorkloadRecord) -> bool:
+    if record.spec.executor is not ExecutorKind.DOCKER or record.spec.schedule:
+        return False
+    summary = summarize_workload(view, record.namespace, record.name)
+    return summary.completed + summary.ended_failed < record.spec.replicas
 
 
 def _is_down(view: View, task: Task) -> bool:

@@ -20,6 +20,7 @@ from cloudless.core.standbys.standby_records import is_failing_over
 from cloudless.core.standbys.switch_records import get_switch
 from cloudless.core.standbys.writer_stops import limit_lag_s
 from cloudless.core.state.cluster_view import View
+from cloudless.core.text.quantities import format_size
 from cloudless.core.volumes.standby_state import find_standby
 from cloudless.core.volumes.volume_fencing import fence_duration_s, is_fence_enforced, list_writers
 
@@ -137,7 +138,9 @@ def _find_progress(
     if not all(is_pooled(view, record) for record in group.records):
         return StandbyState.PREPARING, f"moving the data into the pool of node {group.node_id}"
     if lag_s is None:
-        return StandbyState.PREPARING, "transferring the first copy"
+        standby = find_standby(view, group.records[0])
+        progress = f" ({format_size(standby.copied_bytes)} so far)" if standby and standby.copied_bytes else ""
+        return StandbyState.PREPARING, f"transferring the first copy{progress}"
     if lag_s > settings.max_lag_s:
         return StandbyState.LAGGING, f"the lag exceeds the limit of {settings.max_lag_s:g} s"
     if is_automatic(group) and not all(map(is_fence_enforced, list_writers(view, group.records))):

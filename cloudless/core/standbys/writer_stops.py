@@ -62,7 +62,7 @@ def _find_valid_stop(view: View, group: VolumeGroup) -> WriterStop | None:
 
 
 def _list_stopped_attempts(view: View, group: VolumeGroup) -> tuple[str, ...] | None:
-    """Return the latest attempt of each task that has mounted a volume, or None if a task may write."""
+    """Return the current tokens for `WriterStop.attempts`, or None if a task may write."""
     node = view.nodes.get(group.node_id)
     if node is None or node.info is None or node.info.stale or node.info.agent_id != group.agent_id or view.quarantined:
         return None

@@ -2116,6 +2116,7 @@ class VolumeStandby(_message.Message):
     FAILOVER_PENDING_FIELD_NUMBER: _builtins.int
     RETIRED_FIELD_NUMBER: _builtins.int
     WRITER_STOP_FIELD_NUMBER: _builtins.int
+    COPIED_BYTES_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     source_id: _builtins.str
@@ -2133,6 +2134,8 @@ class VolumeStandby(_message.Message):
     """The reason why an automatic failover has not happened although the primary is unavailable."""
     failover_pending: _builtins.bool
     """Whether that wait ends without a user."""
+    copied_bytes: _builtins.int
+    """The progress of the first copy of the whole group. Since 0.13."""
     @_builtins.property
     def retired(self) -> _containers.RepeatedCompositeFieldContainer[Global___RetiredStandby]: ...
     @_builtins.property
@@ -2153,10 +2156,11 @@ class VolumeStandby(_message.Message):
         failover_pending: _builtins.bool = ...,
         retired: _abc.Iterable[Global___RetiredStandby] | None = ...,
         writer_stop: Global___WriterStop | None = ...,
+        copied_bytes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["writer_stop", b"writer_stop"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_ms", b"age_ms", "agent_id", b"agent_id", "captured_at_ms", b"captured_at_ms", "error", b"error", "failover_pending", b"failover_pending", "failover_wait", b"failover_wait", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "retired", b"retired", "snapshot_id", b"snapshot_id", "source_id", b"source_id", "writer_stop", b"writer_stop"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_ms", b"age_ms", "agent_id", b"agent_id", "captured_at_ms", b"captured_at_ms", "copied_bytes", b"copied_bytes", "error", b"error", "failover_pending", b"failover_pending", "failover_wait", b"failover_wait", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "retired", b"retired", "snapshot_id", b"snapshot_id", "source_id", b"source_id", "writer_stop", b"writer_stop"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2177,7 +2181,7 @@ class WriterStop(_message.Message):
     """Snapshots with this ID or a later one contain all writes."""
     @_builtins.property
     def attempts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The latest attempt of each task that has mounted the volume, as TASK/ATTEMPT."""
+        """Opaque tokens, such as TASK/ATTEMPT, which change whenever a task may have written again."""
 
     def __init__(
         self,

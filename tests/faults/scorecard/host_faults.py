@@ -13,7 +13,10 @@ from tests.faults.scorecard.shop import Shop
 from tests.faults.scorecard.testbed import POLL_S
 from tests.waiting import wait_until
 
-_LIST_CONNECTIONS = "for pid in $(pgrep -x postgres); do nsenter -t $pid -n ss -Htn state established; done"
+_LIST_CONNECTIONS = """
+for pid in $(pgrep -x postgres); do
+    nsenter -t $pid -n ss -Htn state established || test ! -e /proc/$pid/ns/net || exit 1
+done"""
 _SETTLING_S = 20
 """The time after the repair in which a late move or a second database would appear."""
 
@@ -39,7 +42,7 @@ class HostFault:
                 shop.save_diagnostics("during-fault.log")
                 if shop.visitor.writes[-1].error:
                     yield "The site did not recover during the fault."
-                if host.run(_LIST_CONNECTIONS, check=False):
+                if host.run(_LIST_CONNECTIONS):
                     yield "The old database still has a connection."
             repaired_s = shop.visitor.writes[-1].ended_s
         time.sleep(_SETTLING_S)

@@ -88,3 +88,14 @@ def test_unprotect_asks_first(coordinator):
     run(coordinator, "unprotect data", "n\n")
     assert [request.dry_run for request in sent(coordinator, rpc.UNPROTECT_VOLUME)] == [True]
     assert run(coordinator, "unprotect data -y").stdout == "volume/data is no longer protected\n"
+
+
+@pytest.mark.parametrize(
+    ("state", "restarts", "waits"), [("STARTING", 0, True), ("STARTING", 1, False), ("RUNNING", 0, False)]
+)
+def test_protect_waits_for_the_first_start_of_a_restarted_task(coordinator, state, restarts, waits):
+    answer(coordinator, rpc.PROTECT_VOLUME, volumes=[build_volume()], settings=AUTO)
+    answer(coordinator, rpc.LIST_VOLUMES, volumes=[build_volume(task_ids=["db.0"])])
+    answer(coordinator, rpc.GET_TASK, task={"observed": {"state": f"TASK_STATE_{state}", "restarts": restarts}})
+    result = run(coordinator, "protect data --wait --wait-timeout 1")
+    assert ("waiting for task db.0 to start" in result.stderr, result.exit_code != 0) == (waits, waits)

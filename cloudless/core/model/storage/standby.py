@@ -64,8 +64,8 @@ class RetiredStandby(Evolving):
 class WriterStop(Evolving):
     """The moment at which the leader found that no task can write to a volume (see `core.standbys.writer_stops`).
 
-    `lag_ms` is the standby's lag at that moment. Snapshots from `snapshot_id` on contain all writes. `attempts` lists
-    the latest attempt of each task that has mounted the volume.
+    `lag_ms` is the standby's lag at that moment. Snapshots from `snapshot_id` on contain all writes. `attempts` has
+    opaque tokens, which change whenever a task may have written again.
     """
 
     lag_ms: int = 0
@@ -101,6 +101,8 @@ class VolumeStandby(Record):
     """Whether the wait in `failover_wait` ends without a user."""
     retired: tuple[RetiredStandby, ...] = ()
     writer_stop: WriterStop | None = None
+    copied_bytes: int = 0
+    """The progress of the first copy of the whole group."""
 
 
 class SwitchKind(Enum):

@@ -69,6 +69,7 @@ class Pools:
         common = self.snapshots[source.node_id].keys() & self.snapshots[target.node_id].keys()
         if not any(volume_id in (snapshot.volume_id, base_volume_id) for volume_id, _ in common):
             self.full_copy_targets.append(target.node_id)
+            on_copied(5_000_000)
             await CLOCK.sleep(self.full_copy_s)
         transfer, now_s = (target.node_id, snapshot.volume_id, snapshot.id), CLOCK.monotonic_s()
         await CLOCK.sleep(max(0, self.transfer_ends_s.setdefault(transfer, now_s + self.delay_s) - now_s))
@@ -113,6 +114,7 @@ class ProtectedCluster(Serving):
         """Maps a node to the state of its containers: "exited", "serving" or "hung"."""
         self.broken_pools = {}
         """Maps a node to the `unwritable_ms` of its pool."""
+        self.wanted_state = TaskState.RUNNING
         self.stop_reason = None
         """If set, stopped tasks stay STOPPING with this reason code."""
         self._terms, self._sequences = count(1), count(1)
@@ -183,7 +185,7 @@ class ProtectedCluster(Serving):
 
     async def _report_tasks(self, node_id):
         for task in [self.view.tasks[task_id] for task_id in self.view.tasks_on(node_id)]:
-            state = TaskState.RUNNING if task.wanted else TaskState.STOPPED
+            state = self.wanted_state if task.wanted else TaskState.STOPPED
             state = TaskState.BACKOFF if task.wanted and node_id in self.shutting_down else state
             containers = self.without_docker.get(node_id, "serving")
             if (containers == "hung" or self.stop_reason is not None) and not task.wanted and not task.ended:

@@ -77,7 +77,7 @@ async def remove_btrfs(cluster, node_id):
 async def test_protect_covers_the_group_and_states_its_guarantees():
     async with serving(volumes=(DATA, LOG)) as (cluster, api):
         plan = await api.call("ProtectVolume", failover="FAILOVER_MODE_AUTO", dry_run=True)
-        assert (plan.standby_node_id, plan.downtime_s, plan.max_loss_s) == ("n3", 35, 84)
+        assert (plan.standby_node_id, plan.downtime_s, plan.max_loss_s) == ("n3", 30, 84)
         assert plan.restarted_task_ids == list(cluster.cluster.wanted())
         assert cluster.group.protection is None
         for _ in range(2):

@@ -2,6 +2,7 @@
 
 import pytest
 
+from cloudless.core.model import TaskState
 from cloudless.core.standbys.runtime_moves import describe_runtime_move
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.leading import CLOCK
@@ -80,3 +81,13 @@ async def test_a_volume_whose_task_a_release_has_stopped_moves_if_a_replica_wait
         assert not cluster.cluster.wanted()
         await CLOCK.sleep(30)
         assert cluster.volume.node_id == node_id
+
+
+@virtually
+async def test_the_volume_of_a_completed_job_stays():
+    async with protected_cluster(restartPolicy="NEVER", **CONTAINER) as cluster:
+        cluster.wanted_state = TaskState.COMPLETED
+        await CLOCK.sleep(2)
+        cluster.without_docker = {"n1": "exited"}
+        await CLOCK.sleep(60)
+        assert (cluster.volume.node_id, cluster.volume.move) == ("n1", None)

@@ -263,3 +263,10 @@ def test_backup_times_exclude_the_backups_on_nodes():
     assert list(map_backup_times(stage.cluster.machine).values()) == [0]
     add_backups(stage, build_snapshot(1), build_snapshot(2))
     assert list(map_backup_times(stage.cluster.machine).values()) == [2]
+
+
+@pytest.mark.parametrize(("state", "expected"), [(model.TaskState.STARTING, True), (model.TaskState.FAILED, False)])
+def test_a_slow_start_counts_as_progress(state, expected):
+    stage = DataStage.holding()
+    stage.cluster.report(stage.only().id, state)
+    assert outcomes.is_making_progress(stage.cluster.machine) is expected

@@ -24,6 +24,7 @@ from cloudless.core.model import (
     StartAfter,
     TaskState,
 )
+from cloudless.core.model.network.dns_zone import DnsName, DnsZone, DnsZoneSettings, DnsZoneStatus
 from cloudless.core.model.network.encryption import NetworkEncryption, NodeTunnel
 from cloudless.core.model.network.service_fault import ServiceFault
 from cloudless.core.network.certificates.certificate_catalog import INTERNAL, key_of
@@ -255,3 +256,14 @@ def test_a_route_fails_until_its_authentication_service_listens(monkeypatch):
     shop.cluster.put(keys.workload("shop", "sso"), sso)
     shop.report("sso", TaskState.RUNNING, host="192.0.2.1", ports={"http": 20000})
     assert not find(shop)
+
+
+def test_an_offline_proxy_node_does_not_warn_about_managed_names():
+    shop = build_site()
+    shop.cluster.put(keys.dns_zone(HOST), DnsZone(name=HOST, settings=DnsZoneSettings(namespaces=("shop",))))
+    status = DnsZoneStatus(name=HOST, names=(DnsName(name=HOST, values=("192.0.2.3",)),))
+    shop.cluster.put(keys.dns_zone_status(HOST), status)
+    shop.cut_power("h1")
+    assert shop.problems()["node-offline/h1"].message == "node h1 is offline"
+    shop.cluster.put(keys.dns_zone_status(HOST), replace(status, error="the token has expired"))
+    assert "visitors whose DNS points to h1" in shop.problems()["node-offline/h1"].message
