@@ -32,6 +32,8 @@ class EmptyInput:
 
     name: str
     path: KeyPath
+    may_be_literal: bool = False
+    """Whether the name may be a part of a password with an unescaped dollar sign."""
 
     @property
     def service(self) -> str:

@@ -12,6 +12,7 @@ from cloudless.core.compose.resolve.document_tree import Node
 from cloudless.core.compose.resolve.dotenv import read_templates
 from cloudless.core.compose.resolve.file_loader import STDIN, FileLoader
 from cloudless.core.compose.resolve.project_discovery import Scope
+from cloudless.core.redaction import redact
 from cloudless.core.text.environment import CLUSTER_VARIABLE
 
 _CONTEXT_VARIABLE = "CLOUDLESS_CONTEXT"
@@ -50,7 +51,12 @@ def _list_empty_variables(document: Node) -> Iterator[EmptyInput]:
         for name in node.empty_variables:
             is_optional = f"${{{name}:-" in node.source_text or f"${{{name}-" in node.source_text
             if not (is_optional and path[2:3] in (("build",), ("labels",))):  # Often, only a CI job sets these.
-                yield EmptyInput(name, path)
+                yield EmptyInput(name, path, may_be_literal=_may_be_literal(name, node.source_text))
+
+
+def _may_be_literal(name: str, source_text: str) -> bool:
+    prefix, reference, _ = source_text.partition(f"${name}")
+    return bool(reference) and (prefix[-1:].isalnum() or reference not in redact(source_text))
 
 
 def _list_empty_env_files(services: dict[str, Node], scope: Scope, sources: FileLoader) -> Iterator[EmptyInput]:

@@ -29,8 +29,8 @@ def _is_in_secret(empty: EmptyInput) -> bool:
     """Viewers can read a release, and the "variable" in an unescaped `pa$SWORD` is a part of the password."""
     match empty.path[2:]:
         case ("environment", str(name)):
-            return name != empty.name and is_secret_name(name)
-    return False
+            return name != empty.name and (empty.may_be_literal or is_secret_name(name))
+    return empty.may_be_literal
 
 
 def _limit(names: Collection[str]) -> tuple[str, ...]:

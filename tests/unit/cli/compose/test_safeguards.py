@@ -277,7 +277,8 @@ def test_a_release_records_neither_part_of_a_password_nor_an_optional_label(up, 
         {
             "web": {
                 "image": "x",
-                "environment": ["A=pa$sword", "SMTP_PASSWORD=pa$SWORD", "B=$B"],
+                "environment": ["A=pa$sword", "SMTP_PASSWORD=pa$SWORD", "B=$B", "URL=db://app:pa-$WORD@db"],
+                "command": ["run", "--password", "pa$ORD"],
                 "labels": ["commit=${SHA:-}"],
             }
         }

@@ -10,6 +10,7 @@ from cloudless.core.external_access.node_network_status import redact_faults
 from cloudless.core.model import (
     CertificateChain,
     CertificateOrder,
+    ClusterRecord,
     ForwardAuth,
     IssuedCertificate,
     NetworkRecord,
@@ -260,6 +261,7 @@ def test_a_route_fails_until_its_authentication_service_listens(monkeypatch):
 
 def test_an_offline_proxy_node_does_not_warn_about_managed_names():
     shop = build_site()
+    shop.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.13"))
     shop.cluster.put(keys.dns_zone(HOST), DnsZone(name=HOST, settings=DnsZoneSettings(namespaces=("shop",))))
     status = DnsZoneStatus(name=HOST, names=(DnsName(name=HOST, values=("192.0.2.3",)),))
     shop.cluster.put(keys.dns_zone_status(HOST), status)
