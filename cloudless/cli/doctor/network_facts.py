@@ -9,6 +9,7 @@ from cloudless.client.transport.sync_client import Client
 from cloudless.core import feature_gates
 from cloudless.core.diagnosis.facts import NodeNetworkFacts, WorkloadPortFacts
 from cloudless.core.model import ExecutorKind, NodeNetwork, WorkloadRecord
+from cloudless.core.model.node_condition import RUNTIME_FAILURES
 from cloudless.core.network.kernel.host_network import LOCALHOST, is_loopback
 from cloudless.core.versions import has_reached, level_of
 from cloudless.errors import CloudlessError
@@ -27,7 +28,7 @@ def read_networks(nodes: Iterable[Node], feature_level: str) -> tuple[NodeNetwor
             id=node.id,
             host=node.info.address.rpartition(":")[0].strip("[]"),
             on_loopback=is_loopback(node.info.address),
-            has_docker=not node.info.executors or ExecutorKind.DOCKER.value in node.info.executors,
+            has_docker=_has_docker(node),
             network=_OLD_AGENT if _is_old(node) else from_message(node.info.network, NodeNetwork),
         )
         for node in nodes
@@ -74,6 +75,12 @@ def _read_ports(workload: WorkloadRecord) -> Iterator[WorkloadPortFacts]:
             published=published.get(port.name, 0),
             defaults_level=workload.defaults_level,
         )
+
+
+def _has_docker(node: Node) -> bool:
+    """A failed engine is installed, and has its own finding."""
+    has_failed = any(condition.kind in RUNTIME_FAILURES for condition in node.info.conditions)
+    return has_failed or not node.info.executors or ExecutorKind.DOCKER.value in node.info.executors
 
 
 def _is_old(node: Node) -> bool:

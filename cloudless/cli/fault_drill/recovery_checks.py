@@ -14,6 +14,7 @@ from cloudless.client.transport.async_client import AsyncClient
 from cloudless.client.transport.rpc_catalog import GET_WORKLOAD, LIST_TASKS
 from cloudless.errors import CloudlessError
 from cloudless.rpc.v1.common_pb2 import CONSISTENCY_LINEARIZABLE, ReadOptions
+from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING, TASK_STATE_RUNNING
 from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest, ListTasksRequest
 
 _READ_TIMEOUT_S = 10.0
@@ -31,7 +32,10 @@ class TaskSnapshot:
 
 
 async def running_tasks(client: AsyncClient, namespace: str, workload: str) -> dict[str, TaskSnapshot]:
-    """Return a snapshot of each running task of a workload, keyed by task ID."""
+    """Return a snapshot of each running task of a workload, keyed by task ID.
+
+    The displayed state is unsuitable, because it is UNKNOWN while an overloaded node misses its heartbeats.
+    """
     request = ListTasksRequest(namespace=namespace, workload=workload)
     tasks = (await client.call(LIST_TASKS, request, timeout_s=_READ_TIMEOUT_S)).tasks
     return {
@@ -43,7 +47,7 @@ async def running_tasks(client: AsyncClient, namespace: str, workload: str) -> d
             tuple((t.observed.host or "127.0.0.1", port) for port in t.observed.ports.values()),
         )
         for t in tasks
-        if t.state == "RUNNING"
+        if t.observed.state == TASK_STATE_RUNNING and t.desired.desired == DESIRED_RUNNING
     }
 
 

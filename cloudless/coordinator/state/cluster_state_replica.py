@@ -465,7 +465,7 @@ class _CoalescedRead:
 
     async def read(self, timeout_s: float) -> int:
         if self._next is None:
-            self._next = asyncio.create_task(self._read_after(self._in_flight), name="linearizable-read")
+            self._next = asyncio.create_task(self._read_next(), name="linearizable-read")
             self._next.add_done_callback(_consume_error)
         try:
             async with asyncio.timeout(timeout_s):
@@ -473,9 +473,10 @@ class _CoalescedRead:
         except TimeoutError as error:
             raise Unavailable("the cluster store did not respond to a linearizable read in time") from error
 
-    async def _read_after(self, before: asyncio.Task[int] | None) -> int:
-        if before is not None and not before.done():
-            await asyncio.wait([before])
+    async def _read_next(self) -> int:
+        # A local variable for the previous task would stay in the traceback, and keep all failed reads in memory.
+        if self._in_flight is not None and not self._in_flight.done():
+            await asyncio.wait([self._in_flight])
         self._in_flight, self._next = self._next, None  # later callers wait for the next request
         return await self._store.current_revision(timeout_s=self._timeout_s)
 

@@ -123,7 +123,8 @@ class Cluster:
         observed = objects_pb2.TaskObserved(
             task_id="t1", attempt=1, pid=self.pid, host="127.0.0.1", ports={"http": self.web[0].server_address[1]}
         )
-        desired = objects_pb2.TaskDesired(id="t1", node_id="agent-1")
+        observed.state = objects_pb2.TASK_STATE_RUNNING
+        desired = objects_pb2.TaskDesired(id="t1", node_id="agent-1", desired=objects_pb2.DESIRED_RUNNING)
         return workload_pb2.ListTasksResponse(
             tasks=[workload_pb2.Task(desired=desired, observed=observed, state="RUNNING")]
         )
