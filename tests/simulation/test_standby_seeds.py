@@ -51,3 +51,9 @@ def test_the_simulation_reaches_an_increment_after_a_move_for_a_shutdown():
 def test_the_simulation_takes_a_volume_from_a_host_that_stays_online(outage, situation):
     options = (replace(draw_with_outage(seed, outage), standbys=Standbys(outage=outage)) for seed in range(1, 30, 2))
     assert any(situation in run_seed(drawn).coverage for drawn in options)
+
+
+@pytest.mark.parametrize("seed", [178, 280])
+def test_cleanup_follows_the_move_of_an_unprotected_volume_and_keeps_the_base_of_a_revert(seed: int) -> None:
+    result = run_seed(draw_standbys(seed))
+    assert not result.failed, "\n".join(explain(result))

@@ -32,7 +32,7 @@ class Shortage:
 
 def build_failure(path: Path, fault: str, kind: str = DISK_PRESSURE) -> Shortage:
     """Return the shortage for a disk that cannot be used at all."""
-    fix = "Check the kernel log (`dmesg`) on the node. Repair the disk and reboot the host, or replace the host"
+    fix = "Check the kernel log (`dmesg`) on the node. Repair the disk and reboot the host, or replace the host."
     return Shortage(path, NodeCondition(kind=kind, message=fault, fix=fix), fault)
 
 

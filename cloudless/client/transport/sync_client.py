@@ -152,6 +152,9 @@ class Client:
             self.addresses, self._credentials = template.addresses, template._credentials
             self._known, self._explain = template._known, template._explain
 
+    def prefer_next_coordinator(self) -> None:
+        self._preferred = (self._preferred + 1) % len(self.addresses)
+
     def call(self, method: Method[Q, A], request: Q, *, timeout_s: float | None = None) -> A:
         """Call a unary RPC and return the response.
 

@@ -19,7 +19,13 @@ from cloudless.core.plan import Change
 from cloudless.core.standbys.base_snapshots import list_base_volume_ids
 from cloudless.core.standbys.failover import check_primary
 from cloudless.core.standbys.fallbacks import is_fallback
-from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby, list_protected_groups
+from cloudless.core.standbys.groups import (
+    VolumeGroup,
+    find_newest_standby,
+    is_moving,
+    list_protected_groups,
+    list_volume_records,
+)
 from cloudless.core.standbys.kept_standbys import build_kept_directory, plan_kept_copy, plan_retired_update
 from cloudless.core.standbys.snapshot_cleanup import (
     index_by_volume,
@@ -64,6 +70,7 @@ class PoolSweeper:
             [(group.ids, check_primary(view, group), group.records[0].switch) for group in groups],
             [(standby.source_id, standby.retired, bool(standby.snapshot_id)) for standby in standbys],
             [is_fallback(view, standby, former) for standby in standbys for former in standby.retired],
+            [record.id for record in list_volume_records(view) if is_moving(record)],
             is_view_complete(view),
         )
         waiting_ids = {standby.node_id for standby in standbys if standby.failover_pending}

@@ -15,7 +15,15 @@ from cloudless.core.model import NotifiedProblem
 from cloudless.core.model.node_condition import DISK_FAILED
 from cloudless.core.notifications.messages import shorten
 from cloudless.core.notifications.node_outages import list_namespaces, outage_key_of
-from cloudless.core.problem_groups.faults import DEPLOYMENT_KINDS, OFFLINE, WORKLOAD, is_node_outage, is_worse, key_of
+from cloudless.core.problem_groups.faults import (
+    DEPLOYMENT_KINDS,
+    FAILED_OVER,
+    OFFLINE,
+    WORKLOAD,
+    is_node_outage,
+    is_worse,
+    key_of,
+)
 from cloudless.core.problem_groups.grouping import ProblemGroup
 from cloudless.core.problems.rule_guard import RULE_FAILED
 
@@ -79,7 +87,7 @@ def build_incident(group: ProblemGroup, now_ms: int, existing: NotifiedProblem |
         incident = replace(incident, namespaces=tuple(sorted(list_namespaces(group))))
         faults = [key_of(problem) for problem in group.related if not problem.causes]
     else:
-        faults = [fault for fault in map(key_of, group.related) if fault.startswith(f"{WORKLOAD}/")]
+        faults = [fault for fault in map(key_of, group.related) if fault.partition("/")[0] in (WORKLOAD, FAILED_OVER)]
     severity = group.severity if is_worse(group.severity, incident.severity) else incident.severity
     sites = merge_sites(group, incident.sites)
     incident = replace(incident, severity=severity, sites=sites, notified_at_ms=now_ms, residual=False)

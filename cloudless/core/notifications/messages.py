@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 
 from cloudless.core.cluster_problem import WARNING
 from cloudless.core.model import NotifiedProblem
+from cloudless.core.model.node_condition import RUNTIME_FAILURES
 from cloudless.core.notifications.markup import disable_markup
 from cloudless.core.problem_groups.faults import FAILED_OVER, is_node_outage, is_rollback, key_of
 from cloudless.core.problem_groups.grouping import ProblemGroup
@@ -119,8 +120,16 @@ def _describe_impact(ended: NotifiedProblem, report: Report) -> Iterator[str]:
         yield f"Downtime: about {format_duration(ended.down_ms / 1000)}"
     if ended.failed_over:
         yield "Data: a failover discarded the writes after the standby's last snapshot."
-    elif ended.down_ms and is_node_outage(ended.key) and all(g.root.kind != FAILED_OVER for g in report.residual):
+    elif ended.down_ms and _is_lossless_host_failure(ended, report):
         yield "Data: there was no failover that discarded writes."
+
+
+def _is_lossless_host_failure(ended: NotifiedProblem, report: Report) -> bool:
+    if any(group.root.kind == FAILED_OVER for group in report.residual):
+        return False
+    if ended.key.partition("/")[0] in RUNTIME_FAILURES:  # The host may have been switched off for its repair.
+        return not any(other.failed_over for other in report.resolved)
+    return is_node_outage(ended.key)
 
 
 def _describe_resolved(problem: NotifiedProblem) -> str:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 
 from cloudless.core.cluster_problem import IN_PROGRESS, WARNING, ClusterProblem
 from cloudless.core.model import NotificationStatus, NotifiedProblem
+from cloudless.core.model.node_condition import DISK_FAILED, POOL_BROKEN
 from cloudless.core.notifications.cause_changes import CauseHistory
 from cloudless.core.notifications.impact import OutageHistory
 from cloudless.core.notifications.incidents import (
@@ -37,6 +38,8 @@ from cloudless.core.problem_groups.faults import (
 from cloudless.core.problem_groups.grouping import ProblemGroup, group_by_cause
 
 DELAY_S = 60.0
+DISK_FAILOVER_DELAY_S = 30.0
+"""The delay for a disk failure that has caused a failover. Its detection may already have taken a minute."""
 OUTAGE_DELAY_S = 300.0
 """The delay for a problem that may result from a node that has just failed or returned. An outage does not wait."""
 RECOVERY_DELAY_S = 900.0
@@ -51,7 +54,7 @@ BATCH_WINDOW_S = 30.0
 """A message also includes the problems that would be due within this time."""
 CLEAR_DELAY_S = 60.0
 CLEAR_DELAY_MAX_S = 120.0
-"""An all-clear waits up to this long for the all-clears of other problems that have just ended."""
+"""An all-clear waits up to this long for other all-clears, and for the message about a site that is down."""
 REMINDER_MS = 12 * 3_600_000
 WARNING_REMINDER_MS = 7 * 24 * 3_600_000
 ROLLBACK_REMINDER_MS = 180_000
@@ -122,7 +125,7 @@ class NotificationPlanner:
         Only the leader sends all-clears and events, because the state of another coordinator may be outdated.
         """
         new, reminders = self._select_new(now_ms), self._select_reminders(now_ms) | self._select_unrestored(now_ms)
-        resolved = self._select_resolved() if is_leader else {}
+        resolved = self._select_resolved(new) if is_leader else {}
         residual = self._select_residual(new) if any(map(is_node_outage, resolved)) else {}
         # An outage can replace volumes. Their events wait for the message about the outage.
         awaits_outage = not new and self._has_unsent_outage()
@@ -219,13 +222,15 @@ class NotificationPlanner:
         ongoing = (group.root for group in self._unsent.values() if group.root.kind not in _OUTLASTING_KINDS)
         return is_node_outage(notified.key) and any(may_result_from(problem, notified) for problem in ongoing)
 
-    def _select_resolved(self) -> dict[str, NotifiedProblem]:
+    def _select_resolved(self, new: dict[str, ProblemGroup]) -> dict[str, NotifiedProblem]:
         ended_s = {
             key: at_s + (UNUSED_PORT_GAP_S if key.startswith("route-port-closed/") else 0.0)
             for key, at_s in self._last_active_s.items()
         }
         absent_s = {key: self._now_s - at_s for key, at_s in ended_s.items() if at_s < self._now_s}
-        if absent_s and min(absent_s.values()) < CLEAR_DELAY_S and max(absent_s.values()) < CLEAR_DELAY_MAX_S:
+        has_unsent_downtime = any(group.sites_down for key, group in self._unsent.items() if key not in new)
+        is_early = has_unsent_downtime or any(seconds < CLEAR_DELAY_S for seconds in absent_s.values())
+        if is_early and all(seconds < CLEAR_DELAY_MAX_S for seconds in absent_s.values()):
             return {}
         outages_first = sorted(absent_s, key=is_node_outage, reverse=True)  # the first problem becomes the title
         return {
@@ -254,7 +259,10 @@ class NotificationPlanner:
         return OUTAGE_DELAY_S if any(may_result_from(problem, outage) for outage in outages) else DELAY_S
 
     def _find_remaining_s(self, key: str, outages: Sequence[NotifiedProblem]) -> float:
-        delay_s = self._select_delay_s(self._unsent[key].root, outages)
+        group = self._unsent[key]
+        delay_s = self._select_delay_s(group.root, outages)
+        if group.root.kind in (DISK_FAILED, POOL_BROKEN) and any(p.kind == FAILED_OVER for p in group.related):
+            delay_s = DISK_FAILOVER_DELAY_S
         return min(
             (DELAY_S if news.startswith(DOWN) else delay_s) - self._timers[news].total_s for news in self._news[key]
         )

@@ -8,7 +8,14 @@ from datetime import UTC, datetime
 
 from cloudless.core.cluster_problem import IN_PROGRESS, WARNING, ClusterProblem
 from cloudless.core.model import VolumeFailover, VolumeRecord
-from cloudless.core.model.node_condition import DISK_FAILED, DISK_PRESSURE, POOL_BROKEN, POOL_FULL, SHUTTING_DOWN
+from cloudless.core.model.node_condition import (
+    DISK_FAILED,
+    DISK_PRESSURE,
+    POOL_BROKEN,
+    POOL_FULL,
+    RUNTIME_FAILURES,
+    SHUTTING_DOWN,
+)
 from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.catalog import build_problem, join_names
 from cloudless.core.standbys.failover import find_suspension, is_being_replaced
@@ -46,8 +53,12 @@ def find_standby_problems(
         if record.failovers and may_see(record.namespace):
             history = tuple(replace(failover, displaced_id="") for failover in record.failovers)
             groups.setdefault((record.namespace, history), []).append(record)
-    for records in groups.values():
-        yield _report_failovers(view, records, node_problems, now_ms)
+    first_problems: dict[tuple[str, str], ClusterProblem] = {}
+    for (namespace, history), records in groups.items():
+        problem = _report_failovers(view, records, node_problems, now_ms)
+        first = first_problems.setdefault((namespace, history[-1].from_node_id), problem)
+        is_same_incident = first is not problem and abs(first.since_ms - problem.since_ms) < _RECENT_FAILOVER_MS
+        yield replace(problem, causes=(first.id,)) if is_same_incident and not problem.causes else problem
 
 
 def _report_standby(view: View, status: StandbyStatus, node_problems: Sequence[ClusterProblem]) -> ClusterProblem:
@@ -59,6 +70,8 @@ def _report_standby(view: View, status: StandbyStatus, node_problems: Sequence[C
         causes, summary = _OUTAGES, f"{summary}, so automatic failover is suspended"
     failures = (problem for problem in node_problems if problem.kind in causes and problem.severity != WARNING)
     related = [problem for problem in failures if problem.subject in (group.node_id, status.node_id)]
+    if status.state is StandbyState.BROKEN:
+        related += [p for p in node_problems if p.kind in RUNTIME_FAILURES and p.subject == status.node_id]
     fix, actions = _suggest_fix(view, status)
     return build_problem(
         kind,
@@ -129,6 +142,7 @@ def _report_failovers(
     latest = failovers[-1]
     outages = (p for p in node_problems if p.kind in _OUTAGES and p.subject == latest.from_node_id)
     captured_at = datetime.fromtimestamp(latest.captured_at_ms / 1000, UTC)
+    cause = f" because {latest.cause}" if latest.cause else ""
     count = f" {len(failovers)} times, most recently" if len(failovers) > 1 else ""
     if any(find_directory(view, latest.from_node_id, record.failovers[-1].displaced_id) for record in records):
         location = f"They exist only in the copy on node {latest.from_node_id} (see {details})"
@@ -137,8 +151,8 @@ def _report_failovers(
     return build_problem(
         "volume-failed-over",
         volumes[0],
-        f"{_format_volumes(volumes)} failed over{count} from node {latest.from_node_id} to node {latest.to_node_id}, "
-        f"and lost any writes after {captured_at:%Y-%m-%d %H:%M:%S} UTC",
+        f"{_format_volumes(volumes)} failed over{count} from node {latest.from_node_id} to node {latest.to_node_id}"
+        f"{cause}, and lost any writes after {captured_at:%Y-%m-%d %H:%M:%S} UTC",
         f"Check the application for missing writes. {location}. Then run "
         f"`cloudless volume cleanup {namespace}` to delete any old copies, or {acknowledge} to keep them.",
         actions=[details, acknowledge],

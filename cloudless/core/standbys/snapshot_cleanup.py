@@ -72,6 +72,9 @@ def select_abandoned(
     is complete but etcd has `rejected` its record, that snapshot replaces the other unrecorded snapshots.
     """
     kept_ids = {standby.snapshot_id for record in group.records if (standby := find_standby(view, record))}
+    # A revert may have replaced the directories during the cycle, and made their snapshots the base of the next one.
+    retired = (former for standby in list_standbys(view) for former in standby.retired)
+    kept_ids |= {former.snapshot_id for former in retired if former.base_for and former.source_id in group.ids}
     if node_id != group.node_id:
         kept_ids |= {source.snapshot_id for source, _ in list_active_sources(view)}
         kept_ids |= {failed_id} if rejected else {failed_id, *list_common_ids(snapshots, group.ids)}

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
 
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.model import (
     BackupRepository,
     SwitchKind,
@@ -21,7 +21,8 @@ from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.standbys.fallbacks import retire_for_switch
 from cloudless.core.standbys.groups import VolumeGroup, list_group_tasks
 from cloudless.core.standbys.standby_records import write_standbys
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.core.versions import has_reached
 from cloudless.core.volumes.deletions import schedule_deletion
 from cloudless.core.volumes.standby_state import find_switch, mark_switch_failed
 from cloudless.core.volumes.volume_lookup import StoredVolume, monotonic_timestamp_ms
@@ -125,6 +126,7 @@ def _build_switched_record(view: View, volume: StoredVolume, now_ms: int) -> Vol
             captured_at_ms=switch.captured_at_ms,
             completed_at_ms=now_ms,
             automatic=switch.automatic,
+            cause=_describe_failure(view, record.node_id),
         )
         record = replace(record, failovers=(*record.failovers, failover)[-FAILOVERS_MAX:])
     return replace(
@@ -138,6 +140,16 @@ def _build_switched_record(view: View, volume: StoredVolume, now_ms: int) -> Vol
         replaced_id="",
         switch=replace(switch, phase=SwitchPhase.COMPLETED, message=""),
     )
+
+
+def _describe_failure(view: View, node_id: str) -> str:
+    """The node's own problem disappears as soon as its disk responds again or its host has rebooted."""
+    node = view.nodes.get(node_id)
+    if node is None or not has_reached(feature_level_of(view), feature_gates.DISK_FAILOVERS):
+        return ""
+    if node.pool_failure is not None:
+        return f"the disk or volume pool of {node_id} failed"
+    return "" if node.reachable else f"{node_id} went offline"
 
 
 def _give_up_tasks(view: View, group: VolumeGroup, now_ms: int) -> Change:

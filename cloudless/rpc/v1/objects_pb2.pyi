@@ -2306,12 +2306,15 @@ class VolumeFailover(_message.Message):
     CAPTURED_AT_MS_FIELD_NUMBER: _builtins.int
     COMPLETED_AT_MS_FIELD_NUMBER: _builtins.int
     AUTOMATIC_FIELD_NUMBER: _builtins.int
+    CAUSE_FIELD_NUMBER: _builtins.int
     from_node_id: _builtins.str
     to_node_id: _builtins.str
     displaced_id: _builtins.str
     captured_at_ms: _builtins.int
     completed_at_ms: _builtins.int
     automatic: _builtins.bool
+    cause: _builtins.str
+    """Why the previous node could not keep the volume, if that is known. Since 0.13."""
     def __init__(
         self,
         *,
@@ -2321,10 +2324,11 @@ class VolumeFailover(_message.Message):
         captured_at_ms: _builtins.int = ...,
         completed_at_ms: _builtins.int = ...,
         automatic: _builtins.bool = ...,
+        cause: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["automatic", b"automatic", "captured_at_ms", b"captured_at_ms", "completed_at_ms", b"completed_at_ms", "displaced_id", b"displaced_id", "from_node_id", b"from_node_id", "to_node_id", b"to_node_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["automatic", b"automatic", "captured_at_ms", b"captured_at_ms", "cause", b"cause", "completed_at_ms", b"completed_at_ms", "displaced_id", b"displaced_id", "from_node_id", b"from_node_id", "to_node_id", b"to_node_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -85,11 +85,11 @@ def status() -> None:
     This command works without a quorum. Exits with 3 if the cluster is unavailable, and with 0 if it is ok or degraded.
     """
     from cloudless.cli.output.cluster_status import show_status
-    from cloudless.client.operations.cluster.status import get_status
+    from cloudless.client.operations.cluster.status import get_current_status
 
     options = current()
     with options.client() as client:
-        response = get_status(client)
+        response = get_current_status(client)
     show_status(options, response)
     if response.health == "unavailable":
         click.get_current_context().exit(3)

@@ -168,6 +168,7 @@ class VolumeFailover(Evolving):
     captured_at_ms: int = 0
     completed_at_ms: int = 0
     automatic: bool = False
+    cause: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -4,10 +4,12 @@ from dataclasses import replace
 
 import pytest
 
+from cloudless.core import keys
+from cloudless.core.model import VolumeFailover
 from cloudless.core.problems.standby_problems import find_standby_problems
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.leading import CLOCK
-from tests.unit.coordinator.standbys.protected_cluster import AUTO, protected_cluster
+from tests.unit.coordinator.standbys.protected_cluster import AUTO, DATA, LOG, protected_cluster
 from tests.unit.core.notifications.test_planner import problem
 
 
@@ -31,3 +33,25 @@ async def test_a_failover_belongs_to_the_disk_failure_of_a_node_with_a_fast_cloc
         disk = replace(problem("disk-failed", "n1"), since_ms=CLOCK.wall_ms() + 3_600_000)
         *_, failover = find_standby_problems(cluster.view, CLOCK.wall_ms(), lambda _: True, [disk])
         assert (failover.kind, failover.causes) == ("volume-failed-over", (disk.id,))
+        assert "to node n3 because the disk or volume pool of n1 failed" in failover.message
+
+
+@virtually
+async def test_the_volumes_that_left_one_node_together_are_one_group():
+    async with protected_cluster(volumes=(DATA, LOG)) as cluster:
+        for record, node_id in zip(cluster.group.records, ("n2", "n3"), strict=True):
+            failovers = (VolumeFailover(from_node_id="n1", to_node_id=node_id),)
+            await cluster.cluster.put(keys.volume("default", record.name), replace(record, failovers=failovers))
+        await CLOCK.sleep(1)
+        first, second = find_standby_problems(cluster.view, CLOCK.wall_ms(), lambda _: True, [])
+        assert (first.causes, second.causes) == ((), (first.id,))
+
+
+@virtually
+async def test_a_standby_without_docker_is_a_consequence_of_that_failure():
+    async with protected_cluster(executor="docker", image="db") as cluster:
+        cluster.without_docker = {"n3": "exited"}
+        await CLOCK.sleep(20)
+        docker = problem("runtime-down", "n3")
+        (standby,) = find_standby_problems(cluster.view, CLOCK.wall_ms(), lambda _: True, [docker])
+        assert (standby.kind, standby.causes) == ("volume-standby-broken", (docker.id,))

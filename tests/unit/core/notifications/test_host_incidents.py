@@ -56,3 +56,28 @@ def test_a_restart_does_not_resolve_an_unused_port():
 def test_a_route_failure_that_outlasts_the_failover_does_not_blame_the_application():
     problems = replace(FAILOVER, since_ms=2), replace(SITE, since_ms=1)
     assert Destination().run(100, *HOST, *problems) == ["Critical: shop.test is down: disk-failed h1"]
+
+
+def test_a_disk_that_recovers_soon_after_the_failover_is_still_named():
+    ops = Destination()
+    titles = ops.run(20, *HOST, DATABASE, SITE) + ops.run(20, *HOST, FAILOVER)
+    assert titles == ["Error: shop.test was down for about 15s: disk-failed h1"]
+
+
+def test_the_failovers_of_one_incident_have_one_message_and_one_all_clear():
+    ops, second = Destination(), problem("volume-failed-over", "shop/files", WARNING, causes=[FAILOVER.id])
+    assert ops.run(200, FAILOVER, second) + ops.run(200, second) == [f"Warning: {FAILOVER.message}"]
+    assert ops.run(200) == [f"Resolved: {FAILOVER.message}"]
+
+
+def test_an_all_clear_waits_for_the_message_about_a_site_that_is_down():
+    ops = Destination()
+    ops.run(100, problem("disk-pressure", "h2"))
+    assert ops.run(40) + ops.run(100, SITE) == [f"Critical: shop.test is down: {SITE.message} (and 1 more)"]
+
+
+def test_the_all_clear_of_a_docker_failure_states_that_no_writes_were_discarded():
+    ops, docker = Destination(), problem("runtime-down", "h1")
+    ops.run(100, docker, replace(SITE, causes=(docker.id,)))
+    ops.run(100)
+    assert "Data: there was no failover" in ops.messages[-1].body

@@ -269,3 +269,20 @@ def test_an_offline_proxy_node_does_not_warn_about_managed_names():
     assert shop.problems()["node-offline/h1"].message == "node h1 is offline"
     shop.cluster.put(keys.dns_zone_status(HOST), replace(status, error="the token has expired"))
     assert "visitors whose DNS points to h1" in shop.problems()["node-offline/h1"].message
+
+
+def test_a_route_that_fails_while_its_project_leaves_a_host_is_attributed_to_that_host():
+    shop = build_site()
+    shop.set_condition("h2", "runtime-down", "Docker is not running")
+    report(shop, "h1", "application-error", route=HOST, status=500)
+    redis = shop.task("redis")
+    shop.now_ms += 45_000
+    shop.schedule()
+    shop.start_tasks()
+    shop.now_ms += 15_000
+    shop.schedule()
+    shop.cluster.report(redis.id, TaskState.STOPPED)
+    assert shop.task("redis").desired.node_id != "h2"
+    assert shop.problems()["route-failing/shop/web"].causes == ("runtime-down/h2",)
+    shop.now_ms += 120_000
+    assert shop.problems()["route-failing/shop/web"].causes == ()
