@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.model import node_condition
+from cloudless.core.model.network.service_fault import TIMEOUT
 from cloudless.core.state.cluster_view import View
 
 _DISK_SYMPTOMS = frozenset(
@@ -16,6 +17,7 @@ _DISK_SYMPTOMS = frozenset(
     | {"proxy-fault", "name-server-fault", "nftables-fault"}
 )
 _HOST_FAILURES = node_condition.RUNTIME_FAILURES | {node_condition.DISK_FAILED, "node-offline"}
+_STALLED = "coordinator-unhealthy"
 _DETECTION_MS = 60_000
 _RECOVERY_MS = 120_000
 """The time in which a replacement starts, its clients reconnect and the proxies notice that."""
@@ -32,20 +34,23 @@ def link_disk_failures(problems: Sequence[ClusterProblem]) -> list[ClusterProble
     return list(map(link, problems))
 
 
-def link_recovering_routes(view: View, problems: Sequence[ClusterProblem], now_ms: int) -> list[ClusterProblem]:
-    """A route is still reported as failing for a while after a task, such as its database, has left a failed host."""
-    hosts = [problem for problem in problems if problem.kind in _HOST_FAILURES]
+def link_failing_routes(view: View, problems: Sequence[ClusterProblem], now_ms: int) -> list[ClusterProblem]:
+    hosts = [problem for problem in problems if problem.kind in (*_HOST_FAILURES, _STALLED)]
 
     def link(problem: ClusterProblem) -> ClusterProblem:
         if problem.kind != "route-failing" or problem.causes:
             return problem
-        earlier = (host for host in hosts if host.since_ms <= problem.since_ms + _DETECTION_MS)
-        causes = tuple(host.id for host in earlier if _has_just_left(view, problem.namespace, host.subject, now_ms))
-        return replace(problem, causes=causes)
+        return replace(problem, causes=tuple(host.id for host in hosts if _explains(view, host, problem, now_ms)))
 
     return list(map(link, problems))
 
 
-def _has_just_left(view: View, namespace: str, node_id: str, now_ms: int) -> bool:
-    tasks = (view.tasks[task_id].desired for task_id in sorted(view.tasks_on(node_id)))
-    return any(task.namespace == namespace and now_ms - task.stopped_at_ms < _RECOVERY_MS for task in tasks)
+def _explains(view: View, host: ClusterProblem, route: ClusterProblem, now_ms: int) -> bool:
+    """Cover the time before a hung disk is reported, and the time after a task has left the failed host."""
+    on_host = (view.tasks[task_id] for task_id in sorted(view.tasks_on(host.subject)))
+    tasks = [task for task in on_host if task.desired.namespace == route.namespace]
+    if host.kind == _STALLED:
+        is_new_timeout = route.reason == TIMEOUT and now_ms - route.since_ms < _RECOVERY_MS
+        return is_new_timeout and any(task.active and task.desired.volume_ids for task in tasks)
+    has_just_left = any(now_ms - task.desired.stopped_at_ms < _RECOVERY_MS for task in tasks)
+    return has_just_left and host.since_ms <= route.since_ms + _DETECTION_MS

@@ -23,7 +23,7 @@ from cloudless.core.problems.coordinator_problems import (
     find_coordinator_problems,
     list_self_reported,
 )
-from cloudless.core.problems.host_failures import link_disk_failures, link_recovering_routes
+from cloudless.core.problems.host_failures import link_disk_failures, link_failing_routes
 from cloudless.core.problems.image_problems import find_mixed_versions
 from cloudless.core.problems.node_contents import ContentsIndex, NodeContents
 from cloudless.core.problems.node_problems import blocks_tasks, find_node_problems
@@ -176,7 +176,7 @@ def list_problems(
     ]
     problems = guard.run(link_workload_causes, view, problems) or problems
     problems += guard.run(find_route_problems, view, problems, now_ms, may_see, observed.self_reported)
-    problems = guard.run(link_recovering_routes, view, problems, now_ms) or problems
+    problems = guard.run(link_failing_routes, view, problems, now_ms) or problems
     problems = guard.run(name_recent_releases, view, problems) or problems
     if view.entries_of(PublishedConsole) and not restricted:
         problems += guard.run(find_console_problems, view, now_ms)

@@ -144,10 +144,7 @@ def _report_failovers(
     captured_at = datetime.fromtimestamp(latest.captured_at_ms / 1000, UTC)
     cause = f" because {latest.cause}" if latest.cause else ""
     count = f" {len(failovers)} times, most recently" if len(failovers) > 1 else ""
-    if any(find_directory(view, latest.from_node_id, record.failovers[-1].displaced_id) for record in records):
-        location = f"They exist only in the copy on node {latest.from_node_id} (see {details})"
-    else:
-        location = f"The copy on node {latest.from_node_id} that contained them is no longer available"
+    location = _locate_lost_writes(view, records, details)
     return build_problem(
         "volume-failed-over",
         volumes[0],
@@ -160,6 +157,18 @@ def _report_failovers(
         causes=[outage.id for outage in outages if _has_caused(outage, latest, now_ms)],
         volumes=volumes,
     )
+
+
+def _locate_lost_writes(view: View, records: Sequence[VolumeRecord], details: ProblemAction) -> str:
+    failovers = [failover for record in records for failover in record.failovers]
+    kept = {past.from_node_id for past in failovers if find_directory(view, past.from_node_id, past.displaced_id)}
+    gone = sorted({past.from_node_id for past in failovers} - kept)
+    sentences = [f"The copy on node {node_id} that contained them is no longer available" for node_id in gone]
+    if kept:
+        copies = "copies on nodes" if len(kept) > 1 else "copy on node"
+        subject = "The other writes" if gone else "They"
+        sentences.append(f"{subject} exist only in the {copies} {join_names(sorted(kept))} (see {details})")
+    return ". ".join(sentences)
 
 
 def _has_caused(outage: ClusterProblem, failover: VolumeFailover, now_ms: int) -> bool:

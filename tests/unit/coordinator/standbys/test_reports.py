@@ -55,3 +55,16 @@ async def test_a_standby_without_docker_is_a_consequence_of_that_failure():
         docker = problem("runtime-down", "n3")
         (standby,) = find_standby_problems(cluster.view, CLOCK.wall_ms(), lambda _: True, [docker])
         assert (standby.kind, standby.causes) == ("volume-standby-broken", (docker.id,))
+
+
+@virtually
+async def test_two_failovers_name_both_copies():
+    async with protected_cluster(level="0.13") as cluster:
+        await cluster.set_online("n1", False)
+        await cluster.wait_for_task("n3", within_s=60)
+        await cluster.wait_for_standby("n2", within_s=60)
+        await cluster.set_online("n3", False)
+        await cluster.wait_for_task("n2", within_s=60)
+        *_, failover = find_standby_problems(cluster.view, CLOCK.wall_ms(), lambda _: True, [])
+        assert "because n3 went offline" in failover.message
+        assert "only in the copies on nodes n1 and n3" in failover.fix

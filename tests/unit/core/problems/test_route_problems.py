@@ -286,3 +286,11 @@ def test_a_route_that_fails_while_its_project_leaves_a_host_is_attributed_to_tha
     assert shop.problems()["route-failing/shop/web"].causes == ("runtime-down/h2",)
     shop.now_ms += 120_000
     assert shop.problems()["route-failing/shop/web"].causes == ()
+
+
+@pytest.mark.parametrize(("host", "causes"), [("h1", ("coordinator-unhealthy/h1",)), ("h2", ())])
+def test_a_timeout_is_attributed_to_a_stalled_host_that_stores_the_projects_data(host, causes):
+    shop = build_site()
+    report(shop, "h2", "timeout", route=HOST)
+    shop.observed = replace(shop.observed, health_problems={host: "has lost contact with etcd"})
+    assert shop.problems()["route-failing/shop/web"].causes == causes
