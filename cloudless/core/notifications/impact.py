@@ -69,6 +69,13 @@ class OutageHistory:
             return replace(incident, sites=sites, down_since_ms=since_ms)
         return replace(incident, sites=sites, down_ms=ended_ms - since_ms)
 
+    def is_explained_by(self, incident: NotifiedProblem, group: ProblemGroup) -> bool:
+        """Return whether an incident is an outage that was sent before its cause on a host was detected."""
+        outage = self._outages.get(incident.key)
+        if outage is None or not is_node_outage(key_of(group.root)) or key_of(group.root) not in outage.causes:
+            return False
+        return 0 < group.root.since_ms <= min(incident.notified_at_ms, outage.since_ms + DETECTION_MS)
+
     def summarize(self, group: ProblemGroup, incident: NotifiedProblem) -> str:
         """Describe the outage of a new incident if it has already ended. Otherwise, return ""."""
         if not incident.down_ms:

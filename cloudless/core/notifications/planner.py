@@ -6,7 +6,7 @@ after a leader change.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core.cluster_problem import IN_PROGRESS, WARNING, ClusterProblem
@@ -138,6 +138,9 @@ class NotificationPlanner:
             existing = notified.get(incident_key)
             incident = build_incident(group, now_ms, existing)
             notified[incident_key] = incident if existing else self._outages.add_past_outages(incident, group, now_ms)
+        for key in self._list_explained(new):
+            notified.pop(key, None)
+        failovers = self._select_failovers(resolved.values(), new.keys() | reminders.keys())
         report = Report(
             new=tuple(new.values()),
             past_outages={
@@ -145,12 +148,21 @@ class NotificationPlanner:
             },
             reminders=tuple(group for key, group in reminders.items() if key not in new),
             resolved=tuple(ended for ended in resolved.values() if needs_all_clear(ended, notified.values(), now_ms)),
-            residual=tuple(residual.values()),
+            residual=tuple((residual | failovers).values()),
             events=events,
             failing_since_ms=self._status.failing_since_ms if is_leader else 0,
         )
         pending_events = self._status.pending_events[len(events) :]
         return report, replace(self._status, problems=tuple(notified.values()), pending_events=pending_events)
+
+    def _list_explained(self, new: dict[str, ProblemGroup]) -> list[str]:
+        """Return the incidents that the new incident of a host replaces, so that they share its all-clear."""
+        causes = [group for key, group in new.items() if key not in self._incident_keys]
+        return [
+            key
+            for key, incident in self._notified.items()
+            if any(self._outages.is_explained_by(incident, cause) for cause in causes)
+        ]
 
     def _has_unsent_outage(self) -> bool:
         has_failover = any(group.root.kind == FAILED_OVER for group in self._unsent.values())
@@ -246,6 +258,16 @@ class NotificationPlanner:
         failed = [key for key, group in self._unsent.items() if group.root.kind in _RESIDUAL_KINDS and key not in new]
         capacity = max(0, NAMESPACED_PROBLEMS_MAX - len(self._notified) - len(new))
         return {key: self._unsent[key] for key in failed[:capacity]}
+
+    def _select_failovers(self, ended: Collection[NotifiedProblem], listed: Collection[str]) -> dict[str, ProblemGroup]:
+        """Return the failovers of the ended outages, even if they have been sent. They state what was lost."""
+        outages = [incident for incident in ended if incident.failed_over and is_node_outage(incident.key)]
+        failovers = {key: group for key, group in self._groups.items() if group.root.kind == FAILED_OVER}
+        return {
+            key: group
+            for key, group in failovers.items()
+            if key not in listed and any(may_result_from(group.root, outage) for outage in outages)
+        }
 
     def _select_delay_s(self, problem: ClusterProblem, outages: Sequence[NotifiedProblem]) -> float:
         if is_rollback(problem):  # A rollback is final, so it cannot flap.

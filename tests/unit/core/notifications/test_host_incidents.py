@@ -81,3 +81,32 @@ def test_the_all_clear_of_a_docker_failure_states_that_no_writes_were_discarded(
     ops.run(100, docker, replace(SITE, causes=(docker.id,)))
     ops.run(100)
     assert "Data: there was no failover" in ops.messages[-1].body
+
+
+def run_late_disk_failure(disk_since_ms):
+    ops = Destination()
+    site = replace(SITE, since_ms=1)
+    assert ops.run(70, site) == [f"Critical: shop.test is down: {SITE.message}"]
+    disk = replace(DISK, since_ms=disk_since_ms)
+    assert len(ops.run(30, disk, replace(site, causes=(DISK.id,))) + ops.run(20, disk, FAILOVER)) == 1
+    return ops.run(300, disk, FAILOVER) + ops.run(300, FAILOVER), ops.messages[-1].body
+
+
+def test_a_site_that_was_reported_before_its_disk_shares_the_all_clear_of_the_disk():
+    titles, body = run_late_disk_failure(disk_since_ms=1)
+    assert titles == ["Resolved: the outage of shop.test (disk-failed h1)"]
+    assert body.count("Downtime: about 1m") == 1
+
+
+def test_a_site_that_failed_long_before_the_disk_keeps_its_own_all_clear():
+    titles, _ = run_late_disk_failure(disk_since_ms=600_000)
+    assert titles[0] == f"Resolved: the outage of shop.test ({SITE.message})"
+
+
+def test_the_all_clear_states_the_loss_even_if_an_earlier_failover_is_not_acknowledged():
+    ops, second = Destination(), replace(FAILOVER, message="lost any writes after 12:00")
+    ops.run(200, replace(FAILOVER, causes=()))
+    ops.run(200, *HOST, second)
+    ops.run(100, replace(second, causes=()))
+    assert "Resolved: disk-failed h1" in ops.messages[-1].body
+    assert "Remaining: lost any writes after 12:00" in ops.messages[-1].body
