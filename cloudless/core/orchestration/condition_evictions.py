@@ -5,7 +5,7 @@
     condition               affected tasks                     they are replaced
     ──────────────────────  ─────────────────────────────────  ─────────────────────────────────────────────
     runtime down or hung    container tasks                    after `RUNTIME_GRACE_S`, or a longer `lostAfter`
-    disk failed             container tasks                    likewise
+    disk failed             container tasks                    after `UNWRITABLE_GRACE_S`, or a longer `lostAfter`
     shutting down           all tasks, unless `lostAfter`      immediately
                             is set
     disk or inode pressure  tasks that are waiting to start    immediately
@@ -29,6 +29,7 @@ its replacement is available. Unlike a drain, a condition never stops a task for
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from typing import NamedTuple
 
@@ -42,6 +43,7 @@ from cloudless.core.model import (
     WorkloadRecord,
 )
 from cloudless.core.model.node_condition import (
+    DISK_FAILED,
     DOCKER_FIREWALL_MISSING,
     MEMORY_PRESSURE,
     PRESSURES,
@@ -53,6 +55,8 @@ from cloudless.core.state.cluster_view import Node, Task, View
 
 RUNTIME_GRACE_S = 30.0
 """How long a node must report a runtime failure before its tasks are replaced. A Docker restart takes less time."""
+UNWRITABLE_GRACE_S = 15.0
+"""The time in which the other nodes report a failure of shared storage."""
 _NETWORK_FILE_SYSTEMS = frozenset({"nfs", "nfs4", "cifs", "smb3"})
 _VIRTUAL_DIRS = ("/dev/", "/proc/", "/run/", "/sys/", "/var/run/")
 """Host paths in these directories contain no lasting data. An example is the Docker socket."""
@@ -88,7 +92,7 @@ def plan_eviction(view: View, record: WorkloadRecord, task: Task, unreachable_s:
         for condition in node.conditions
         if _is_affected(record, task, condition)
     ]
-    return min(evictions, key=lambda eviction: not eviction.reason, default=UNAFFECTED)
+    return min(evictions, key=lambda eviction: (not eviction.reason, eviction.due_s or math.inf), default=UNAFFECTED)
 
 
 def runtime_grace_s(record: WorkloadRecord) -> float:
@@ -175,7 +179,8 @@ def _plan_for_condition(
     if obstacle := _find_reason_to_stay(view, record, task, condition):
         return Eviction(waiting=f"{cause}; task {task.id} is not replaced because {obstacle}")
     if condition.kind in RUNTIME_FAILURES:
-        remaining_s = runtime_grace_s(record) - runtime_downtime_s(node_id, unreachable_s)
+        grace_s = UNWRITABLE_GRACE_S if condition.kind == DISK_FAILED else RUNTIME_GRACE_S
+        remaining_s = max(grace_s, record.spec.lost_after_s) - runtime_downtime_s(node_id, unreachable_s)
         if remaining_s > 0:
             waiting = f"{cause}; task {task.id} will be replaced in {remaining_s:.0f} s unless the node recovers"
             return Eviction(waiting=waiting, due_s=remaining_s)

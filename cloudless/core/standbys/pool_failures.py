@@ -9,14 +9,12 @@ from __future__ import annotations
 from cloudless.core import feature_gates
 from cloudless.core.model import TaskState
 from cloudless.core.model.node_condition import DISK_FAILED, DISK_PRESSURE, POOL_BROKEN
-from cloudless.core.orchestration.condition_evictions import is_widespread
+from cloudless.core.orchestration.condition_evictions import UNWRITABLE_GRACE_S, is_widespread
 from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby, list_group_tasks
 from cloudless.core.state.cluster_view import Task, View, feature_level_of
 from cloudless.core.versions import has_reached
 from cloudless.core.volumes.volume_fencing import FenceWait, NodeOutage
 
-UNWRITABLE_GRACE_S = 15.0
-"""The time in which the other nodes report a failure of shared storage."""
 UNAVAILABLE_GRACE_S = 45.0
 """The time in which a pool may still be mounted after a boot."""
 RETURN_AFTER_S = 900.0

@@ -22,6 +22,7 @@ from cloudless.core.model import (
     WorkloadMode,
 )
 from cloudless.core.model.node_condition import (
+    DISK_FAILED,
     DISK_PRESSURE,
     DOCKER_FIREWALL_MISSING,
     MEMORY_PRESSURE,
@@ -392,3 +393,15 @@ def test_the_explanation_mentions_a_replacement_that_the_leader_has_not_started_
     node_id = stage.break_runtime(serving=False).desired.node_id
     lines = explain_workload(stage.cluster.machine, *REF, stage.now_ms, {runtime_key(node_id): RUNTIME_GRACE_S}).lines
     assert f"node {node_id} reports runtime-down (the cause); the affected tasks are due to be replaced" in lines
+
+
+def test_a_task_leaves_a_failed_disk_as_early_as_a_protected_volume():
+    stage = ConditionStage.start()
+    old = stage.active()[0]
+    stage.report(old.desired.node_id, RUNTIME_HUNG, DISK_FAILED)
+    stage.pass_s(14)
+    assert stage.go_on().next_deadline_s == 1
+    assert stage.active_ids() == [old.id]
+    stage.pass_s(1)
+    stage.go_on()
+    assert stage.is_replaced(old)
