@@ -33,6 +33,7 @@ class NodeContents:
     automatically, and `backed_up` lists the other volumes that have a backup.
     `has_routes` is true if the cluster has a route that the caller may see and whose DNS records it does not manage.
     `moving` lists the volumes that leave the node because Docker has failed.
+    `moved` lists the workloads that have left the node since that failure or a disk failure began.
     """
 
     tasks: tuple[TaskDesired, ...] = ()
@@ -43,9 +44,12 @@ class NodeContents:
     failing_over: tuple[str, ...] = ()
     has_routes: bool = False
     moving: tuple[str, ...] = ()
+    moved: tuple[str, ...] = ()
 
     def describe_takeover(self, host: str, *, is_data_readable: bool) -> Iterator[str]:
-        """Yield what happens to the protected volumes of a host that has a fault but is online."""
+        """Yield what happens to the services and protected volumes of a host that has a fault but is online."""
+        if self.moved:
+            yield f"The cluster has moved {join_names(self.moved)} off {host}."
         if is_data_readable:
             if self.moving:
                 yield f"Keep {host} running. The cluster tries to move {join_names(self.moving)} without loss."
@@ -124,7 +128,20 @@ class ContentsIndex:
             tuple(name for name in visible if name in automatic),
             self._has_routes,
             tuple(name for name in replicated if describe_runtime_move(self._view, *name.split("/"))),
+            tuple(self._find_moved_workloads(node_id)),
         )
+
+    def _find_moved_workloads(self, node_id: str) -> Iterator[str]:
+        node = self._view.nodes.get(node_id)
+        if node is None or (failure := node.runtime_failure) is None:
+            return
+        on_node = (self._view.tasks[task_id].desired for task_id in sorted(self._view.tasks_on(node_id)))
+        stopped = [task for task in on_node if task.stopped_at_ms > failure.since_ms and self._may_see(task.namespace)]
+        for namespace, name in sorted({(task.namespace, task.workload) for task in stopped}):
+            tasks = (self._view.tasks[task_id] for task_id in sorted(self._view.tasks_of(namespace, name)))
+            node_ids = {task.desired.node_id for task in tasks if task.active}
+            if node_ids and node_id not in node_ids:
+                yield f"{namespace}/{name}"
 
     def _expects_failover(self, record: VolumeRecord) -> bool:
         """A host's coordinator is reported as down before its node is, so the failover may not be pending yet."""

@@ -3,6 +3,7 @@
 import pytest
 
 from cloudless.core.model import TaskState
+from cloudless.core.problems.node_contents import ContentsIndex
 from cloudless.core.standbys.runtime_moves import describe_runtime_move
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.leading import CLOCK
@@ -91,3 +92,20 @@ async def test_the_volume_of_a_completed_job_stays():
         cluster.without_docker = {"n1": "exited"}
         await CLOCK.sleep(60)
         assert (cluster.volume.node_id, cluster.volume.move) == ("n1", None)
+
+
+def describe_takeover(cluster, may_see=lambda namespace: True):
+    return list(ContentsIndex(cluster.view, may_see).get("n1").describe_takeover("n1", is_data_readable=True))
+
+
+@virtually
+async def test_the_advice_names_the_services_that_have_moved():
+    async with protected_cluster(**CONTAINER) as cluster:
+        cluster.without_docker = {"n1": "exited"}
+        await CLOCK.sleep(20)
+        assert describe_takeover(cluster) == [
+            f"Keep n1 running. The cluster tries to move default/{NAME} without loss."
+        ]
+        await cluster.wait_for_task("n3")
+        assert describe_takeover(cluster) == ["The cluster has moved default/web off n1."]
+        assert describe_takeover(cluster, lambda namespace: False) == []
