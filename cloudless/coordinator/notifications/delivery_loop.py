@@ -105,6 +105,8 @@ class DeliveryLoop:
                 self._status = delivered
             else:
                 await self._deliver(format_report(report, describe_origin(self._view, own_id)), delivered)
+        elif is_leader and has_reached(feature_level_of(self._view), feature_gates.INCIDENT_IMPACT):
+            self._status = self._planner.record_impact(self._clock.wall_ms())
 
     async def _send_image_summary(self) -> None:
         """While deliveries fail, the retries are left to `_send_notification`."""

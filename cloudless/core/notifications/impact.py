@@ -90,6 +90,9 @@ class OutageHistory:
         keys = {incident.key, *(key_of(group.root) for group in groups)}
         if not keys.isdisjoint(self._failover_seen_s):
             incident = replace(incident, failed_over=True)
+        if is_node_outage(incident.key):
+            for group in groups:
+                incident = replace(incident, sites=merge_sites(group, incident.sites))
         if any(outage.last_seen_s == self._now_s and outage.causes & keys for outage in self._outages.values()):
             return replace(incident, down_since_ms=incident.down_since_ms or now_ms)
         if not incident.down_since_ms:

@@ -19,7 +19,7 @@ _SPECIAL = re.compile(
     | (?<![A-Za-z0-9])_ | _(?![A-Za-z0-9])    # emphasis, but not the underscores within a name
     | \|(?=\|)                                # spoilers
     | &(?=\#|\w+;)                            # HTML entities
-    | \#(?=\w)                                # channels
+    | (?<!\.md)\#(?=\w)                       # channels, but not the sections of the manual
     | :(?=//)                                 # automatic links
     """,
     re.VERBOSE,

@@ -155,6 +155,10 @@ class NotificationPlanner:
         pending_events = self._status.pending_events[len(events) :]
         return report, replace(self._status, problems=tuple(notified.values()), pending_events=pending_events)
 
+    def record_impact(self, now_ms: int) -> NotificationStatus:
+        """Return the delivery state for a leader that may not send yet. A whole outage can pass during that wait."""
+        return replace(self._status, problems=tuple(self._refresh_incidents(now_ms).values()))
+
     def _list_explained(self, new: dict[str, ProblemGroup]) -> list[str]:
         """Return the incidents that the new incident of a host replaces, so that they share its all-clear."""
         causes = [group for key, group in new.items() if key not in self._incident_keys]

@@ -7,7 +7,9 @@ import pytest
 from cloudless.core import keys
 from cloudless.core.cluster_problem import WARNING
 from cloudless.core.model import NotificationStatus, NotifiedProblem
+from cloudless.core.notifications.destinations import status_of
 from tests.harness.virtual_time import virtually
+from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.notifications.cluster import notifying
 from tests.unit.core.notifications.test_planner import CRASH, FAILING, Destination, labels, problem
 
@@ -43,3 +45,20 @@ async def test_the_upgrade_of_a_single_server_does_not_resolve_its_lack_of_voter
         await cluster.service.cluster.put(keys.notification_status("ops"), NotificationStatus(problems=(sent,)))
         await cluster.settle()
         assert cluster.received["ops"] == titles
+
+
+@pytest.mark.parametrize(("level", "is_counted"), [("0.12", False), ("0.13", True)])
+@virtually
+async def test_a_new_leader_counts_downtime_before_it_may_send(tmp_path, level, is_counted):
+    async with notifying(tmp_path, "ops") as cluster:
+        store = cluster.service.cluster
+        view = store.replica.machine
+        await store.put(keys.CLUSTER, replace(view.cluster, feature_level=level))
+        sent = NotifiedProblem(key="node-offline/h3", severity="error")
+        await store.put(keys.notification_status("ops"), NotificationStatus(problems=(sent,)))
+        cluster.shop.add("pinned", on="h3")
+        cluster.shop.cut_power("h3")
+        cluster.observe(leader_id="h2")
+        await CLOCK.sleep(20)
+        (incident,) = status_of(view, "ops").problems
+        assert (bool(incident.down_since_ms), cluster.received["ops"]) == (is_counted, [])

@@ -110,3 +110,16 @@ def test_the_all_clear_states_the_loss_even_if_an_earlier_failover_is_not_acknow
     ops.run(100, replace(second, causes=()))
     assert "Resolved: disk-failed h1" in ops.messages[-1].body
     assert "Remaining: lost any writes after 12:00" in ops.messages[-1].body
+
+
+def test_the_all_clear_names_a_site_that_failed_briefly_after_the_message():
+    ops = Destination()
+    ops.run(200, *HOST)
+    assert ops.run(20, *HOST, DATABASE, SITE) + ops.run(100) == ["Resolved: the outage of shop.test (disk-failed h1)"]
+
+
+def test_a_reference_to_the_manual_can_be_copied():
+    ops = Destination()
+    ops.run(100, replace(OFFLINE, fix="Follow docs/guides/nodes.md#replace, not #general."))
+    assert "nodes.md#replace" in ops.messages[-1].body
+    assert "#general" not in ops.messages[-1].body
