@@ -35,7 +35,7 @@ def link_disk_failures(problems: Sequence[ClusterProblem]) -> list[ClusterProble
 
 
 def link_failing_routes(view: View, problems: Sequence[ClusterProblem], now_ms: int) -> list[ClusterProblem]:
-    hosts = [problem for problem in problems if problem.kind in (*_HOST_FAILURES, _STALLED)]
+    hosts = [problem for problem in problems if problem.kind in _HOST_FAILURES or problem.kind == _STALLED]
 
     def link(problem: ClusterProblem) -> ClusterProblem:
         if problem.kind != "route-failing" or problem.causes:
