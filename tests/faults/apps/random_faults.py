@@ -38,7 +38,8 @@ class RandomFaults:
         random, ends_s = Random(self._seed), time.monotonic() + DURATION_S
         try:
             while time.monotonic() < ends_s:
-                host, self._working_host = random.sample(self._hosts, 2)
+                (host,) = random.choices(self._hosts, [1 + _count_containers(host) for host in self._hosts])
+                self._working_host = random.choice([other for other in self._hosts if other is not host])
                 time.sleep(random.choice(_PAUSES_S))
                 self._inject(random.choice(_FAULTS), host, random.choice(_DURATIONS_S))
         finally:
@@ -93,6 +94,10 @@ class RandomFaults:
             project.change_all_services(release)
             with suppress(AssertionError):  # A command may fail during a fault, and is not repeated.
                 project.run(*random.choice((("up",), ("backup", "run", "--wait"))))
+
+
+def _count_containers(host: Host) -> int:
+    return len(host.run("pgrep containerd-shim", check=False).split())
 
 
 def _require_standbys(project: Project) -> None:
