@@ -180,6 +180,7 @@ async def test_an_agent_that_starts_without_any_coordinator_resumes_from_its_jou
     for each in pair:
         await each.stop()
     pids = agent.data_dir / "tasks/t1/home/pids"
+    await until(lambda: pids.exists() and pids.read_text().endswith("\n"))
     os.kill(int(pids.read_text()), signal.SIGKILL)
     await until(lambda: (agent.data_dir / "tasks/t1/1/exit.json").exists())
 

@@ -33,7 +33,7 @@ class NodeContents:
     automatically, and `backed_up` lists the other volumes that have a backup.
     `has_routes` is true if the cluster has a route that the caller may see and whose DNS records it does not manage.
     `moving` lists the volumes that leave the node because Docker has failed.
-    `moved` lists the workloads that have left the node since that failure or a disk failure began.
+    `moved` lists the workloads that have left the node since that failure or a disk failure started.
     """
 
     tasks: tuple[TaskDesired, ...] = ()
