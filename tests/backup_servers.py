@@ -18,11 +18,18 @@ from tests.waiting import wait_until
 
 @contextmanager
 def s3_server(directory, host="127.0.0.1"):
-    """Run SeaweedFS. restic creates the bucket. The access key `reader` has the same secret, but cannot write."""
+    """Run SeaweedFS. restic creates the bucket. The access key `reader` has the same secret, but cannot write.
+
+    The access key `cluster` needs a bucket policy.
+    """
     directory.mkdir(exist_ok=True)
     identities = [
         {"name": name, "credentials": [{"accessKey": name, "secretKey": "the-s3-secret"}], "actions": actions}
-        for name, actions in {"admin": ["Admin", "Read", "List", "Write"], "reader": ["Read", "List"]}.items()
+        for name, actions in {
+            "admin": ["Admin", "Read", "List", "Write"],
+            "reader": ["Read", "List"],
+            "cluster": [],
+        }.items()
     ]
     (directory / "s3.json").write_text(json.dumps({"identities": identities}))
     names = [f"{server}.port{suffix}" for server in ("master", "volume", "filer", "s3") for suffix in ("", ".grpc")]

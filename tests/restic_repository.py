@@ -58,6 +58,14 @@ def add_lock(path, host, created_at):
     _save(path / "locks", _encrypt(MASTER_KEY, lock))
 
 
+def add_snapshot(path, tags):
+    """Add a snapshot without data from 1970. Like a real backup, it adds an index file."""
+    snapshot = {"time": "1970-01-01T00:00:01Z", "tree": os.urandom(32).hex(), "paths": ["/"], "tags": tags}
+    blob = {"id": snapshot["tree"], "type": "tree", "offset": 0, "length": 100}
+    _save(path / "snapshots", _encrypt(MASTER_KEY, snapshot))
+    _save(path / "index", _encrypt(MASTER_KEY, {"packs": [{"id": os.urandom(32).hex(), "blobs": [blob]}]}))
+
+
 def _save(directory, content):
     (directory / hashlib.sha256(content).hexdigest()).write_bytes(content)
 

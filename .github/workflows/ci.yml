@@ -15,7 +15,7 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 90
     container:
       image: debian:12
       # The system tests create namespaces, mounts and a Docker engine. The engine keeps its data in /tmp, which must not
@@ -39,6 +39,16 @@ jobs:
         with:
           node-version: 22
       - run: .ci/run
+
+  dependency-audit:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      # These are the versions that servers install.
+      - run: pipx run pip-audit --strict --no-deps --disable-pip --requirement cloudless/constraints.txt
 
   macos-client:
     runs-on: macos-15

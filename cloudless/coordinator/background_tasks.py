@@ -41,6 +41,7 @@ from cloudless.coordinator.controllers.volume_backups import VolumeBackupControl
 from cloudless.coordinator.controllers.volume_mover import VolumeMover
 from cloudless.coordinator.controllers.volume_protection import ProtectionController
 from cloudless.coordinator.controllers.volume_restorer import VolumeRestorer
+from cloudless.coordinator.disaster_recovery.key_replacer import KeyReplacer
 from cloudless.coordinator.identity.credentials import renew_connection
 from cloudless.coordinator.maintenance.leaderless_compaction import maintain_without_leader
 from cloudless.coordinator.membership.feature_level import watch_feature_level
@@ -192,6 +193,7 @@ def _list_controllers(components: Components) -> tuple[Controller, ...]:
         components.autopilot,
         MaintenanceController(components.maintenance, components.quota, clock),
         recorder,
+        components.audit_trail,
         AddressController(replica, clock, recorder.record),
         EncryptionController(replica, clock, components.members.names, port_of(components.settings.enrol_address)),
         BackupController(
@@ -203,6 +205,9 @@ def _list_controllers(components: Components) -> tuple[Controller, ...]:
         VolumeBackupController(replica, partial(_build_backup_reconciler, components)),
         _build_volume_restorer(components),
         VolumeBackupController(replica, lambda: components.state_backups),
+        VolumeBackupController(
+            replica, partial(KeyReplacer, replica, components.backup_repositories, components.state_backups.save, clock)
+        ),
         RunScheduleController(replica, clock),
         components.standbys,
         FenceUpdater(replica, clock),

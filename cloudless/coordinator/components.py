@@ -39,6 +39,7 @@ from cloudless.coordinator.disaster_recovery.state_uploader import StateUploader
 from cloudless.coordinator.election.failover_trace import FailoverTrace
 from cloudless.coordinator.election.leadership import Lead, Leadership, LeadershipSettings
 from cloudless.coordinator.identity.audit import Auditor
+from cloudless.coordinator.identity.audit_trail import AuditTrail
 from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.coordinator.identity.cluster_keys import ClusterKeySync, fetch_over_grpc
 from cloudless.coordinator.identity.credentials import CoordinatorCredentials
@@ -305,6 +306,7 @@ class Components:
     def _build_identity(self) -> None:
         own_id, machine = self.settings.node_id, self.replica.machine
         self.issuer = Issuer(Vault(self.settings.identity_dir), machine, self.clock)
+        self.audit_trail = AuditTrail(self.store, self.replica, self.clock, self.settings.etcd_quota_mb << 20)
         self.auditor = Auditor(own_id, self.committer, self.leases.events, self.clock, self.ids)
         self.last_use_recorder = LastUseRecorder(machine, self.committer, self.clock)
         self.key_keeper = ClusterKeySync(
@@ -348,6 +350,7 @@ class Components:
         return HandlerTable(
             context=context,
             admin=self.admin,
+            audit_trail=self.audit_trail,
             auditor=self.auditor,
             backups=self.backups,
             decrypt_secret=self._decrypt_secret,

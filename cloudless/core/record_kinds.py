@@ -32,6 +32,8 @@ class Kind(Enum):
     EVENT = Declaration("event", model.EventRecord, "events/{id}")
     # The prefix is not watched, because only etcd needs the requests.
     REQUEST = Declaration("request", model.RequestRecord, "/cloudless-requests/v1/{}")
+    # The audit trail is not watched either, so it needs no memory. The key has the event's ID and its actor.
+    AUDIT_ENTRY = Declaration("audit-entry", model.AuditEntry, "/cloudless-audit/v1/{}/{}", confidential=True)
 
     # Workloads
     WORKLOAD = Declaration(
@@ -128,7 +130,7 @@ class Kind(Enum):
         "volume-standby", model.VolumeStandby, "volume-standbys/{namespace}/{name}", confidential=True, host_bound=True
     )
     RECOVERY_KEY = Declaration(
-        "recovery-key", model.RecoveryKeyRecord, "volume-backups/recovery-key", encrypted=("secret",)
+        "recovery-key", model.RecoveryKeyRecord, "volume-backups/recovery-key", encrypted=("secret", "earlier_secrets")
     )
     BACKUP_TARGET = Declaration(
         "backup-target", model.BackupTargetRecord, "volume-backups/targets/{name}", encrypted=("secret",)

@@ -6,6 +6,7 @@ import asyncio
 import json
 import shutil
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -18,23 +19,15 @@ from cloudless.core.backup import Manifest
 from cloudless.core.disaster_recovery import target_layout as layout
 from cloudless.core.disaster_recovery.outcomes import format_time
 from cloudless.core.disaster_recovery.state_rewrite import StateRewrite, rewrite_record
-from cloudless.core.model import BackupTargetRecord
+from cloudless.core.disaster_recovery.state_selection import StoredState, rank_states
 from cloudless.core.text.recovery_keys import explain_malformed_key
 from cloudless.core.versions import has_reached, level_of
+from cloudless.core.volume_backups.snapshot_list import merge_listing
 from cloudless.core.volume_backups.snapshot_tags import Snapshot
-from cloudless.core.volume_backups.targets import TargetCredentials, build_access
-from cloudless.errors import BackupError, CorruptBackup, RepositoryMissing, WrongKey
+from cloudless.errors import BackupError, CorruptBackup, NotFound, RepositoryMissing, WrongKey
 from cloudless.offline.record_rewrite import rewrite_records
+from cloudless.offline.state_repositories import RecoverySource, find_generations
 from cloudless.ports import Store
-
-
-@dataclass(frozen=True, slots=True)
-class RecoverySource:
-    """A backup target and everything that is needed to read it."""
-
-    target: BackupTargetRecord
-    credentials: TargetCredentials
-    recovery_key: str = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +39,7 @@ class DownloadedState:
     target_name: str
     free_ports: bool
     volume_times_ms: dict[str, int] = field(default_factory=dict)
+    snapshot_id: str = ""
 
 
 async def download_state(repository: Repository, snapshot: Snapshot, directory: Path) -> DownloadedState:
@@ -58,7 +52,12 @@ async def download_state(repository: Repository, snapshot: Snapshot, directory: 
     header = await asyncio.to_thread(check_file, path, None)
     target_name = layout.list_tag_values(snapshot, "target")[0]
     return DownloadedState(
-        path, header.manifest, target_name, layout.FREE_PORTS_TAG in snapshot.tags, read_volume_times(path.parent)
+        path,
+        header.manifest,
+        target_name,
+        layout.FREE_PORTS_TAG in snapshot.tags,
+        read_volume_times(path.parent),
+        snapshot.id,
     )
 
 
@@ -72,14 +71,15 @@ def read_volume_times(state_dir: Path) -> dict[str, int]:
 
 
 async def download_newest_state(
-    source: RecoverySource, directory: Path, warn: Callable[[str], None]
+    source: RecoverySource, directory: Path, now_ms: int, warn: Callable[[str], None]
 ) -> DownloadedState:
-    """Download the newest cluster state that is intact. Nothing is written to the target. Raises BackupError."""
-    access = build_access(source.target, source.credentials, layout.STATE_REPOSITORY, source.recovery_key)
-    repository = Repository(access)
-    for snapshot in await _list_states(repository, source):
+    """Download the newest selected state that is intact. Nothing is written to the target. Raises BackupError."""
+    candidates, warnings = rank_states(await _list_states(source, warn), source.at_ms, now_ms)
+    for warning in () if source.state_id else warnings:
+        warn(warning)
+    for generation, snapshot in candidates:
         try:
-            state = await download_state(repository, snapshot, directory)
+            state = await download_state(source.open_states(generation), snapshot, directory)
         except CorruptBackup as error:
             warn(f"skipping the damaged cluster state of {format_time(snapshot.time_ms)}: {error.message}")
         else:
@@ -91,21 +91,86 @@ async def download_newest_state(
     )
 
 
-async def _list_states(repository: Repository, source: RecoverySource) -> list[Snapshot]:
-    url = source.target.url
+async def find_volume_times(source: RecoverySource, state: DownloadedState) -> dict[str, int]:
+    """Return the time of each volume's backup. The backups that an earlier state lists may have expired since."""
+    times_ms = dict(state.volume_times_ms)
+    if not source.at_ms:
+        return times_ms
+    for name, paths in _read_volume_paths(state.path.parent).items():
+        with suppress(BackupError):  # The recovered cluster may have another key, and reports what it cannot read.
+            times_ms[name] = await _find_backup_time_ms(source, paths)
+    return times_ms
+
+
+async def _find_backup_time_ms(source: RecoverySource, paths: list[str]) -> int:
+    listed: list[Snapshot] = []
+    for path in paths:
+        with suppress(RepositoryMissing):
+            listed += await source.open_path(path).list_snapshots()
+    times_ms = (backup.captured_at_ms for backup in merge_listing((), listed, source.at_ms))
+    return max((time_ms for time_ms in times_ms if time_ms <= source.at_ms), default=0)
+
+
+def _read_volume_paths(state_dir: Path) -> dict[str, list[str]]:
     try:
-        return layout.select_states(await repository.list_snapshots())
-    except WrongKey as error:
-        cause = explain_malformed_key(source.recovery_key) or "it has a typing error, or belongs to another cluster"
-        raise WrongKey(
-            f"the key does not open the backups in {url}: {cause}",
-            hint="use the recovery key that was shown when backups were set up",
-        ) from error
-    except RepositoryMissing as error:
+        document = json.loads((state_dir / layout.VOLUME_PATHS_FILE).read_bytes())
+        return {name: list(map(str, paths)) for name, paths in document.items()}
+    except (OSError, ValueError, TypeError, AttributeError):
+        return {}
+
+
+async def _list_states(source: RecoverySource, warn: Callable[[str], None]) -> list[StoredState]:
+    states: list[StoredState] = []
+    generations = await _list_readable_generations(source, warn)
+    for generation in generations:
+        try:
+            listed = await _list_selected(source.open_states(generation), source.state_id)
+        except BackupError as error:
+            if generation == max(generations):
+                raise
+            warn(f"skipping the cluster states from before a leak of the key: {error.message}")
+        else:
+            states += (StoredState(generation, snapshot) for snapshot in layout.select_states(listed))
+    return states
+
+
+async def _list_selected(repository: Repository, state_id: str) -> list[Snapshot]:
+    if not state_id:
+        return await repository.list_snapshots()
+    with suppress(NotFound):  # The selected state is in another generation.
+        return [await repository.get_snapshot(state_id)]
+    return []
+
+
+async def _list_readable_generations(source: RecoverySource, warn: Callable[[str], None]) -> list[int]:
+    url, generations = source.target.url, await find_generations(source)
+    if not generations:
         raise RepositoryMissing(
             f"there is no backup of a cluster in {url}",
             hint="use the same location and endpoint as in `cloudless backup target add`",
-        ) from error
+        )
+    readable = [generation for generation, is_readable in generations.items() if is_readable]
+    if max(generations) not in readable:
+        with suppress(WrongKey):
+            await _report_damage(source.open_states(max(generations)), warn, is_fatal=not readable)
+    if not readable:
+        cause = explain_malformed_key(source.recovery_key)
+        cause = cause or "it has a typing error, was replaced, or belongs to another cluster"
+        raise WrongKey(
+            f"the key does not open the backups in {url}: {cause}", hint="use the cluster's newest recovery key"
+        )
+    if max(readable) < max(generations):
+        warn("the newest backups are skipped; if this key was replaced after a leak, only the new key opens them")
+    return readable
+
+
+async def _report_damage(repository: Repository, warn: Callable[[str], None], *, is_fatal: bool) -> None:
+    try:
+        await repository.exists()
+    except CorruptBackup as error:
+        if is_fatal:
+            raise
+        warn(error.message)
 
 
 def _require_supported_version(manifest: Manifest) -> None:

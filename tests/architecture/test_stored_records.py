@@ -27,6 +27,7 @@ KEY_OF: dict[type[Any], Callable[[Any], Key]] = {
     model.TaskDesired: lambda r: Key(Kind.TASK_DESIRED, (r.id,)),
     model.TaskObserved: lambda r: Key(Kind.TASK_OBSERVED, (r.task_id,)),
     model.EventRecord: lambda r: Key(Kind.EVENT, (r.id,)),
+    model.AuditEntry: lambda r: Key(Kind.AUDIT_ENTRY, (r.event.id, "")),
     model.RequestRecord: lambda r: Key(Kind.REQUEST, (r.id,)),
     model.BackupSettings: lambda r: Key(Kind.BACKUP_SETTINGS, ()),
     model.BackupStatus: lambda r: Key(Kind.BACKUP_STATUS, ()),

@@ -1,20 +1,26 @@
 """A second cluster is recovered from a copy of the backup target while the original cluster keeps running."""
 
+import asyncio
 import json
 import shutil
+import time
 from contextlib import closing
+from dataclasses import replace
 
 import pytest
 
 from cloudless.cli.local_admin.state_restore import fetch_state, restore_state
 from cloudless.cli.machines.recovery_source import read_source
 from cloudless.client.operations.cluster.disaster_recovery import complete_recovery
+from cloudless.client.operations.volume_backups.recovery_keys import get_replacement
+from cloudless.client.operations.volume_backups.targets import set_target
 from cloudless.errors import Conflict
 from cloudless.offline.backup_restore import RestoreTarget
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import LocalCluster, manifest_of
 from tests.integration.trusted import Trusted
 from tests.restic_binary import needs_restic
+from tests.versioned_bucket import versioned_bucket
 
 pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.slow, needs_restic]
 
@@ -141,3 +147,64 @@ def test_a_project_on_one_server_is_recoverable_as_soon_as_protect_ends(tmp_path
         report = complete_recovery(recovered.client(), source.target, source.credentials)
         assert all(entry.recovered for entry in report.objects)
         assert run_in_db(recovered, "cat /mnt/rows /srv/*; echo $PASSWORD") == ["row", "page", "page"]
+
+
+def start_original(cluster, root):
+    cluster.found_together()
+    cluster.start(COORDINATOR, AGENT)
+    cluster.wait_ready()
+    deploy(cluster, root)
+    run_in_db(cluster, "echo first > /mnt/rows")
+
+
+def recover_rows(root, binary, source):
+    with declare_cluster(root, binary) as recovered:
+        start_from_backup(recovered, source, binary)
+        report = complete_recovery(
+            recovered.client(), source.target, source.credentials, source.recovery_key, source.at_ms
+        )
+        assert all(entry.recovered for entry in report.objects), report
+        assert "TaskExec" in must(run_cli(recovered, "events", "--audit", "1d"))
+        return run_in_db(recovered, "cat /mnt/rows /srv/page")
+
+
+@pytest.mark.timeout(1800)
+def test_a_new_key_recovers_the_times_before_and_after_a_leak(tmp_path, binary):
+    target, old_key, new_key = tmp_path / "target", tmp_path / "old.key", tmp_path / "new.key"
+    target.mkdir()
+    with declare_cluster(tmp_path / "old", binary) as original:
+        start_original(original, tmp_path)
+        must(run_cli(original, "protect", "default", "--backup-to", target, "--key-file", old_key, "-y"))
+        assert "opens the cluster state" in must(run_cli(original, "backup", "key", "--check", old_key))
+        before_ms = time.time_ns() // 1_000_000
+        run_in_db(original, "echo second >> /mnt/rows")
+        identity = ("--coordinator-identity", original.processes[COORDINATOR].data_dir / "identity")
+        must(run_cli(original, "backup", "key", "--replace", "--leaked", "--save-key", new_key, *identity, "-y"))
+        assert "has been replaced" in run_cli(original, "backup", "key", "--check", old_key).text
+        must(run_cli(original, "backup", "key", "--check", new_key))
+        original.until(lambda: not get_replacement(original.client()).phase, "the old key has been removed")
+    old, new = (read_source(str(target), key, {}) for key in (old_key, new_key))
+    for config in target.rglob("config"):
+        repository = new.open_path(str(config.parent.relative_to(target)))
+        assert asyncio.run(repository.exists())
+        assert not asyncio.run(repository.accepts(old.recovery_key))
+    assert recover_rows(tmp_path / "newest", binary, new) == ["first", "second", "page"]
+    assert recover_rows(tmp_path / "earlier", binary, replace(new, at_ms=before_ms)) == ["first", "page"]
+
+
+@pytest.mark.timeout(1800)
+@pytest.mark.skipif(not shutil.which("rclone"), reason="needs rclone")
+def test_the_documented_bucket_survives_an_intruder_and_returns_deleted_rows(tmp_path, binary):
+    with versioned_bucket(tmp_path / "s3") as bucket:
+        with declare_cluster(tmp_path / "old", binary) as original:
+            start_original(original, tmp_path)
+            settings = {"s3_endpoint": bucket.endpoint, "credentials": bucket.credentials}
+            set_target(original.client(), "offsite", bucket.url, settings)
+            summary = must(run_cli(original, "protect", "default", "--key-file", tmp_path / "key", "-y"))
+            assert "cannot delete the file versions" in summary
+            before_ms = time.time_ns() // 1_000_000
+            run_in_db(original, ": > /mnt/rows")
+            must(run_cli(original, "backup", "run", "db.data.0", "--wait"))
+        intact_at = bucket.delete_everything()
+        source = read_source(bucket.copy_versions(intact_at), tmp_path / "key", bucket.admin_environment)
+        assert recover_rows(tmp_path / "new", binary, replace(source, at_ms=before_ms)) == ["first", "page"]

@@ -15,10 +15,12 @@ from cloudless.coordinator.disaster_recovery.state_maintenance import maintain_t
 from cloudless.core.backup import Part, RetentionPolicy
 from cloudless.core.disaster_recovery import state_backups
 from cloudless.core.disaster_recovery import target_layout as layout
+from cloudless.core.model import SkippedPeriod
+from cloudless.core.volume_backups.snapshot_tags import SnapshotTags, format_tags
 from cloudless.core.volume_backups.targets import MARKER_FILE, build_access
-from cloudless.errors import BackupError, CorruptBackup, WrongKey
+from cloudless.errors import BackupError, CorruptBackup, NotFound, WrongKey
 from tests.restic_binary import needs_restic
-from tests.restic_repository import create_repository
+from tests.restic_repository import add_snapshot, create_repository
 from tests.unit.coordinator.controllers.test_backups import MANIFEST
 
 pytestmark = needs_restic
@@ -36,7 +38,7 @@ class Target:
     def open(self, path):
         return Repository(build_access(self.source.target, self.source.credentials, path, "the-key"))
 
-    def add_state(self, time_ms, *digests, version="0.9.0"):
+    def add_state(self, time_ms, *digests, version="0.9.0", generation=0):
         """Store a state, and return its new pack files."""
         directory, packs = self.root / layout.STATE_DIR, set(self.root.glob("cluster/data/*/*"))
         directory.mkdir(exist_ok=True)
@@ -45,7 +47,7 @@ class Target:
         write_backup(directory / layout.STATE_FILE, manifest, [b"x"], None)
         (directory / layout.ARTIFACT_LIST_FILE).write_text(json.dumps({"shop": digests}))
         tags = layout.format_state_tags("offsite", ["shop"], free_ports=False)
-        asyncio.run(self.open("cluster").back_up(directory, tags, time_ms))
+        asyncio.run(self.source.open_states(generation).back_up(directory, tags, time_ms))
         return set(self.root.glob("cluster/data/*/*")) - packs
 
     def maintain(self, **options):
@@ -108,4 +110,74 @@ def test_the_check_returns_the_readable_volume_times(target, content, times):
     (target.root / layout.STATE_DIR).mkdir()
     (target.root / layout.STATE_DIR / layout.VOLUME_TIMES_FILE).write_text(content)
     target.add_state(1000)
-    assert check_source(target.source) == (1000, times)
+    assert check_source(target.source).volume_times_ms == times
+
+
+def select_time(target, **selection):
+    return check_source(replace(target.source, **selection)).manifest.created_at_ms
+
+
+def test_a_time_selects_an_earlier_state_and_a_future_state_is_not_the_default(target, capsys):
+    future_ms = 4_000_000_000_000
+    for time_ms in (1000, 2000, future_ms):
+        target.add_state(time_ms)
+    assert select_time(target) == 2000
+    assert "state from the future (2096" in capsys.readouterr().err
+    assert select_time(target, at_ms=future_ms) == future_ms
+    earlier = check_source(replace(target.source, at_ms=1999))
+    assert "work again" in capsys.readouterr().err
+    assert select_time(target, state_id=earlier.snapshot_id) == 1000
+    with pytest.raises(NotFound, match="oldest state"):
+        select_time(target, at_ms=999)
+
+
+def test_the_plan_for_an_earlier_time_shows_the_backups_that_still_exist(target):
+    create_repository(target.root / "volumes/shop/db", "the-key")
+    for time_ms in (400, 1600):
+        tags = SnapshotTags(volume_name="db", run_id="r", method="freeze", captured_at_ms=time_ms)
+        add_snapshot(target.root / "volumes/shop/db", format_tags(tags))
+    (target.root / layout.STATE_DIR).mkdir()
+    (target.root / layout.STATE_DIR / layout.VOLUME_TIMES_FILE).write_text('{"shop/db": 900}')
+    (target.root / layout.STATE_DIR / layout.VOLUME_PATHS_FILE).write_text('{"shop/db": ["volumes/shop/db"]}')
+    target.add_state(1000)
+    assert check_source(replace(target.source, at_ms=1500)).volume_times_ms == {"shop/db": 400}
+
+
+def test_a_later_generation_is_preferred_and_an_unreadable_one_is_reported(target, capsys):
+    create_repository(target.root / "cluster-2", "the-key")
+    target.add_state(2000, generation=2)
+    target.add_state(3000)
+    assert select_time(target) == 2000
+    assert select_time(target, state_id=check_source(target.source).snapshot_id) == 2000
+    assert "warning" not in capsys.readouterr().err
+    (target.root / "cluster/config").write_bytes(bytes(200))
+    create_repository(target.root / "cluster-3", "a-newer-key")
+    assert select_time(target) == 2000
+    assert "only the new key opens" in capsys.readouterr().err
+
+
+def test_the_states_that_a_recovery_has_skipped_never_expire(target, monkeypatch):
+    monkeypatch.setattr(state_backups, "RETENTION", RetentionPolicy(last=1, daily=0, weekly=0))
+    for time_ms in (1000, 2000, 3000):
+        target.add_state(time_ms)
+    target.maintain(skipped=[SkippedPeriod(after_ms=1000, before_ms=2500)])
+    assert target.list_times() == [2000, 3000]
+
+
+def test_a_key_is_removed_only_if_the_new_password_works(tmp_path):
+    access = create_repository(tmp_path, "old", "old", "other")
+    repository = Repository(replace(access, password="new"), fallback_passwords=["unknown", "other"])
+    with pytest.raises(WrongKey):
+        asyncio.run(repository.remove_keys("old"))
+    asyncio.run(repository.add_key("new"))
+    asyncio.run(repository.remove_keys("old"))
+    assert [asyncio.run(repository.accepts(password)) for password in ("old", "other", "new")] == [False, True, True]
+
+
+@pytest.mark.slow
+def test_an_unpruned_target_with_50_000_states_can_be_recovered(target):
+    target.add_state(2000)
+    tags = layout.format_state_tags("offsite", [f"project-{number:030}" for number in range(20)], free_ports=False)
+    for _ in range(50_000):
+        add_snapshot(target.root / "cluster", tags)
+    assert select_time(target) == 2000

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 import re
+import sys
 from collections.abc import Callable
 from datetime import datetime
 from typing import Any
 
+from cloudless.adapters.restic.array_parser import ArrayParser
 from cloudless.core.volume_backups.snapshot_tags import Snapshot
 
 OnProgress = Callable[[int], None]
@@ -20,7 +22,6 @@ class JsonOutput:
     def __init__(self, on_progress: OnProgress | None = None) -> None:
         self._on_progress = on_progress
         self.summary: dict[str, Any] = {}
-        self.snapshots: list[Snapshot] | None = None
 
     def read(self, line: str) -> None:
         try:
@@ -28,12 +29,25 @@ class JsonOutput:
         except ValueError:
             return
         match document:
-            case list():
-                self.snapshots = sorted(map(_parse_snapshot, document), key=lambda snapshot: snapshot.time_ms)
             case {"message_type": "summary"}:
                 self.summary = document
             case {"message_type": "status"} if self._on_progress is not None:
                 self._on_progress(document.get("bytes_done") or document.get("bytes_restored", 0))
+
+
+class SnapshotListing:
+    """Collects the output of `snapshots --json`, which is one line with about 1 KB for each snapshot."""
+
+    def __init__(self) -> None:
+        self._parser = ArrayParser("[", "]")
+        self.snapshots: list[Snapshot] = []
+
+    async def read(self, chunk: bytes) -> None:
+        self.snapshots += map(_parse_snapshot, self._parser.feed(chunk))
+
+    @property
+    def is_complete(self) -> bool:
+        return self._parser.is_complete
 
 
 class RepairPreview:
@@ -63,7 +77,7 @@ def build_snapshot(snapshot_id: str, time_ms: int, tags: tuple[str, ...], summar
 
 def _parse_snapshot(document: dict[str, Any]) -> Snapshot:
     time_ms = round(datetime.fromisoformat(document["time"]).timestamp() * 1000)
-    tags = tuple(document.get("tags") or ())
+    tags = tuple(map(sys.intern, document.get("tags") or ()))
     # `restic repair snapshots` removes lost data from a snapshot, but keeps the summary of the original.
     summary = None if "repaired" in tags else document.get("summary")
     return build_snapshot(document["id"], time_ms, tags, summary or {})

@@ -22,7 +22,6 @@ from cloudless.core.volume_backups.repository_access import RepositoryAccess
 from cloudless.errors import BackupError
 
 LINE_BYTES_MAX = 32 << 20
-"""restic prints the list of snapshots as one line, with about 1 KB for each snapshot."""
 CHUNK_BYTES = 1 << 18
 MESSAGES_MAX = 100
 """The number of messages that are kept from each end of stderr. The cause of a failure often comes first."""

@@ -6,6 +6,7 @@ on a target that is full, read-only or locked. Each restic command spends about 
 
 from __future__ import annotations
 
+import json
 import re
 import time
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -25,7 +26,7 @@ from cloudless.adapters.restic.failures import (
     build_error,
     build_inconclusive_error,
 )
-from cloudless.adapters.restic.output import JsonOutput, OnProgress, build_snapshot
+from cloudless.adapters.restic.output import JsonOutput, OnProgress, SnapshotListing, build_snapshot
 from cloudless.adapters.restic.process import Command, Outcome, run_restic
 from cloudless.adapters.restic.source_races import SourceRaces
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
@@ -34,6 +35,9 @@ from cloudless.errors import BackupError, NotFound, RepositoryMissing, TargetFul
 
 SNAPSHOT_HOST = "cloudless"
 _LOCKED_EXIT_CODE = 11
+_WRONG_PASSWORD_EXIT_CODE = 12
+_IDS_PER_COMMAND = 5000
+"""The length of a command line is limited."""
 _QUERIES = ("cat", "init", "key", "snapshots", "unlock")
 
 
@@ -47,11 +51,20 @@ class Timeouts:
 
 
 class Repository:
-    """A restic repository. `work_dir` replaces the system's temporary directory, and needs about 200 MB."""
+    """A restic repository. `work_dir` replaces the system's temporary directory, and needs about 200 MB.
+
+    The `fallback_passwords` are tried in order if the repository rejects the password in `access`.
+    """
 
     def __init__(
-        self, access: RepositoryAccess, *, work_dir: Path | None = None, timeouts: Timeouts | None = None
+        self,
+        access: RepositoryAccess,
+        *,
+        work_dir: Path | None = None,
+        timeouts: Timeouts | None = None,
+        fallback_passwords: Sequence[str] = (),
     ) -> None:
+        self._fallback_passwords = tuple(fallback_passwords)
         self._access = access
         self._work_dir = work_dir
         self._timeouts = timeouts or Timeouts()
@@ -69,9 +82,27 @@ class Repository:
         existed = await self.exists()
         if not existed:
             await self._run("init", "--repository-version=2")
-        if extra_password and not (existed and await self._accepts(extra_password)):
-            with open_memory_file(extra_password) as path:
-                await self._run("key", "add", f"--host={SNAPSHOT_HOST}", f"--new-password-file={path}")
+        if extra_password and not (existed and await self.accepts(extra_password)):
+            await self.add_key(extra_password)
+
+    async def accepts(self, password: str) -> bool:
+        try:
+            return await self._reopen(password).exists()
+        except WrongKey:
+            return False
+
+    async def add_key(self, password: str) -> None:
+        with open_memory_file(password) as path:
+            await self._run("key", "add", f"--host={SNAPSHOT_HOST}", f"--new-password-file={path}")
+
+    async def remove_keys(self, password: str) -> None:
+        """Remove the keys that `password` opens. This fails unless the password in `access` opens another key."""
+        removed_ids: set[str] = set()
+        while key_id := await self._reopen(password)._find_key_id():
+            if key_id in removed_ids:
+                raise NOT_REMOVED.build_error(self._access.location, f"key {key_id} still exists")
+            await self._reopen(self._access.password)._remove("key", "remove", key_id)
+            removed_ids.add(key_id)
 
     async def list_snapshots(self, expected_ids: Iterable[str] = ()) -> list[Snapshot]:
         """Return all snapshots whose own file is intact, oldest first.
@@ -169,13 +200,15 @@ class Repository:
             work_dir=self._work_dir,
             on_data=on_data,
         )
-        if (outcome := await run_restic(self._access, command)).exit_code:
+        if (outcome := await self._run_with_any_password(command)).exit_code:
             raise self._build_error(outcome)
 
     async def forget(self, snapshot_ids: Iterable[str], prune: bool = False) -> None:
         """Remove snapshots. A snapshot that no longer exists is ignored."""
-        if ids := sorted(map(_require_id, snapshot_ids)):
-            await self._remove("forget", *ids, on_error=partial(self._reject_skipped_snapshot, skip_invalid=False))
+        ids = sorted(map(_require_id, snapshot_ids))
+        for start in range(0, len(ids), _IDS_PER_COMMAND):
+            batch = ids[start : start + _IDS_PER_COMMAND]
+            await self._remove("forget", *batch, on_error=partial(self._reject_skipped_snapshot, skip_invalid=False))
         if prune:  # `forget --prune` would also delete the data of a snapshot that it failed to remove
             await self.prune()
 
@@ -207,21 +240,29 @@ class Repository:
             raise build_inconclusive_error(self._access.location, "two listings of the snapshots differ")
         return replace(result, damaged_ids=frozenset(snapshot.id for snapshot in damaged))
 
-    async def _accepts(self, password: str) -> bool:
-        access = replace(self._access, password=password)
+    def _reopen(self, password: str) -> Repository:
+        return Repository(replace(self._access, password=password), work_dir=self._work_dir, timeouts=self._timeouts)
+
+    async def _find_key_id(self) -> str:
+        """Return the ID of the key that the password opens, or "" if it opens none."""
+        lines: list[str] = []
         try:
-            return await Repository(access, work_dir=self._work_dir, timeouts=self._timeouts).exists()
+            await self._run("key", "list", "--json", "--no-lock", on_output=lines.append)
         except WrongKey:
-            return False
+            return ""
+        for key in json.loads(lines[-1]) or ():
+            if key["current"]:
+                return str(key["id"])
+        raise build_inconclusive_error(self._access.location, "the listing omits the key that is in use")
 
     async def _read_snapshots(self, *snapshot_ids: str, skip_invalid: bool = True) -> list[Snapshot]:
-        output = JsonOutput()
+        listing = SnapshotListing()
         guard = partial(self._reject_skipped_snapshot, skip_invalid=skip_invalid)
         arguments = ("snapshots", "--json", "--no-lock", *snapshot_ids)
-        outcome = await self._attempt(*arguments, on_output=output.read, on_error=guard)
-        if outcome.exit_code or output.snapshots is None:
+        outcome = await self._attempt(*arguments, on_data=listing.read, on_error=guard)
+        if outcome.exit_code or not listing.is_complete:
             raise self._build_error(outcome)
-        return output.snapshots
+        return sorted(listing.snapshots, key=lambda snapshot: snapshot.time_ms)
 
     def _reject_skipped_snapshot(self, message: str, *, skip_invalid: bool) -> None:
         """restic skips a snapshot that it cannot download, and still exits with code 0."""
@@ -248,14 +289,21 @@ class Repository:
         """Run a `Command` with these settings. If the repository is locked, remove the stale locks and try again."""
         timeout_s = self._timeouts.query_s if arguments[0] in _QUERIES else self._timeouts.transfer_s
         command = Command(arguments=arguments, stall_timeout_s=timeout_s, work_dir=self._work_dir, **settings)
-        outcome = await run_restic(self._access, command)
+        outcome = await self._run_with_any_password(command)
         if outcome.exit_code == _LOCKED_EXIT_CODE:
             await self._run("unlock")
             waiting = replace(command, arguments=(f"--retry-lock={self._timeouts.lock_s:g}s", *arguments))
-            outcome = await run_restic(self._access, waiting)
+            outcome = await self._run_with_any_password(waiting)
         if outcome.exit_code >= FIRST_SIGNAL_EXIT_CODE and not {"--no-lock", "unlock"} & set(arguments):
             with suppress(BackupError):  # other hosts would have to wait 30 minutes for the killed process's lock
                 await self._run("unlock")
+        return outcome
+
+    async def _run_with_any_password(self, command: Command) -> Outcome:
+        for password in (self._access.password, *self._fallback_passwords):
+            outcome = await run_restic(replace(self._access, password=password), command)
+            if outcome.exit_code != _WRONG_PASSWORD_EXIT_CODE:
+                break
         return outcome
 
     def _build_error(self, outcome: Outcome) -> BackupError:

@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 import base64
-import codecs
-import json
 import re
 import stat
-from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
+from cloudless.adapters.restic.array_parser import ArrayParser
+
 FILE, DIRECTORY, SYMLINK = "file", "dir", "symlink"
-_NODE_START = re.compile(r'\{"nodes":\[|,')
-_TREE_END = re.compile(r'(\{"nodes":\[)?\]\}\s*')
 _GO_MODE_BITS = {1 << 23: stat.S_ISUID, 1 << 22: stat.S_ISGID, 1 << 20: stat.S_ISVTX}
 _GO_ESCAPE = re.compile(rb"\\(x..|u....|U........|.)")
 
@@ -37,26 +34,15 @@ class Entry:
 
 class TreeParser:
     def __init__(self) -> None:
-        self._utf8 = codecs.getincrementaldecoder("utf-8")("replace")
-        self._json = json.JSONDecoder()
-        self._pending = ""
+        self._nodes = ArrayParser('{"nodes":[', "]}")
 
     def feed(self, chunk: bytes) -> list[Entry]:
         """Return the entries that `chunk` completes."""
-        self._pending += self._utf8.decode(chunk)
-        if b"}" not in chunk:  # The node of a large file lists its blobs, and spans many chunks.
-            return []
-        nodes, position = [], 0
-        with suppress(json.JSONDecodeError):
-            while start := _NODE_START.match(self._pending, position):
-                node, position = self._json.raw_decode(self._pending, start.end())
-                nodes.append(node)
-        self._pending = self._pending[position:]
-        return [_build_entry(node) for node in nodes]
+        return [_build_entry(node) for node in self._nodes.feed(chunk)]
 
     @property
     def is_complete(self) -> bool:
-        return _TREE_END.fullmatch(self._pending) is not None
+        return self._nodes.is_complete
 
 
 def _build_entry(node: dict[str, Any]) -> Entry:

@@ -17,7 +17,8 @@ _POSTGRESQL = re.compile(
     r"|[^/]*\.(conf|signal|crt|crl|key|pem)|conf\.d/[^/]+|\.s\.PGSQL\.\d+\.lock"
 )
 _MYSQL = re.compile(
-    r"([^/]+/)?[^/]+\.(ibd|frm|sdi|opt|par|MA[DI]|MY[DI]|CS[MV]|TR[GN])|#innodb_\w+/.*"
+    r"([^/]+/)?[^/]+\.(ibd|frm|sdi|opt|par|TR[GN])|#innodb_\w+/.*"
+    r"|(mysql|sys)/[^/]+\.(MA[DI]|MY[DI]|CS[MV])"  # The preset rejects tables of these engines in other schemas.
     r"|(ibdata|ibtmp|ib_|#ib_|undo_?\d|aria_log|(mysql|mariadb)_upgrade_)[^/]*"
     r"|[^/]*\.(\d{6}|index|idx|state|info|cnf|pem|pid|lock|err|log|flag)"
 )

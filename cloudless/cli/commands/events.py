@@ -9,7 +9,9 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.options.client_options import Options
+from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.unsupported_options import is_given
 
 if TYPE_CHECKING:
     from cloudless.client.transport.sync_client import Client
@@ -27,7 +29,14 @@ if TYPE_CHECKING:
 @click.option(
     "--limit", type=click.IntRange(min=0), default=50, show_default=True, help="Number of past events to show."
 )
-def events(follow: bool, subject: str, limit: int) -> None:
+@click.option(
+    "--audit",
+    "audit_s",
+    type=Duration(),
+    metavar="AGE",
+    help="List who did what during this time, such as 12h or 90d. Other events last only one to two hours.",
+)
+def events(follow: bool, subject: str, limit: int, audit_s: int | None) -> None:
     """List events, newest last.
 
     With --namespace, only events for objects in that namespace are listed. Events for tasks that are no longer stored
@@ -41,6 +50,10 @@ def events(follow: bool, subject: str, limit: int) -> None:
 
     options = current()
     subject = _qualify_subject(options, subject)
+    if audit_s is not None:
+        if follow or is_given("limit"):
+            raise click.UsageError("--audit cannot be combined with --follow or --limit")
+        return _show_audit_trail(options, subject, audit_s)
     with options.client() as client:
         feed = EventFeed(client, subject=subject, namespace=options.namespace_option, limit=limit, read=options.read())
         if subject and not feed.has_events and (hint := _explain_no_events(client, subject)):
@@ -50,6 +63,19 @@ def events(follow: bool, subject: str, limit: int) -> None:
         for event in itertools.chain(feed.past, feed.watch(before_poll=require_reader)):
             _print_line(options, event)
             require_reader()
+
+
+def _show_audit_trail(options: Options, subject: str, age_s: int) -> None:
+    import time
+
+    from cloudless.cli.output.formats import show_list
+    from cloudless.cli.output.identity_views import AUDIT_EVENTS
+    from cloudless.client.operations.events import list_audit_events
+
+    since_ms = max(0, 1000 * (int(time.time()) - age_s))
+    with options.client() as client:
+        entries = list_audit_events(client, since_ms, subject=subject, namespace=options.namespace_option)
+    show_list(options, AUDIT_EVENTS, entries)
 
 
 def _qualify_subject(options: Options, subject: str) -> str:

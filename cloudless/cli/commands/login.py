@@ -13,12 +13,13 @@ from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current, given_options
 from cloudless.cli.options.name_completion import CONTEXT
+from cloudless.cli.options.ssh_access import SshAccess, ssh_access_options
 from cloudless.cli.options.unsupported_options import is_given, no_names, rejects_namespace
 from cloudless.client.environment import CREDENTIAL_VARIABLE
 from cloudless.client.progress import warn
 
 if TYPE_CHECKING:
-    from cloudless.client.identity.contexts import Context, ContextConfig
+    from cloudless.client.identity.contexts import Context, ContextConfig, ContextFile
 
 
 @click.command(cls=Command)
@@ -53,13 +54,23 @@ if TYPE_CHECKING:
     help="Path of the `identity` directory in a local coordinator's data directory. Signs you in as an admin "
     "without a token.",
 )
+@click.option(
+    "--ssh",
+    is_flag=True,
+    help="Sign in as an admin through SSH access to a coordinator, without a token. Without -c or --as, this renews "
+    "the current context.",
+)
 @no_names
+@ssh_access_options
 def login(
+    *,
     token: str | None,
     name: str | None,
     context_name: str,
     join_addresses: tuple[str, ...],
     coordinator_dir: Path | None,
+    ssh: bool,
+    access: SshAccess,
 ) -> None:
     """Sign in to a cluster with a user token. The cluster becomes the current context.
 
@@ -70,26 +81,26 @@ def login(
     from cloudless.cli.options.addresses import parse_join_addresses
     from cloudless.cli.output.formats import show_result
     from cloudless.client.identity.contexts import Context, ContextFile, check_name
-    from cloudless.client.identity.login import create_admin_token, get_local_user_name, sign_in
 
     options = click.get_current_context().ensure_object(Options)  # Ignore the current context; login creates one.
     if coordinator_dir is not None and is_given("token"):
         raise click.UsageError("--token cannot be combined with --coordinator-identity, which needs no token")
+    if ssh and (is_given("token") or coordinator_dir is not None):
+        raise click.UsageError("--ssh cannot be combined with --token or --coordinator-identity")
+    if access != SshAccess() and not ssh:
+        raise click.UsageError("--ssh-user, --ssh-option and --ssh-target require --ssh")
     context = Context(
         name=check_name(_choose_name(context_name, options)),
         coordinators=options.coordinators,
         join_addresses=parse_join_addresses(join_addresses),
         namespace=options.namespace,
     )
-    person = name or get_local_user_name()
-    if coordinator_dir is not None:
-        token = create_admin_token(context, coordinator_dir, person)
-    if token == "-":  # Only on request, because a script may use standard input for its own data.
-        token = sys.stdin.readline().strip()
-    text = token or _prompt_for_token()
     file = ContextFile()
     previous_context = file.load().current
-    created = sign_in(file, context, text, person, named=bool(name))
+    if ssh:
+        created = _sign_in_over_ssh(file, context, name or "", access)
+    else:
+        created = _sign_in_with_token(file, context, name or "", token, coordinator_dir)
     document = {"clusterId": created.cluster_id, "person": created.person, "context": created.name}
     show_result(
         options, f"signed in to cluster {created.cluster_id} as {created.person} (context {created.name})", document
@@ -100,6 +111,40 @@ def login(
             f"switched to context {created.name}; run `cloudless context use {previous_context}` to switch back",
             err=True,
         )
+
+
+def _sign_in_with_token(
+    file: ContextFile, context: Context, name: str, token: str | None, coordinator_dir: Path | None
+) -> Context:
+    from cloudless.client.identity.login import create_admin_token, get_local_user_name, sign_in
+
+    person = name or get_local_user_name()
+    if coordinator_dir is not None:
+        token = create_admin_token(context, coordinator_dir, person)
+    if token == "-":  # Only on request, because a script may use standard input for its own data.
+        token = sys.stdin.readline().strip()
+    return sign_in(file, context, token or _prompt_for_token(), person, named=bool(name))
+
+
+def _sign_in_over_ssh(file: ContextFile, requested: Context, name: str, access: SshAccess) -> Context:
+    from dataclasses import replace
+
+    from cloudless.cli.machines.ssh_login import sign_in_over_ssh
+
+    config, options = file.load(), given_options()
+    is_named = is_given("context_name") or (options.coordinators_given and not options.context)
+    saved = config.contexts.get(requested.name if is_named else options.context or config.current)
+    if saved is None and not options.coordinators_given:
+        raise click.UsageError("there is no saved context to renew; name a coordinator with -c HOST")
+    context = saved or requested
+    if options.coordinators_given:
+        context = replace(context, coordinators=requested.coordinators, join_addresses=())
+    context = replace(
+        context,
+        join_addresses=requested.join_addresses or context.join_addresses,
+        namespace=options.namespace_option or context.namespace,
+    )
+    return sign_in_over_ssh(file, context, name, access)
 
 
 def _choose_name(as_name: str, options: Options) -> str:

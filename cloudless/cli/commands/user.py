@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shlex
+
 import click
 
 from cloudless.cli.commands.console.grant import grant
@@ -65,6 +67,15 @@ def invite(name: str, role: str | None, namespaces: tuple[str, ...], ttl: int, r
     click.echo(f"Invited {name} as {role} for {', '.join(namespaces) or 'all namespaces'}.", err=True)
     click.echo(f"Next: send {name} the token privately. It is valid for {format_duration(ttl)}.", err=True)
     click.echo(f"To sign in, {name} runs `{command}` and enters the token.", err=True)
+    if replace:
+        permissions = shlex.join(
+            ["--role", role, *(word for namespace in namespaces for word in ("--bind", namespace))]
+        )
+        click.echo(
+            f"Until then, a machine on which {name} is signed in still works. To revoke it now, run `cloudless user "
+            f"remove {name}`, and then `cloudless user invite {name} {permissions}`.",
+            err=True,
+        )
 
 
 @user.command("list", cls=Command)

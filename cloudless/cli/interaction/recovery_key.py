@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -17,6 +17,7 @@ from cloudless.client.operations.volume_backups.backups import KEY_PENDING_WARNI
 from cloudless.client.operations.volume_backups.targets import confirm_recovery_key, fetch_recovery_key
 from cloudless.client.progress import warn
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.resolve.project_discovery import DEFAULT_FILES
 from cloudless.errors import BackupError, Denied, UserError
 
 _ADVICE = (
@@ -80,6 +81,22 @@ def deliver_key(client: Client, key_file: Path | None) -> None:
     _confirm_delivery(client, key, key_file)
 
 
+def create_key_file(path: Path, key: str) -> None:
+    """An existing file is never replaced, because it may contain the key of another cluster. Raises OSError."""
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+        file.write(f"{key}\n".encode())
+        file.flush()
+        os.fsync(file.fileno())
+
+
+def warn_about_key_location(key_file: Path) -> Iterator[str]:
+    """Commands often run in a build context, where `COPY . .` would add the key to the next image."""
+    for directory in Path(os.path.realpath(key_file)).parents:
+        if any(os.path.exists(directory / name) for name in (*DEFAULT_FILES, "Dockerfile", ".git")):
+            yield f"Warning: move {key_file} out of {directory}, or your next build or commit may include the key."
+            return
+
+
 def _confirm_delivery(client: Client, key: str, key_file: Path | None) -> None:
     click.echo(f"The recovery key was written to {key_file}. {_ADVICE}" if key_file else _ADVICE, err=True)
     confirm_recovery_key(client, key)
@@ -99,12 +116,8 @@ def _is_output_discarded() -> bool:
 
 
 def _write_key(path: Path, key: str) -> None:
-    """Create the key file. An existing file is never replaced, because it may contain the key of another cluster."""
     try:
-        with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
-            file.write(f"{key}\n".encode())
-            file.flush()
-            os.fsync(file.fileno())
+        create_key_file(path, key)
     except OSError as error:
         raise BackupError(
             f"backups are configured, but the recovery key cannot be written to {path}: {error.strerror}",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import time
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -17,7 +18,8 @@ from cloudless.core.volume_backups.targets import TargetCredentials
 from cloudless.errors import UserError
 from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.offline.backup_restore import RestoreTarget, restore_backup
-from cloudless.offline.target_restore import DownloadedState, RecoverySource, detach_state, download_newest_state
+from cloudless.offline.state_repositories import RecoverySource
+from cloudless.offline.target_restore import DownloadedState, detach_state, download_newest_state
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +40,9 @@ class StateRestoreRequest:
         try:
             document = json.loads(text)
             target, credentials = BackupTargetRecord(**document["target"]), TargetCredentials(**document["credentials"])
-            source = RecoverySource(target, credentials, document["recovery_key"])
+            source = RecoverySource(
+                target, credentials, document["recovery_key"], document["at_ms"], document["state_id"]
+            )
             return cls(source, tuple(document["node_ids"]), bool(document.get("drill")))
         except (ValueError, KeyError, TypeError) as error:
             raise UserError("the restore request is malformed", hint="use `cloudless node add --restore`") from error
@@ -46,9 +50,13 @@ class StateRestoreRequest:
 
 def fetch_state(source: RecoverySource, directory: Path) -> DownloadedState:
     click.echo(f"reading the cluster state from {source.target.url}", err=True)
-    state = asyncio.run(download_newest_state(source, directory, lambda text: click.echo(f"warning: {text}", err=True)))
+    state = asyncio.run(download_newest_state(source, directory, time.time_ns() // 1_000_000, _warn))
     click.echo(f"the cluster state saved at {format_time(state.manifest.created_at_ms)} is intact", err=True)
     return state
+
+
+def _warn(text: str) -> None:
+    click.echo(f"warning: {text}", err=True)
 
 
 def restore_state(

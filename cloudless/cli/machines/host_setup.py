@@ -6,7 +6,7 @@ import os
 import shutil
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from pathlib import Path
+from dataclasses import replace
 
 from cloudless.cli.machines.encryption import encrypt_new_cluster, require_working_tunnels
 from cloudless.cli.machines.preparation.plan import RestorePlan
@@ -17,6 +17,7 @@ from cloudless.cli.machines.recovery_source import check_source, read_source
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.machines.ssh import Ssh, create_socket_dir, read_options, require_ssh
 from cloudless.cli.machines.ssh_targets import remember_targets
+from cloudless.cli.options.new_hosts import NewHostArguments
 from cloudless.cli.output.recovery_report import show_report
 from cloudless.client.operations.cluster.disaster_recovery import complete_recovery
 from cloudless.errors import StartupError
@@ -58,17 +59,22 @@ def require_all_added(machines: Sequence[Machine], preparation: Preparation | No
         )
 
 
-def recover_cluster(
-    hosts: Provisioner, preparation: Preparation | None, url: str, key_file: Path | None, *, drill: bool
-) -> None:
+def recover_cluster(hosts: Provisioner, preparation: Preparation | None, url: str, args: NewHostArguments) -> None:
     """Install `hosts` with the state in a backup target, recover the data and print the report."""
-    options, source = hosts.options, read_source(url, key_file, os.environ)
-    saved_at_ms, volume_times_ms = check_source(source)
+    options = hosts.options
+    source = replace(read_source(url, args.key_file, os.environ), at_ms=args.at_ms)
+    if state := check_source(source):
+        source = replace(source, state_id=state.snapshot_id)
     if preparation:
         preparation.restore = RestorePlan(
-            target=source.target.url, saved_at_ms=saved_at_ms, volume_times_ms=volume_times_ms, drill=drill
+            target=source.target.url,
+            saved_at_ms=state.manifest.created_at_ms if state else None,
+            volume_times_ms=state.volume_times_ms if state else {},
+            drill=args.drill,
+            at_ms=args.at_ms,
         )
-    provisioner = RecoveryProvisioner(options, hosts.request, hosts.machines, source=source, drill=drill)
+    provisioner = RecoveryProvisioner(options, hosts.request, hosts.machines, source=source, drill=args.drill)
     require_all_added(add_hosts(provisioner, preparation), preparation)
     with options.client() as client:
-        show_report(options, complete_recovery(client, source.target, source.credentials))
+        report = complete_recovery(client, source.target, source.credentials, source.recovery_key, source.at_ms)
+    show_report(options, report)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import secrets
 from dataclasses import dataclass
+from datetime import UTC, datetime
 
 from cloudless.cli.local_admin.state_restore import StateRestoreRequest
 from cloudless.cli.machines.admin_login import sign_in_to_restored_cluster
@@ -18,8 +19,9 @@ from cloudless.cli.machines.provisioner import Provisioner
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.machines.remote_install import install
 from cloudless.errors import AlreadyExists, StartupError
-from cloudless.offline.target_restore import RecoverySource
+from cloudless.offline.state_repositories import RecoverySource
 
+_AT = " --at "
 _WRITE_FILE = 'mkdir -p "${1%/*}" && cat >"$1" && sync "$1"'
 
 
@@ -46,7 +48,10 @@ class RecoveryProvisioner(Provisioner):
 
     @property
     def _marker(self) -> str:
-        return f"{self.recovery_id} {self.machines[0].id} {self.source.target.url}" + (" drill" if self.drill else "")
+        marker = f"{self.recovery_id} {self.machines[0].id} {self.source.target.url}" + (" drill" if self.drill else "")
+        if self.source.at_ms:
+            marker += f"{_AT}{datetime.fromtimestamp(self.source.at_ms // 1000, UTC):%Y-%m-%dT%H:%M:%S}"
+        return marker
 
     def _needs_serial_restart(self, machine: Machine) -> bool:
         """The hosts of an interrupted recovery join together, unless they need another build and have to restart."""
@@ -80,9 +85,12 @@ class RecoveryProvisioner(Provisioner):
 def _require_empty(machine: Machine, marker: str) -> None:
     host = machine.host
     if host is not None and (host.installed or host.former) and host.recovery != marker:
+        hint = "use empty hosts. To continue an interrupted recovery, repeat its command with the same options"
+        if _AT in host.recovery:
+            hint += f" and{_AT}{host.recovery.rpartition(_AT)[2]}"
         raise AlreadyExists(
             f"cannot restore the cluster onto host {machine.ssh.target}, because it belongs or belonged to a cluster",
-            hint="use empty hosts. To continue an interrupted recovery, repeat its command with the same options",
+            hint=hint,
         )
 
 

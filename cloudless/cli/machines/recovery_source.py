@@ -19,7 +19,8 @@ from cloudless.core.text.recovery_keys import explain_malformed_key, normalize_r
 from cloudless.core.volume_backups.targets import find_ssh_server, is_directory, is_s3, parse_target, validate_target
 from cloudless.errors import InvalidSpec, Problem, ToolMissing
 from cloudless.etcd.progress import report_to_stderr
-from cloudless.offline.target_restore import RecoverySource
+from cloudless.offline.state_repositories import RecoverySource
+from cloudless.offline.target_restore import DownloadedState, find_volume_times
 
 SSH_KEY_VARIABLE, CA_VARIABLE = "SFTP_KEY_FILE", "AWS_CA_BUNDLE"
 
@@ -27,7 +28,7 @@ SSH_KEY_VARIABLE, CA_VARIABLE = "SFTP_KEY_FILE", "AWS_CA_BUNDLE"
 def read_source(url: str, key_file: Path | None, environ: Mapping[str, str]) -> RecoverySource:
     """Combine the options with the endpoint and the credentials in the environment. Raises InvalidSpec."""
     target, credentials = parse_target(url, environ)
-    key = _read_key(key_file) if key_file else ""
+    key = read_key(key_file, "--key-file") if key_file else ""
     server = find_ssh_server(target.url)
     if server and (path := environ.get(SSH_KEY_VARIABLE)):
         credentials = replace(credentials, ssh_private_key=_read_text(Path(path), SSH_KEY_VARIABLE))
@@ -38,14 +39,11 @@ def read_source(url: str, key_file: Path | None, environ: Mapping[str, str]) -> 
         raise InvalidSpec(problems, hint=f"check {variables} in the environment")
     if server:  # The recovery key authenticates the data, so another server could not forge a backup.
         target = replace(target, ssh_known_hosts=asyncio.run(scan_host_keys(*server)))
-    return RecoverySource(target, credentials, key or _prompt_for_key())
+    return RecoverySource(target, credentials, key or prompt_for_key())
 
 
-def check_source(source: RecoverySource) -> tuple[int | None, Mapping[str, int]]:
-    """Verify the cluster state and return its time and the times of the volume backups. Raises BackupError.
-
-    The time is None if this machine cannot check the backup.
-    """
+def check_source(source: RecoverySource) -> DownloadedState | None:
+    """Verify and describe the cluster state, or return None if this machine cannot check it. Raises BackupError."""
     url = source.target.url
     if not is_linux():
         reason = "checking a backup requires Linux"
@@ -57,22 +55,22 @@ def check_source(source: RecoverySource) -> tuple[int | None, Mapping[str, int]]
                 find_restic(report=report)  # `fetch_state` would download restic without showing the progress.
             with tempfile.TemporaryDirectory(prefix="cloudless-recovery-") as directory:
                 state = fetch_state(source, Path(directory))
-                return state.manifest.created_at_ms, state.volume_times_ms
+                return replace(state, volume_times_ms=asyncio.run(find_volume_times(source, state)))
         except ToolMissing as error:
             reason = error.message
     click.echo(f"note: {reason}; the first host checks the backup before any service is installed", err=True)
-    return None, {}
+    return None
 
 
-def _read_key(key_file: Path) -> str:
-    key = normalize_recovery_key(_read_text(key_file, "--key-file"))
+def read_key(key_file: Path, option: str) -> str:
+    key = normalize_recovery_key(_read_text(key_file, option))
     if len(key.split()) != 1:
         message = f"{key_file} must contain the recovery key and nothing else: {explain_malformed_key(key)}"
-        raise InvalidSpec([Problem("--key-file", message)])
+        raise InvalidSpec([Problem(option, message)])
     return key
 
 
-def _prompt_for_key() -> str:
+def prompt_for_key() -> str:
     while True:
         key = normalize_recovery_key(click.prompt("Recovery key", hide_input=True, err=True))
         if len(key.split()) == 1:

@@ -31,8 +31,11 @@ class SshTarget:
 
 def load_targets(settings: ConnectionSettings) -> dict[str, SshTarget]:
     """Return the remembered targets of the selected cluster by host name."""
-    if (context := settings.find_context()) is None:
-        return {}
+    context = settings.find_context()
+    return load_context_targets(context) if context is not None else {}
+
+
+def load_context_targets(context: Context) -> dict[str, SshTarget]:
     try:
         hosts = json.loads(_get_path(context).read_bytes())[context.cluster_id]
         return {name: SshTarget(str(host["target"]), tuple(map(str, host["options"]))) for name, host in hosts.items()}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -10,6 +11,13 @@ from typing import Any
 import click
 
 from cloudless.cli.options import confirmation
+from cloudless.cli.options.volume_backups import parse_time_ms
+
+
+def _parse_time(context: click.Context, option: click.Parameter, text: str | None) -> int:
+    """Return the last millisecond of a second, so that the printed time selects the same backups again."""
+    return 0 if text is None else parse_time_ms(text, int(time.time()) * 1000 + 999)
+
 
 _PARAMETERS: tuple[Callable[[Any], Any], ...] = (
     click.argument("hosts", nargs=-1, required=True, metavar="[USER@]HOST…"),
@@ -19,6 +27,14 @@ _PARAMETERS: tuple[Callable[[Any], Any], ...] = (
         "--key-file",
         type=click.Path(dir_okay=False, path_type=Path),
         help="With --restore, the file that contains the recovery key. Default: prompt for the key.",
+    ),
+    click.option(
+        "--at",
+        "at_ms",
+        metavar="TIME",
+        callback=_parse_time,
+        help="With --restore, use the state and the volume backups up to this time (UTC) or age, such as "
+        "'2026-03-01 14:30' or 2d. Default: the newest.",
     ),
     click.option(
         "--drill",
@@ -44,6 +60,7 @@ class NewHostArguments:
     dry_run: bool
     restore: str | None
     key_file: Path | None
+    at_ms: int
     drill: bool
     name: str
     settings: tuple[str, ...]
@@ -51,7 +68,7 @@ class NewHostArguments:
     def __post_init__(self) -> None:
         if self.drill and not self.restore:
             raise click.UsageError("--drill requires --restore")
-        if (self.restore is not None or self.key_file) and not self.restore:
+        if (self.restore is not None or self.key_file or self.at_ms) and not self.restore:
             raise click.UsageError("to recover a cluster, specify --restore TARGET")
         if self.restore and not self.key_file and not confirmation.is_interactive():
             raise click.UsageError("--restore needs the recovery key; pass --key-file FILE, or enter it in a terminal")

@@ -7,8 +7,9 @@ from cloudless.cli.output.formats import Column, Listing
 from cloudless.cli.output.object_views import now_ms
 from cloudless.cli.output.serialization import format_enum, to_plain
 from cloudless.client.operations.users import User
+from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.rpc.v1.identity_pb2 import Authority, EnrolledIdentity, Token
-from cloudless.rpc.v1.objects_pb2 import AuthorityPhase, AuthorityPurpose, IdentityRecord, Role
+from cloudless.rpc.v1.objects_pb2 import AuthorityPhase, AuthorityPurpose, EventRecord, IdentityRecord, Role
 
 
 def _format_role(number: int) -> str:
@@ -131,5 +132,20 @@ AUTHORITIES: Listing[Authority] = Listing(
         Column("EXPIRES IN", lambda a: format_remaining(a.not_after_ms)),
         Column("PIN", lambda a: a.pin[:16]),
         Column("FULL PIN", lambda a: a.pin, wide=True),
+    ],
+)
+
+
+AUDIT_EVENTS: Listing[EventRecord] = Listing(
+    kind="event",
+    name=lambda event: event.id,
+    plain=to_plain,
+    columns=[
+        Column("TIME", lambda event: format_backup_time(event.at_ms)),
+        Column("ACTOR", lambda event: event.actor or "-"),
+        Column("KIND", lambda event: event.kind),
+        Column("SUBJECT", lambda event: event.subject),
+        Column("MESSAGE", lambda event: event.message),
+        Column("ID", lambda event: event.id, wide=True),
     ],
 )

@@ -245,11 +245,11 @@ def report_shadowed_images(conversion: Conversion, inventory: Inventory, supplie
             report(f"note: the service uses the copy of image {image} that was pushed to the cluster; {hint}")
 
 
-def push_images(pusher: ImagePusher, images: Iterable[str]) -> list[PushedArtifact]:
+def push_images(pusher: ImagePusher, images: Iterable[str], built: Collection[str] = ()) -> list[PushedArtifact]:
     uploads = []
     for image in images:
         with report_step(f"push {image}"):
-            pushed = pusher.push(image)
+            pushed = pusher.push(image, built=image in built)
         report_push_warnings(pushed)
         uploads.append(pushed)
     return uploads

@@ -31,7 +31,7 @@ from cloudless.core.discovery.seeds import SeedKind, parse_seed
 from cloudless.core.identity.certificate_renewal import Freshness
 from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.core.text.setting_parsers import ENROL_PORT
-from cloudless.errors import BadCredentials, CloudlessError, CommitUncertain, Unavailable, UserError
+from cloudless.errors import BadCredentials, CloudlessError, CommitUncertain, Denied, Unavailable, UserError
 from cloudless.ports import Credentials as ShownCredentials
 from cloudless.rpc.v1 import identity_pb2, objects_pb2
 
@@ -228,7 +228,12 @@ def find_credentials(
     addresses = coordinators if freshness is Freshness.DUE else _list_enrollment_addresses(context, coordinators)
     try:
         return run_coroutine(refresh(directory, credentials, addresses, ask, now_ms))
-    except CloudlessError:
+    except CloudlessError as error:
         if freshness is Freshness.DUE:
             return credentials
+        if isinstance(error, Denied):
+            error.hint = (
+                f"if you have SSH access to a coordinator, run `cloudless login --ssh --as {context.name}`. Otherwise, "
+                f"ask an admin for a new token from `cloudless user invite {credentials.identity.name} --replace`"
+            )
         raise

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 from cloudless.client.identity.allowed_namespaces import list_bound_namespaces
 from cloudless.client.transport import cancellation
-from cloudless.client.transport.rpc_catalog import LIST_EVENTS
+from cloudless.client.transport.rpc_catalog import LIST_AUDIT_EVENTS, LIST_EVENTS
 from cloudless.core.text.event_subjects import namespace_of_subject
-from cloudless.errors import HistoryUnavailable, NotFound
-from cloudless.rpc.v1.event_pb2 import ListEventsRequest, ListEventsResponse
+from cloudless.errors import HistoryUnavailable, MethodNotAllowed, NotFound
+from cloudless.rpc.v1.event_pb2 import ListAuditEventsRequest, ListEventsRequest, ListEventsResponse
 
 if TYPE_CHECKING:
     from cloudless.client.transport.sync_client import Client
@@ -23,6 +23,21 @@ UNNAMED_SUBJECTS = ("cluster",)
 """The event subjects that consist only of a kind."""
 _LIMIT_MAX = 1000
 _POLL_PERIOD_S = 1.0
+
+
+def list_audit_events(client: Client, since_ms: int, *, subject: str = "", namespace: str = "") -> list[EventRecord]:
+    """Return the audit trail from `since_ms` on, newest last."""
+    request = ListAuditEventsRequest(since_ms=since_ms, subject=subject, namespace="" if subject else namespace)
+    events: list[EventRecord] = []
+    while True:
+        try:
+            page = client.call(LIST_AUDIT_EVENTS, request)
+        except MethodNotAllowed as error:
+            raise MethodNotAllowed("the coordinators keep no audit trail", hint="run `cloudless upgrade`") from error
+        events += page.events
+        if not page.next_token:
+            return events
+        request.page_token = page.next_token
 
 
 class EventFeed:

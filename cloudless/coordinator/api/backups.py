@@ -12,6 +12,7 @@ from typing import Any
 
 from cloudless.adapters.backup.storage_targets import BackupTarget, StoredBackup
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision
+from cloudless.coordinator.api.storage.download_events import record_download
 from cloudless.coordinator.maintenance.backups import BackupCreator
 from cloudless.core import keys
 from cloudless.core.backup import check_settings, find_settings, plan_backup, settings_of, status_of
@@ -34,6 +35,9 @@ class BackupHandlers:
 
     async def SaveBackup(self, request: pb.SaveBackupRequest, context: Any) -> AsyncIterator[pb.SaveBackupResponse]:
         async with self._maker.collect(prove=not request.skip_proof) as collected:
+            await record_download(
+                self._access, "StateDownloaded", "cluster", "downloaded the cluster state and its keys"
+            )
             yield pb.SaveBackupResponse(manifest=json.dumps(collected.manifest.to_document()).encode())
             async for chunk in _iterate_in_thread(collected.content()):
                 yield pb.SaveBackupResponse(content=chunk)

@@ -8,21 +8,24 @@ slowly receives an error and can resume from the last revision that it received.
 from __future__ import annotations
 
 import asyncio
+import re
 from collections import deque
 from collections.abc import AsyncIterator, Collection
 from typing import Any
 
 from cloudless.coordinator.api.state_access import StateAccess, deadline_s
+from cloudless.coordinator.identity.audit_trail import AuditTrail
 from cloudless.coordinator.identity.caller import allowed_namespaces, is_viewer, manages_identities
+from cloudless.core.identity import audit_trail
 from cloudless.core.keys import Kind
 from cloudless.core.manifest import redact_record
 from cloudless.core.model import EventRecord
 from cloudless.core.state import Applied, Transition, View
-from cloudless.core.text.event_subjects import namespace_of_subject
 from cloudless.errors import Denied, HistoryUnavailable, InvalidSpec, Problem, TooLarge
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import event_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
+from cloudless.rpc.v1.common_pb2 import ReadOptions
 
 EVENTS_SHOWN = 100
 EVENTS_SHOWN_MAX = 1000
@@ -30,6 +33,7 @@ QUEUE_LENGTH_MAX = 10_000
 KEEPALIVE_S = 5.0
 KEEPALIVE_MIN_S, KEEPALIVE_MAX_S = 0.2, 60.0
 CATCH_UP_TIMEOUT_S = 5.0
+_PAGE_TOKEN = re.compile(r"[^/]{0,200}")
 
 
 class EventHandlers:
@@ -114,6 +118,31 @@ class EventHandlers:
         )
 
 
+class AuditTrailHandler:
+    def __init__(self, access: StateAccess, trail: AuditTrail) -> None:
+        self._access = access
+        self._trail = trail
+
+    async def ListAuditEvents(self, request: pb.ListAuditEventsRequest, context: Any) -> pb.ListAuditEventsResponse:
+        if not _PAGE_TOKEN.fullmatch(request.page_token):
+            raise InvalidSpec([Problem("page_token", "must be the `next_token` of the previous page")])
+        await self._access.read_view(ReadOptions(), context)
+        start_after = audit_trail.build_time_key(request.since_ms)
+        if request.page_token:
+            start_after = f"{audit_trail.PREFIX}{request.page_token}/~"
+        entries, last_key = await self._trail.read_page(start_after)
+        bound = allowed_namespaces()
+        events = [
+            codec.to_message(entry.event, objects_pb2.EventRecord)
+            for entry in entries
+            if request.subject in ("", entry.event.subject) and request.namespace in ("", entry.namespace)
+            if not bound or entry.namespace in bound
+        ]
+        # The rest of the key names an actor, whom a bound user may not see.
+        last_id = last_key.removeprefix(audit_trail.PREFIX).partition("/")[0]
+        return pb.ListAuditEventsResponse(header=self._access.header(), events=events, next_token=last_id)
+
+
 class _WatchQueue:
     """A bounded queue of the state changes that are waiting to be sent to one watcher."""
 
@@ -163,15 +192,10 @@ def _select_by_namespace(view: View, events: list[EventRecord], namespaces: Coll
     routes = (route for record in records for route in record.spec.service.routes)
     certificates = {f"certificate/{host}" for route in routes for host in route.hosts}
     return [
-        event for event in events if event.subject in certificates or _find_namespace(view, event.subject) in namespaces
+        event
+        for event in events
+        if event.subject in certificates or audit_trail.find_namespace(view, event.subject) in namespaces
     ]
-
-
-def _find_namespace(view: View, subject: str) -> str:
-    """Return the namespace of an event's subject, or "" if the subject is cluster-wide or a task that was deleted."""
-    kind, _, task_id = subject.partition("/")
-    task = view.tasks.get(task_id) if kind == "task" else None
-    return task.desired.namespace if task is not None else namespace_of_subject(subject)
 
 
 def _parse_kinds(request: pb.WatchRequest) -> frozenset[Kind]:

@@ -33,7 +33,7 @@ from cloudless.coordinator.api.disaster_recovery.handlers import RecoveryHandler
 from cloudless.coordinator.api.disaster_recovery.what_if import WhatIfHandler
 from cloudless.coordinator.api.endpoints import EndpointHandlers
 from cloudless.coordinator.api.enrollment import EnrollmentHandlers
-from cloudless.coordinator.api.events import EventHandlers
+from cloudless.coordinator.api.events import AuditTrailHandler, EventHandlers
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.identity import IdentityAdmin
 from cloudless.coordinator.api.logs.handlers import LogHandlers
@@ -85,6 +85,7 @@ from cloudless.coordinator.api.volume_backups.backups import VolumeBackupHandler
 from cloudless.coordinator.api.volume_backups.clones import CloneHandler
 from cloudless.coordinator.api.volume_backups.export import ExportHandler
 from cloudless.coordinator.api.volume_backups.files import BackupFileHandlers
+from cloudless.coordinator.api.volume_backups.key_replacement import KeyReplacementHandlers
 from cloudless.coordinator.api.volume_backups.policies import PolicyHandlers
 from cloudless.coordinator.api.volume_backups.recovery_key import RecoveryKeyHandlers
 from cloudless.coordinator.api.volume_backups.relocation import RelocationHandler
@@ -94,6 +95,7 @@ from cloudless.coordinator.api.volume_backups.targets import TargetHandlers
 from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.election.leadership import Leadership
 from cloudless.coordinator.identity.audit import Auditor
+from cloudless.coordinator.identity.audit_trail import AuditTrail
 from cloudless.coordinator.maintenance.backups import BackupCreator
 from cloudless.coordinator.maintenance.compaction import StoreMaintenance
 from cloudless.coordinator.maintenance.quota import QuotaMonitor
@@ -110,6 +112,7 @@ class HandlerTable:
 
     context: HandlerContext
     admin: EtcdAdmin
+    audit_trail: AuditTrail
     auditor: Auditor
     backups: BackupCreator
     decrypt_secret: DecryptSecret | None
@@ -165,7 +168,7 @@ class HandlerTable:
                 FreePortsHandler(context),
             ),
             "console-address": (ConsoleAddressHandlers(context),),
-            "events": (EventHandlers(access),),
+            "events": (EventHandlers(access), AuditTrailHandler(access, self.audit_trail)),
             "maintenance": (MaintenanceHandlers(access, self.maintenance, self.admin, self.quota, context.dialer),),
             "names": (EndpointHandlers(access),),
             "network": (
@@ -245,6 +248,7 @@ class HandlerTable:
             "volume-backups": (
                 TargetHandlers(context),
                 RecoveryKeyHandlers(context),
+                KeyReplacementHandlers(context),
                 PolicyHandlers(context),
                 VolumeBackupHandlers(context),
             ),

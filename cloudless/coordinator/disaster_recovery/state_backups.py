@@ -184,11 +184,19 @@ class StateBackups:
         view, now_ms = self._replica.machine, self._clock.wall_ms()
         status, prune = schedule.get_status(view, target), catalog.can_prune(view, target.name)
         subset = ALL_DATA if status.error or status.artifact_error else select_subset(target, status.check_count)
-        open_path = partial(self._uploader.repositories.open_path, target, pruning=True)
+        generation, skipped = catalog.get_generation(view), schedule.list_skipped_periods(view.cluster)
+        open_path = partial(self._uploader.repositories.open_path, target, generation=generation, pruning=True)
         try:
             async with staging_directory(self._spool / f".target-{target.name}") as work_dir:
                 damaged_ids = await maintain_target(
-                    open_path, work_dir, now_ms, prune=prune, subset=subset, deleting_ids=status.deleting_ids
+                    open_path,
+                    work_dir,
+                    now_ms,
+                    prune=prune,
+                    subset=subset,
+                    deleting_ids=status.deleting_ids,
+                    generation=generation,
+                    skipped=skipped,
                 )
         except CloudlessError as error:
             logger.warning("cannot check and prune the cluster state in target {}: {}", target.name, error)

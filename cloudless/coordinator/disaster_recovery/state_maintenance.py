@@ -15,6 +15,7 @@ from cloudless.adapters.restic.failures import CORRUPT_SNAPSHOT_FILE, build_inco
 from cloudless.adapters.restic.repository import Repository
 from cloudless.core.disaster_recovery import target_layout as layout
 from cloudless.core.disaster_recovery.state_backups import list_expired_states
+from cloudless.core.model import SkippedPeriod
 from cloudless.core.volume_backups.checks import ALL_DATA
 from cloudless.core.volume_backups.snapshot_tags import Snapshot
 from cloudless.errors import CorruptBackup, RepositoryMissing
@@ -29,34 +30,43 @@ async def maintain_target(
     prune: bool,
     subset: str = ALL_DATA,
     deleting_ids: Collection[str] = (),
+    generation: int = 0,
+    skipped: Sequence[SkippedPeriod] = (),
 ) -> frozenset[str]:
     """Return the IDs of the damaged snapshots that remain. The `deleting_ids` are removed if they are still damaged.
 
     Raises CorruptBackup for damage that cannot be repaired, and another BackupError if the check is inconclusive.
     """
-    repository = open_path(layout.STATE_REPOSITORY)
+    state_path = layout.format_state_repository(generation)
+    repository = open_path(state_path)
     states = layout.select_states(await repository.list_snapshots())
     if not states:
-        raise build_inconclusive_error(layout.STATE_REPOSITORY, "the target lists no cluster state")
+        raise build_inconclusive_error(state_path, "the target lists no cluster state")
 
     async def check(path: str) -> frozenset[str]:
         damaged_ids = await _list_damaged(open_path(path), path, subset, repair=prune)
         await open_path(path).forget(damaged_ids.intersection(deleting_ids))
         return damaged_ids
 
-    damaged, artifacts = await check(layout.STATE_REPOSITORY), {}
-    for namespace in sorted({name for state in states for name in layout.list_tag_values(state, "namespace")}):
+    damaged, artifacts = await check(state_path), {}
+    for namespace in layout.list_namespaces(states):
+        artifact_path = layout.format_artifact_repository(namespace, generation)
         with suppress(RepositoryMissing):  # the next backup creates it
-            damaged |= await check(layout.format_artifact_repository(namespace))
-            artifacts[namespace] = open_path(layout.format_artifact_repository(namespace))
+            damaged |= await check(artifact_path)
+            artifacts[namespace] = open_path(artifact_path)
     if prune and damaged.issubset(deleting_ids):
         intact = [state for state in states if state.id not in damaged]
         try:
-            await _remove_expired(repository, intact, artifacts, work_dir, now_ms)
+            if set(layout.select_states(await repository.list_snapshots())) != set(intact):
+                raise build_inconclusive_error(state_path, "two listings of the cluster states differ")
+            expired = frozenset(list_expired_states(intact, now_ms, skipped))
+            await _remove_expired(repository, intact, expired, artifacts, work_dir)
         except CorruptBackup as error:  # the damage may be in a part that was not read
             if subset == ALL_DATA:
-                raise build_inconclusive_error(layout.STATE_REPOSITORY, error.message) from error
-            return await maintain_target(open_path, work_dir, now_ms, prune=True)
+                raise build_inconclusive_error(state_path, error.message) from error
+            return await maintain_target(
+                open_path, work_dir, now_ms, prune=True, generation=generation, skipped=skipped
+            )
     return damaged.difference(deleting_ids)
 
 
@@ -73,11 +83,12 @@ async def _list_damaged(repository: Repository, path: str, subset: str, *, repai
 
 
 async def _remove_expired(
-    repository: Repository, states: Sequence[Snapshot], artifacts: Mapping[str, Repository], work_dir: Path, now_ms: int
+    repository: Repository,
+    states: Sequence[Snapshot],
+    expired: Collection[str],
+    artifacts: Mapping[str, Repository],
+    work_dir: Path,
 ) -> None:
-    if set(layout.select_states(await repository.list_snapshots())) != set(states):
-        raise build_inconclusive_error(layout.STATE_REPOSITORY, "two listings of the cluster states differ")
-    expired = list_expired_states(states, now_ms)
     needed: dict[str, set[str]] = {}
     for state in (state for state in states if state.id not in expired):
         path = (await download_state(repository, state, work_dir)).path.with_name(layout.ARTIFACT_LIST_FILE)

@@ -14,6 +14,7 @@ from cloudless.adapters.restic.repository import Repository
 from cloudless.coordinator.disaster_recovery.staging import ReadArtifact, stage_artifact, staging_directory
 from cloudless.coordinator.maintenance.backups import BackupCreator
 from cloudless.coordinator.volume_backups.repositories import Repositories
+from cloudless.core import feature_gates
 from cloudless.core.artifacts.replica_placement import list_reachable
 from cloudless.core.disaster_recovery import target_layout as layout
 from cloudless.core.disaster_recovery.state_backups import (
@@ -22,9 +23,12 @@ from cloudless.core.disaster_recovery.state_backups import (
     list_retained_versions,
     records_progress,
 )
-from cloudless.core.disaster_recovery.volume_sources import map_backup_times
+from cloudless.core.disaster_recovery.volume_sources import map_backup_times, map_repository_paths
 from cloudless.core.model import BackupTargetRecord
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import feature_level_of
+from cloudless.core.versions import has_reached
+from cloudless.core.volume_backups.catalog import get_generation
 from cloudless.core.volume_backups.snapshot_tags import Snapshot
 from cloudless.errors import BackupError, CloudlessError, RepositoryMissing
 from cloudless.offline.backup_verification import require_free_space
@@ -41,17 +45,23 @@ class StateUploader:
 
     async def upload_state(self, target: BackupTargetRecord, work_dir: Path) -> tuple[Snapshot, list[str]]:
         """Return the new state, and the keys of its artifacts that were not found in the target."""
-        repository = self.repositories.open_path(target, layout.STATE_REPOSITORY)
-        await repository.initialize()
+        generation = get_generation(self.view)
+        await self._initialize(target, generation)
         state_dir = work_dir / layout.STATE_DIR
         state_dir.mkdir(mode=0o700)
         async with self.creator.collect(prove=True) as parts:
             await asyncio.to_thread(write_backup, state_dir / layout.STATE_FILE, parts.manifest, parts.content(), None)
+        if get_generation(self.view) != generation:  # The state may contain a key that replaces a leaked one.
+            generation = get_generation(self.view)
+            await self._initialize(target, generation)
+        repository = self.repositories.open_states(target, generation)
         retained = list_retained_versions(self.view)
         digests = {namespace: [entry.version.digest for entry in entries] for namespace, entries in retained.items()}
         (state_dir / layout.ARTIFACT_LIST_FILE).write_text(json.dumps(digests))
         if records_progress(self.view):
             (state_dir / layout.VOLUME_TIMES_FILE).write_text(json.dumps(map_backup_times(self.view)))
+        if has_reached(feature_level_of(self.view), feature_gates.RECOVERY_POINTS):
+            (state_dir / layout.VOLUME_PATHS_FILE).write_text(json.dumps(map_repository_paths(self.view, target.name)))
         free_ports = self.view.cluster is not None and self.view.cluster.common_ports_freed
         tags = layout.format_state_tags(target.name, retained, free_ports=free_ports)
         snapshot = await repository.back_up(state_dir, tags, parts.manifest.created_at_ms)
@@ -77,6 +87,7 @@ class StateUploader:
         stored: dict[str, set[str]] = {}
         errors: list[CloudlessError] = []
         unreadable: set[str] = set()
+        generation = get_generation(self.view)
         for entry in filter(self._is_needed, pending):
             if (namespace := entry.artifact.record.namespace) in unreadable:
                 continue
@@ -86,6 +97,8 @@ class StateUploader:
                 if entry.version.digest not in stored[namespace]:
                     await self._upload_artifact(self._open_artifacts(target, namespace), entry, work_dir)
                     stored[namespace].add(entry.version.digest)
+                if get_generation(self.view) != generation:
+                    return
                 await on_stored(entry.key)
             except CloudlessError as error:
                 errors.append(error)
@@ -94,11 +107,19 @@ class StateUploader:
         if errors:
             raise errors[0]
 
+    async def _initialize(self, target: BackupTargetRecord, generation: int) -> None:
+        """Create the repository of the state. A recovery finds it by counting, so the earlier ones must exist too."""
+        await self.repositories.open_states(target, generation).initialize()
+        await self.repositories.require_newest(target, generation)
+        for earlier in range(generation):
+            with suppress(BackupError):
+                await self.repositories.open_states(target, earlier).initialize()
+
     def _is_needed(self, entry: RetainedVersion) -> bool:
         return entry.live or bool(list_reachable(self.view, entry.version))
 
     def _open_artifacts(self, target: BackupTargetRecord, namespace: str) -> Repository:
-        return self.repositories.open_path(target, layout.format_artifact_repository(namespace))
+        return self.repositories.open_artifacts(target, namespace, get_generation(self.view))
 
     async def _list_stored(self, target: BackupTargetRecord, namespace: str) -> set[str]:
         snapshots = await self._open_artifacts(target, namespace).list_snapshots()

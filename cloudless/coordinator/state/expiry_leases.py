@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from cloudless.core.maintenance.free_space import DOCTOR_HINT
 from cloudless.core.model import EventRecord, Record
-from cloudless.core.model.event import DATA_LOSS_EVENTS
+from cloudless.core.model.event import NOTIFIED_EVENTS
 from cloudless.errors import CloudlessError, CommitUncertain, LeaseLost, NoSpace, Unavailable
 from cloudless.ports import Clock, Store
 
@@ -27,7 +27,7 @@ GRANT_TRIES = 5
 
 def select_event_lease(event: Record, lease_id: int) -> int:
     """Return `lease_id`, or 0 for an event that must not expire before it has been queued for notification."""
-    return 0 if isinstance(event, EventRecord) and event.kind in DATA_LOSS_EVENTS else lease_id
+    return 0 if isinstance(event, EventRecord) and event.kind in NOTIFIED_EVENTS else lease_id
 
 
 class RollingLease:

@@ -13,11 +13,12 @@ from cloudless.coordinator.volume_backups.snapshot_listing import refresh_snapsh
 from cloudless.core.model import BackupRepository, VolumeSnapshot
 from cloudless.core.state import View
 from cloudless.core.volume_backups import catalog, streaming, transitions
-from cloudless.core.volume_backups.commands import get_command_workload
+from cloudless.core.volume_backups.commands import get_command_workload, map_writer_images
 from cloudless.core.volume_backups.freeze_timeouts import clear_timeouts
 from cloudless.core.volume_backups.planner import SAVING_STATE_PHASE
 from cloudless.core.volume_backups.presets import PRESETS
 from cloudless.core.volume_backups.snapshot_tags import IN_PLACE_METHOD
+from cloudless.core.volume_backups.suspicious_backups import sign_run_id
 from cloudless.core.volumes.restore_state import is_data_available
 from cloudless.errors import BackupError
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
@@ -36,10 +37,14 @@ async def back_up(context: JobContext) -> None:
         for record in job.repositories:
             _require_data(context.view, record)
             await _prepare_repository(context, record)
+            if target := catalog.find_target(context.view, record.target):
+                await context.dependencies.repositories.require_newest(target, catalog.get_generation(context.view))
     if not context.has_completed(_UPLOAD_STEP):
+        # A release can replace the image during the upload.
+        images = {record.id: _find_images(context, record) for record in job.repositories}
         async with track_limits(context):
             result = await run_on_node(context, _UPLOAD_STEP, job.node_id, partial(_upload, context))
-            await _record_snapshots(context, result)
+            await _record_snapshots(context, result, images)
             await context.complete_steps(_UPLOAD_STEP)
     await _save_state(context)
 
@@ -58,12 +63,22 @@ async def _upload(context: JobContext, attachment: pb.OperationAttachment | None
                 repository=access,
                 hostnames=_get_hostnames(context.view, record),
             )
+        if any(record.generation != catalog.get_generation(context.view) for record in job.repositories):
+            raise BackupError("the recovery key was replaced after the backup was requested", hint="run it again")
         return await dependencies.agents.back_up(job.node_id, request, context.on_progress)
 
 
 def _get_hostnames(view: View, record: BackupRepository) -> dict[str, str]:
     volume = catalog.find_source_volume(view, record)
     return dict(volume.hostnames) if volume is not None else {}
+
+
+def _find_images(context: JobContext, record: BackupRepository) -> dict[str, str]:
+    """The data of a stopped service is still that of its last backup's images."""
+    if not context.records_origins:
+        return {}
+    previous = next((snapshot.images for snapshot in reversed(record.snapshots) if snapshot.images), {})
+    return map_writer_images(context.view, record.namespace, record.volume) or dict(previous)
 
 
 async def _save_state(context: JobContext) -> None:
@@ -107,6 +122,15 @@ async def _prepare_repository(context: JobContext, record: BackupRepository) -> 
     await context.complete_steps(step)
 
 
+def _build_run_id(context: JobContext) -> str:
+    attempt = context.attempt
+    if not context.records_origins:
+        return attempt.id
+    first = context.job.repositories[0]
+    signing_key = context.dependencies.repositories.decrypt_keys().get_first(first.generation)
+    return sign_run_id(signing_key, first.namespace, attempt.id, attempt.started_at_ms)
+
+
 def _build_request(context: JobContext) -> pb.BackUpVolumesRequest:
     view, records = context.view, context.job.repositories
     policies = [catalog.resolve_policy(view, record.namespace, record.volume) for record in records]
@@ -116,7 +140,7 @@ def _build_request(context: JobContext) -> pb.BackUpVolumesRequest:
         method = IN_PLACE_METHOD
     streaming.require_method_support(view, context.job.node_id, method)
     return pb.BackUpVolumesRequest(
-        run_id=context.attempt.id,
+        run_id=_build_run_id(context),
         freeze_timeout_s=max(policy.freeze_timeout_s for policy in policies),
         method=method,
         stream_dump=streaming.can_stream_dumps(view),
@@ -125,7 +149,9 @@ def _build_request(context: JobContext) -> pb.BackUpVolumesRequest:
     )
 
 
-async def _record_snapshots(context: JobContext, result: pb.BackUpVolumesResponse.Result) -> None:
+async def _record_snapshots(
+    context: JobContext, result: pb.BackUpVolumesResponse.Result, images: dict[str, dict[str, str]]
+) -> None:
     records, now_ms = context.job.repositories, context.now_ms()
     volume_ids = [saved.volume_id for saved in result.snapshots if _SNAPSHOT_ID.fullmatch(saved.snapshot_id)]
     if volume_ids != [record.volume_id for record in records] or not _METHOD.fullmatch(result.method):
@@ -135,12 +161,13 @@ async def _record_snapshots(context: JobContext, result: pb.BackUpVolumesRespons
             id=saved.snapshot_id,
             # A node with a wrong clock must not affect retention.
             captured_at_ms=min(max(result.captured_at_ms, context.attempt.started_at_ms), now_ms),
-            run_id=context.attempt.id,
+            run_id=_build_run_id(context),
             method=result.method,
             file_count=saved.file_count,
             size_bytes=saved.size_bytes,
             added_bytes=saved.added_bytes,
             freeze_s=result.freeze_s,
+            images=images[record.id],
             hostnames=_get_hostnames(context.view, record),
         )
         policy = catalog.resolve_policy(context.view, record.namespace, record.volume)

@@ -12,11 +12,15 @@ from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.coordinator.volume_backups.agent_calls import BackupAgents
 from cloudless.coordinator.volume_backups.coordinator_steps import CoordinatorSteps
 from cloudless.coordinator.volume_backups.repositories import Repositories
+from cloudless.core import feature_gates
 from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import BackupAttempt, BackupRepository, VolumeProfile, VolumeRecord
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import feature_level_of
+from cloudless.core.versions import has_reached
 from cloudless.core.volume_backups.catalog import find_repository, plan_repository_update
 from cloudless.core.volume_backups.planner import Job
+from cloudless.core.volume_backups.suspicious_backups import list_shrinkage_events
 from cloudless.core.volume_backups.transitions import get_status, update_status
 from cloudless.errors import NotFound
 from cloudless.ports import Clock, IdGenerator
@@ -57,6 +61,10 @@ class JobContext:
     def view(self) -> View:
         return self.dependencies.replica.machine
 
+    @property
+    def records_origins(self) -> bool:
+        return has_reached(feature_level_of(self.view), feature_gates.BACKUP_ORIGINS)
+
     def now_ms(self) -> int:
         return self.dependencies.clock.wall_ms()
 
@@ -73,6 +81,9 @@ class JobContext:
             updated = transition(current, *args, **kwargs)
             reason = f"update the {self.job.operation.value} status of volume {record.volume}"
             change = replace(plan_repository_update(self.view, [updated], reason), routine=True)
+            if self.records_origins:
+                events = list_shrinkage_events(self.view, current, updated, self.now_ms())
+                change = replace(change, puts=(*change.puts, *events))
             if updated == current or not await commit_changes(self.committer, self.dependencies.replica, [change]):
                 return updated
             failures += 1

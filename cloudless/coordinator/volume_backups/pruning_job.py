@@ -13,7 +13,7 @@ from cloudless.adapters.restic.repository import Repository
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.coordinator.volume_backups.job_context import JobContext
 from cloudless.coordinator.volume_backups.repository_steps import run_check
-from cloudless.coordinator.volume_backups.snapshot_listing import refresh_snapshots
+from cloudless.coordinator.volume_backups.snapshot_listing import record_listing, refresh_snapshots
 from cloudless.core.model import BackupRepository
 from cloudless.core.volume_backups import catalog, checks, transitions
 from cloudless.core.volume_backups.planner import plan_record_removal, select_removable
@@ -81,7 +81,7 @@ async def _remove_backups(context: JobContext, record: BackupRepository, reposit
 
     # Nothing may expire in favor of a backup that is no longer in the target.
     listed = await repository.list_snapshots(snapshot.id for snapshot in record.snapshots)
-    await context.update(record, transitions.apply_listing, listed, context.now_ms())
+    await record_listing(context, record, listed)
     record = await context.update(record, mark_expired)
     marked = {snapshot.id for snapshot in record.snapshots if snapshot.deleting}
     incomplete = set(list_incomplete(listed)) - {snapshot.id for snapshot in record.snapshots}

@@ -20,6 +20,7 @@ from cloudless.coordinator.volume_backups.job_context import BackupDependencies,
 from cloudless.coordinator.volume_backups.job_steps import cancel_step
 from cloudless.coordinator.volume_backups.pruning_job import prune
 from cloudless.coordinator.volume_backups.verification_job import verify
+from cloudless.core.backup_methods.method_switch import plan_method_switches
 from cloudless.core.backup_methods.pool_conversion import plan_conversions
 from cloudless.core.keys import Kind
 from cloudless.core.model import BackupAttempt, BackupRepository
@@ -61,6 +62,7 @@ class VolumeBackupReconciler:
         self._collect_jobs(runner)
         self._adopt_jobs(runner, term)
         await runner.commit(*plan_records(view, self._list_jobs(), clock.wall_ms()))
+        await runner.commit(*plan_method_switches(view, clock.wall_ms()))
         await runner.commit(*plan_conversions(view, clock.wall_ms()))
         self._adopt_jobs(runner, term)  # the commit can reveal the last writes of the previous term
         for job in plan_jobs(view, self._list_jobs(), clock.wall_ms()):

@@ -20,21 +20,23 @@ from cloudless.adapters.restic.repository import Repository
 from cloudless.coordinator.agents.registry_logins import build_login_message
 from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.coordinator.identity.secret_encryption import decrypt_value
-from cloudless.coordinator.volume_backups.secrets import decrypt_credentials, decrypt_recovery_key
+from cloudless.coordinator.volume_backups.secrets import decrypt_credentials, decrypt_key_ring
+from cloudless.core.disaster_recovery import target_layout as layout
 from cloudless.core.model import BackupPolicy, BackupRepository, BackupTargetRecord, VolumeSnapshot
 from cloudless.core.registry_logins import find_effective_login
 from cloudless.core.state import View
 from cloudless.core.tasks.registry_digests import inline_digest
 from cloudless.core.tasks.task_template import build_task_spec
 from cloudless.core.volume_backups.catalog import find_storage_node, format_repository_path, get_target, resolve_policy
-from cloudless.core.volume_backups.commands import get_command_workload
+from cloudless.core.volume_backups.commands import advise_original_image, get_command_workload
+from cloudless.core.volume_backups.key_ring import KeyRing
 from cloudless.core.volume_backups.presets import PRESETS
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
 from cloudless.core.volume_backups.snapshot_tags import DUMP_METHOD
 from cloudless.core.volume_backups.storage_nodes import format_location
 from cloudless.core.volume_backups.streaming import require_method_support
 from cloudless.core.volume_backups.targets import build_access, derive_password
-from cloudless.errors import Conflict
+from cloudless.errors import BackupError, BackupVerificationFailed, Conflict, WrongKey
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
 from cloudless.rpc.v1 import agent_pb2
@@ -70,21 +72,44 @@ class Repositories:
     def lock_path(self, target_name: str, path: str) -> asyncio.Lock:
         return self._locks.setdefault((target_name, path), asyncio.Lock())
 
-    def open_path(self, target: BackupTargetRecord, path: str, *, pruning: bool = False) -> Repository:
+    def decrypt_keys(self) -> KeyRing:
+        return decrypt_key_ring(self._view, self._issuer)
+
+    def open_path(self, target: BackupTargetRecord, path: str, *, generation: int, pruning: bool = False) -> Repository:
         """Return any repository in an external target, such as the repository of the cluster state."""
-        credentials = decrypt_credentials(self._issuer, target, pruning=pruning)
-        return Repository(build_access(target, credentials, path, self._decrypt_recovery_key()))
+        ring = self.decrypt_keys()
+        access = build_access(target, decrypt_credentials(self._issuer, target, pruning=pruning), path, ring.current)
+        return Repository(access, fallback_passwords=ring.list_earlier(generation))
+
+    def open_states(self, target: BackupTargetRecord, generation: int) -> Repository:
+        return self.open_path(target, layout.format_state_repository(generation), generation=generation)
+
+    def open_artifacts(self, target: BackupTargetRecord, namespace: str, generation: int) -> Repository:
+        return self.open_path(target, layout.format_artifact_repository(namespace, generation), generation=generation)
+
+    async def require_newest(self, target: BackupTargetRecord, generation: int) -> None:
+        """Raise BackupError if a state from before a leak was restored. The leaked key would open its backups."""
+        try:
+            has_successor = await self.open_states(target, generation + 1).exists()
+        except BackupError as error:
+            has_successor = isinstance(error, WrongKey)
+        if has_successor:
+            raise BackupError(
+                f"the recovery key was replaced after a leak, but the cluster still uses the old key in {target.name}",
+                hint="run `cloudless backup key --replace --save-key FILE` with the newest key's file or a new file",
+            )
 
     @asynccontextmanager
     async def open(self, record: BackupRepository, *, pruning: bool = False) -> AsyncIterator[Repository]:
-        access = self._build_access(record, self._decrypt_recovery_key(), pruning=pruning)
-        async with self._node_storage.open(access) as opened:
-            yield Repository(opened)
+        ring = self.decrypt_keys()
+        async with self._node_storage.open(self._build_access(record, ring.current, pruning=pruning)) as opened:
+            yield Repository(opened, fallback_passwords=ring.list_earlier(record.generation))
 
     async def initialize(self, record: BackupRepository) -> None:
         """Create a volume's repository and its two keys, unless they exist."""
+        password = derive_password(self.decrypt_keys().current, format_repository_path(record))
         async with self.open(record) as repository:
-            await repository.initialize(extra_password=self._derive_password(record))
+            await repository.initialize(extra_password=password)
 
     async def start_session(self, record: BackupRepository, session_id: str) -> None:
         await self._node_storage.start_session(self._build_access(record, ""), session_id)
@@ -97,7 +122,7 @@ class Repositories:
         self, record: BackupRepository, node_id: str, *, writable: bool, session_id: str = ""
     ) -> AsyncIterator[pb.RepositoryAccess]:
         """Yield the message with which a node's agent can open a volume's repository."""
-        access = self._build_access(record, self._derive_password(record))
+        access = self._build_access(record, await self._select_agent_password(record))
         async with self._node_storage.grant(access, node_id, writable=writable, session_id=session_id) as granted:
             yield codec.to_message(granted, pb.RepositoryAccess)
 
@@ -118,7 +143,17 @@ class Repositories:
                 self._add_workload(source, policy)
         async with self.grant(record, node_id, writable=False) as access:
             source.repository.CopyFrom(access)
-            yield source
+            try:
+                yield source
+            except BackupVerificationFailed as error:
+                if source.HasField("spec"):
+                    error.hint = self._advise_image(policy, snapshot) or error.hint
+                raise
+
+    def _advise_image(self, policy: BackupPolicy, snapshot: VolumeSnapshot) -> str:
+        with suppress(Conflict):
+            return advise_original_image(build_task_spec(get_command_workload(self._view, policy).spec), snapshot)
+        return ""
 
     def _add_workload(self, source: pb.SnapshotSource, policy: BackupPolicy) -> None:
         spec = inline_digest(build_task_spec(get_command_workload(self._view, policy).spec))
@@ -139,8 +174,13 @@ class Repositories:
         target = get_target(self._view, record.target)
         return build_access(target, decrypt_credentials(self._issuer, target, pruning=pruning), path, password)
 
-    def _derive_password(self, record: BackupRepository) -> str:
-        return derive_password(self._decrypt_recovery_key(), format_repository_path(record))
-
-    def _decrypt_recovery_key(self) -> str:
-        return decrypt_recovery_key(self._view, self._issuer)
+    async def _select_agent_password(self, record: BackupRepository) -> str:
+        """A repository may not have received the password of a new recovery key yet."""
+        ring, path = self.decrypt_keys(), format_repository_path(record)
+        passwords = [derive_password(key, path) for key in (ring.current, *ring.list_earlier(record.generation))]
+        if len(passwords) > 1:
+            async with self.open(record) as repository:
+                for password in passwords:
+                    if await repository.accepts(password):
+                        return password
+        return passwords[0]

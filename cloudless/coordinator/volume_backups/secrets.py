@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import json
 import os
 from dataclasses import asdict, replace
@@ -10,27 +9,35 @@ from dataclasses import asdict, replace
 from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.coordinator.identity.secret_encryption import decrypt_value, encrypt_private_key
 from cloudless.core import keys
-from cloudless.core.model import BackupTargetRecord, RecoveryKeyRecord
+from cloudless.core.model import BackupTargetRecord, RecoveryKeyRecord, SecretVersion
 from cloudless.core.state import View
-from cloudless.core.text.recovery_keys import format_recovery_key
+from cloudless.core.text.recovery_keys import KEY_BYTES, encode_recovery_key
 from cloudless.core.volume_backups.catalog import find_recovery_key
+from cloudless.core.volume_backups.key_ring import KeyRing
 from cloudless.core.volume_backups.targets import TargetCredentials
 from cloudless.errors import WrongKey
 from cloudless.observability.secret_filter import register_secret
 
-RECOVERY_KEY_BYTES = 30
-
 
 def generate_recovery_key(issuer: Issuer) -> RecoveryKeyRecord:
-    key = format_recovery_key(base64.b32encode(os.urandom(RECOVERY_KEY_BYTES)).decode())
-    return RecoveryKeyRecord(secret=encrypt_private_key(issuer.get_cluster_key(), key.encode(), keys.RECOVERY_KEY))
+    return RecoveryKeyRecord(secret=encrypt_recovery_key(issuer, encode_recovery_key(os.urandom(KEY_BYTES))))
 
 
-def decrypt_recovery_key(view: View, issuer: Issuer) -> str:
+def encrypt_recovery_key(issuer: Issuer, key: str) -> SecretVersion:
+    return encrypt_private_key(issuer.get_cluster_key(), key.encode(), keys.RECOVERY_KEY)
+
+
+def decrypt_key_ring(view: View, issuer: Issuer) -> KeyRing:
     record = find_recovery_key(view)
     if record is None:
         raise WrongKey("the cluster state contains no readable recovery key", hint="run `cloudless cluster doctor`")
-    key = decrypt_value(issuer, record.secret, keys.RECOVERY_KEY).decode()
+    earlier = (_decrypt_recovery_key(issuer, secret) for secret in record.earlier_secrets)
+    current = _decrypt_recovery_key(issuer, record.secret)
+    return KeyRing(current, tuple(zip(earlier, record.earlier_generations, strict=True)))
+
+
+def _decrypt_recovery_key(issuer: Issuer, secret: SecretVersion) -> str:
+    key = decrypt_value(issuer, secret, keys.RECOVERY_KEY).decode()
     register_secret(key)
     return key
 

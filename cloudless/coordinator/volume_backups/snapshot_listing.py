@@ -12,6 +12,7 @@ from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups import catalog, transitions
 from cloudless.core.volume_backups.snapshot_tags import Snapshot
+from cloudless.core.volume_backups.suspicious_backups import mark_unrequested
 from cloudless.errors import RepositoryMissing, TargetUnreachable
 
 
@@ -20,8 +21,17 @@ async def refresh_snapshots(context: JobContext, record: BackupRepository) -> bo
     listed = await run_listing(context, record, partial(_list_snapshots, context, record))
     if not catalog.can_prune(context.view, record.target):
         await context.update(record, transitions.drop_externally_pruned, listed)
-    await context.update(record, transitions.apply_listing, listed, context.now_ms())
+    await record_listing(context, record, listed)
     return bool(listed)
+
+
+async def record_listing(context: JobContext, record: BackupRepository, listed: list[Snapshot]) -> None:
+    ring, now_ms = context.dependencies.repositories.decrypt_keys(), context.now_ms()
+
+    def apply(current: BackupRepository) -> BackupRepository:
+        return mark_unrequested(context.view, current, transitions.apply_listing(current, listed, now_ms), ring, now_ms)
+
+    await context.update(record, apply)
 
 
 async def _list_snapshots(context: JobContext, record: BackupRepository) -> list[Snapshot]:
@@ -41,7 +51,10 @@ async def _list_snapshots(context: JobContext, record: BackupRepository) -> list
 async def _require_target_data(context: JobContext, record: BackupRepository) -> None:
     """A server whose disk is not mounted reports every repository as missing, including the test repository."""
     target = catalog.find_target(context.view, record.target)
-    if target is not None and not await context.dependencies.repositories.open_path(target, PROBE_PATH).exists():
+    if (
+        target is not None
+        and not await context.dependencies.repositories.open_path(target, PROBE_PATH, generation=0).exists()
+    ):
         name = qualified(record.namespace, record.volume)
         command = f"delete {name} --id {record.id}"
         command = command if catalog.can_prune(context.view, target.name) else f"target delete {target.name} --force"

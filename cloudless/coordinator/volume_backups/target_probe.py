@@ -9,12 +9,13 @@ from __future__ import annotations
 import asyncio
 import tempfile
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 
 from cloudless.adapters.restic.repository import Repository
 from cloudless.coordinator.volume_backups.agent_calls import BackupAgents
 from cloudless.core.model import BackupTargetRecord
+from cloudless.core.volume_backups.key_ring import KeyRing
 from cloudless.core.volume_backups.snapshot_tags import SnapshotTags, format_tags
 from cloudless.core.volume_backups.targets import (
     MARKER_FILE,
@@ -37,7 +38,7 @@ class TargetProbe:
     target: BackupTargetRecord
     credentials: TargetCredentials
     pruning_credentials: TargetCredentials | None
-    recovery_key: str = field(repr=False)
+    ring: KeyRing
     agents: BackupAgents
 
     async def run(self, node_ids: Sequence[str], now_ms: int, *, must_exist: bool) -> list[str]:
@@ -53,7 +54,8 @@ class TargetProbe:
         return list(filter(None, warnings))
 
     def _open(self, path: str = PROBE_PATH, credentials: TargetCredentials | None = None) -> Repository:
-        return Repository(build_access(self.target, credentials or self.credentials, path, self.recovery_key))
+        access = build_access(self.target, credentials or self.credentials, path, self.ring.current)
+        return Repository(access, fallback_passwords=self.ring.list_earlier(0))
 
     async def _claim(self, must_exist: bool) -> None:
         if is_directory(self.target.url) and not must_exist:
@@ -65,7 +67,7 @@ class TargetProbe:
                     f"{self.target.url} does not contain the existing backups of target {self.target.name}",
                     hint="copy the target's files there first, or add the location under another name",
                 )
-            await self._open().initialize(extra_password=derive_password(self.recovery_key, PROBE_PATH))
+            await self._open().initialize(extra_password=derive_password(self.ring.current, PROBE_PATH))
         except WrongKey as error:
             raise Conflict(
                 f"{self.target.url} contains the backups of another cluster",
@@ -88,7 +90,7 @@ class TargetProbe:
             return (await self._open().back_up(volume, format_tags(tags))).id
 
     async def _restore_on(self, node_id: str, snapshot_id: str) -> str:
-        access = build_access(self.target, self.credentials, PROBE_PATH, derive_password(self.recovery_key, PROBE_PATH))
+        access = build_access(self.target, self.credentials, PROBE_PATH, derive_password(self.ring.current, PROBE_PATH))
         source = pb.SnapshotSource(repository=codec.to_message(access, pb.RepositoryAccess), snapshot_id=snapshot_id)
         try:
             async with asyncio.timeout(NODE_TIMEOUT_S):

@@ -11,12 +11,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, list_artifacts
 from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.artifacts.references import has_unreadable_specs, list_specs
+from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind, WorkloadSpec
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.registry_digests import ImageUser, build_reference
+from cloudless.core.volume_backups.catalog import list_repositories, list_volumes_with_data
+from cloudless.core.volume_backups.presets import is_dump
 from cloudless.errors import Conflict
 
 
@@ -31,17 +35,41 @@ def list_unreferenced_images(view: View, namespace: str, pushed_before_ms: int) 
     """Return the pushed images that nothing references and whose last push was no later than `pushed_before_ms`.
 
     An empty `namespace` selects all namespaces. A workload that names an image but is not pinned to a pushed version
-    also counts as a reference, because the next apply pins it. Raises Conflict.
+    also counts as a reference, because the next apply pins it. So do the backup of a database and a volume directory
+    that the image has written. Raises Conflict.
     """
     _require_readable_references(view)
     referenced = {(owner, normalize_image(user.image)) for owner, user in _list_images(view)}
+    referenced.update(_list_database_images(view))
+    directory_ids = list_directory_ids(view)
     return [
         stored
         for stored in list_artifacts(view, namespace)
         if stored.record.kind is ArtifactKind.IMAGE
         and (stored.record.namespace, stored.record.name) not in referenced
+        and directory_ids.isdisjoint(stored.record.volume_ids)
         and stored.newest.pushed_at_ms <= pushed_before_ms
     ]
+
+
+def has_unreadable_references(view: View) -> bool:
+    kinds = {parsed.kind for parsed in map(keys.parse, sorted(view.quarantined)) if parsed is not None}
+    return has_unreadable_specs(view) or not kinds.isdisjoint((Kind.BACKUP_REPOSITORY, Kind.VOLUME, Kind.NODE_INFO))
+
+
+def list_directory_ids(view: View) -> set[str]:
+    """Return the IDs of all volumes and of their copies."""
+    on_nodes = {held.id for node in view.nodes.values() if node.info is not None for held in node.info.volumes}
+    return on_nodes | {volume.id for volume in list_volumes_with_data(view)}
+
+
+def _list_database_images(view: View) -> Iterator[tuple[str, str]]:
+    """Yield the namespace and name of each image that has written a database's backup."""
+    for repository in list_repositories(view):
+        may_be_database = repository.profile is None or bool(repository.profile.database)
+        for snapshot in repository.snapshots:
+            if may_be_database or is_dump(snapshot.method):
+                yield from ((repository.namespace, normalize_image(image)) for image in snapshot.images)
 
 
 def _list_images(view: View) -> Iterator[tuple[str, ImageUser]]:

@@ -1,8 +1,8 @@
 """Plan the replication and garbage collection of pushed images and folders.
 
-The leader keeps two copies of each version. The newest version is kept until a user deletes it. An older version is
-kept while a workload, its history, a release or a task refers to it, and for `GRACE_MS` after it was pushed. Agents
-delete their copies when a version has been removed from the record.
+The leader keeps two copies of each version. The newest version is kept until a user or `image_expiry` deletes it. An
+older version is kept while a workload, its history, a release or a task refers to it, and for `GRACE_MS` after it was
+pushed. Agents delete their copies when a version has been removed from the record.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, list_artifacts, with_versions
+from cloudless.core.artifacts.image_expiry import plan_image_expiry
 from cloudless.core.artifacts.references import Uses, find_uses, map_uses
 from cloudless.core.artifacts.replica_placement import COPIES, find_node, list_reachable, rank_targets
 from cloudless.core.model import ArtifactVersion
@@ -61,7 +62,7 @@ def plan_replication(view: View, now_ms: int) -> ReplicationPlan:
         copies += [
             copy for version in reversed(kept) if (copy := _plan_copy(view, stored, version, now_ms)) is not None
         ]
-    return ReplicationPlan(tuple(changes), tuple(copies))
+    return ReplicationPlan(tuple(changes or plan_image_expiry(view, now_ms)), tuple(copies))
 
 
 def _list_needed(stored: StoredArtifact, uses: Uses, now_ms: int) -> list[ArtifactVersion]:

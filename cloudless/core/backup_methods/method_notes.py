@@ -13,7 +13,7 @@ from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups import methods
 from cloudless.core.volume_backups.placement import Assignment, find_capture_group
 from cloudless.core.volume_backups.pool_requirements import needs_pool
-from cloudless.core.volume_backups.presets import PRESETS
+from cloudless.core.volume_backups.presets import MYSQL, PRESETS
 from cloudless.core.volume_backups.snapshot_tags import DUMP_METHOD
 from cloudless.core.volumes.database_detection import SQLITE
 
@@ -62,7 +62,8 @@ def list_method_warnings(view: View, entry: Assignment, method: str, profiles: P
     if method in PRESETS and profile.method and not profile.database:
         yield f"no {PRESETS[method].title} database was found in volume {name}, and a dump includes no other files"
     elif method in PRESETS and profile.has_other_data and not profile.partial:
-        yield f"volume {name} also contains files that are not part of its database, and they are not backed up"
+        tables = "; if they are MyISAM, Aria or CSV tables, the dump fails" if method == MYSQL.name else ""
+        yield f"volume {name} also contains files that are not part of its database, and they are not backed up{tables}"
     elif method == methods.LIVE and not profile.method:
         yield f"node {volume.node_id} could not check volume {name} for databases, which a live copy would corrupt"
     elif method == methods.LIVE and (databases := _list_copied_databases(view, entry, profiles)):

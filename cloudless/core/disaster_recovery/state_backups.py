@@ -13,11 +13,11 @@ from cloudless.core.backoff import compute_backoff
 from cloudless.core.backup.file_names import BackupName
 from cloudless.core.backup.retention import RetentionPolicy, plan_prune
 from cloudless.core.disaster_recovery.project_changes import has_due_project
-from cloudless.core.model import ArtifactVersion, BackupTargetRecord, StateBackupStatus
+from cloudless.core.model import ArtifactVersion, BackupTargetRecord, ClusterRecord, SkippedPeriod, StateBackupStatus
 from cloudless.core.state.cluster_view import View, find_record
 from cloudless.core.state.preview_catalog import find_preview
 from cloudless.core.versions import has_reached
-from cloudless.core.volume_backups.catalog import list_repositories, list_volumes_with_data
+from cloudless.core.volume_backups.catalog import find_recovery_key, list_repositories, list_volumes_with_data
 from cloudless.core.volume_backups.snapshot_tags import Snapshot
 
 INTERVAL_MS = 3_600_000
@@ -96,6 +96,8 @@ def is_backup_due(view: View, status: StateBackupStatus, now_ms: int) -> bool:
         return True
     if status.failures:
         return False
+    if (key := find_recovery_key(view)) is not None and get_saved_at_ms(status) < key.replaced_at_ms <= now_ms:
+        return True
     return has_outdated_volumes(view, status) or any(
         get_saved_at_ms(status) < repository.snapshots[-1].captured_at_ms <= now_ms
         for repository in list_repositories(view)
@@ -176,7 +178,22 @@ def record_maintenance(status: StateBackupStatus, now_ms: int, error: str = "") 
     return replace(status, maintenance_due_ms=now_ms + delay_ms, maintenance_error=error)
 
 
-def list_expired_states(states: Sequence[Snapshot], now_ms: int) -> tuple[str, ...]:
-    """Return the IDs of the snapshots to remove. A snapshot from the future does not displace the others."""
-    backups = (BackupName(state.id, "", state.time_ms, 0) for state in states if state.time_ms <= now_ms)
+def list_skipped_periods(cluster: ClusterRecord | None) -> tuple[SkippedPeriod, ...]:
+    if cluster is None:
+        return ()
+    if not 0 < cluster.restored_state_at_ms < cluster.resumed_at_ms:
+        return cluster.skipped_periods
+    last = SkippedPeriod(after_ms=cluster.restored_state_at_ms, before_ms=cluster.resumed_at_ms)
+    return (*cluster.skipped_periods, last)
+
+
+def list_expired_states(
+    states: Sequence[Snapshot], now_ms: int, skipped: Sequence[SkippedPeriod] = ()
+) -> tuple[str, ...]:
+    """Return the IDs of the snapshots to remove. Future and skipped states are kept, and do not displace others."""
+    backups = (
+        BackupName(state.id, "", state.time_ms, 0)
+        for state in states
+        if state.time_ms <= now_ms and not any(period.after_ms < state.time_ms < period.before_ms for period in skipped)
+    )
     return plan_prune(backups, RETENTION)

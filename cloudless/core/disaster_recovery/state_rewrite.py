@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
+from cloudless.core import feature_gates
+from cloudless.core.disaster_recovery.state_backups import list_skipped_periods
 from cloudless.core.keys import Key
 from cloudless.core.model import (
     ArtifactRecord,
@@ -23,9 +25,10 @@ from cloudless.core.model import (
     TaskObserved,
     VolumeRecord,
 )
-from cloudless.core.model.event import DATA_LOSS_EVENTS
+from cloudless.core.model.event import NOTIFIED_EVENTS
 from cloudless.core.model.run import Run, RunHistory, RunState
 from cloudless.core.network.zones.node_addresses import ADDRESS_LABELS
+from cloudless.core.versions import has_reached
 from cloudless.core.volumes.recovery_state import LOST_NODE_PREFIX, is_lost_node
 from cloudless.core.volumes.restore_state import (
     find_restore,
@@ -51,6 +54,7 @@ def rewrite_record(rewrite: StateRewrite, key: Key, record: Record) -> Record | 
     """Return the record for the new cluster, or None to delete the record."""
     match record:
         case ClusterRecord():
+            stores_periods = has_reached(record.feature_level, feature_gates.RECOVERY_POINTS)
             return replace(
                 record,
                 automation_paused=True,
@@ -59,6 +63,7 @@ def rewrite_record(rewrite: StateRewrite, key: Key, record: Record) -> Record | 
                 restored_from=rewrite.target,
                 restored_state_at_ms=rewrite.saved_at_ms,
                 common_ports_freed=rewrite.free_ports,
+                skipped_periods=list_skipped_periods(record) if stores_periods else (),
             )
         case NodeSpec():
             labels = {name: value for name, value in record.labels.items() if name not in ADDRESS_LABELS}
@@ -75,7 +80,7 @@ def rewrite_record(rewrite: StateRewrite, key: Key, record: Record) -> Record | 
             return replace(record, node_id=_mark_lost(record.node_id), host="", ports={}, ready=False)
         case VolumeRecord():
             return _detach_volume(replace(record, failovers=()))  # Their copies and times refer to the lost data.
-        case EventRecord() if record.kind in DATA_LOSS_EVENTS:
+        case EventRecord() if record.kind in NOTIFIED_EVENTS:
             return None  # The original cluster may have delivered the event after it saved this state.
         case NotificationStatus():
             return replace(record, pending_events=(), event_ids=())

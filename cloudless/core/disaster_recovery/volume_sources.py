@@ -13,8 +13,9 @@ from cloudless.core.state.cluster_view import View, list_records
 from cloudless.core.state.preview_catalog import find_preview
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups import catalog
-from cloudless.core.volume_backups.live_copies import UNCONFIRMED, is_unconfirmed
+from cloudless.core.volume_backups.live_copies import describe_doubt, is_unconfirmed
 from cloudless.core.volume_backups.snapshot_tags import DUMP_METHOD
+from cloudless.core.volume_backups.suspicious_backups import describe_shrinkage
 from cloudless.core.volumes.recovery_state import is_lost_node
 from cloudless.core.volumes.restore_state import find_restore, has_unfinished_restore, is_undone
 from cloudless.core.volumes.volume_lookup import find_volume
@@ -40,11 +41,11 @@ def list_source_repositories(view: View, volume: VolumeRecord) -> list[BackupRep
     return [record for record in repositories if record.volume_id == volume.id and not catalog.is_lost(view, record)]
 
 
-def select_backup(view: View, volume: VolumeRecord, excluded_ids: Collection[str] = ()) -> Backup:
+def select_backup(view: View, volume: VolumeRecord, excluded_ids: Collection[str] = (), at_ms: int = 0) -> Backup:
     """Return the volume's newest good backup. Raises Conflict if the volume cannot be restored automatically.
 
     A backup that failed its verification or was interrupted is selected only if there is no other backup. The
-    repositories in `excluded_ids` are ignored.
+    repositories in `excluded_ids` are ignored, and so are the backups after `at_ms` if it is set.
 
     A volume that was not backed up since it was restored gets the same backup again. Other backups of earlier volumes
     with the same name contain data that a user has replaced, so only a user may select them.
@@ -54,10 +55,15 @@ def select_backup(view: View, volume: VolumeRecord, excluded_ids: Collection[str
         for repository in list_source_repositories(view, volume)
         if repository.id not in excluded_ids
         for snapshot in catalog.list_restorable(view, repository)
+        if not snapshot.unrequested_at_ms and not 0 < at_ms < snapshot.captured_at_ms
     )
     backup = max(
         backups,
-        key=lambda backup: (not explain_skipped(view, backup), backup.snapshot.captured_at_ms),
+        key=lambda backup: (
+            not explain_skipped(view, backup),
+            backup.repository.generation,
+            backup.snapshot.captured_at_ms,
+        ),
         default=find_restored_backup(view, volume),
     )
     name = qualified(volume.namespace, volume.name)
@@ -65,8 +71,8 @@ def select_backup(view: View, volume: VolumeRecord, excluded_ids: Collection[str
         hint = f"run `cloudless volume release {name}` to start with an empty volume"
         earlier = catalog.list_repositories(view, volume.namespace, volume.name)
         if any(catalog.list_restorable(view, repository) for repository in earlier):
-            hint += f", or `cloudless backup restore {name}` to restore an earlier volume with this name"
-        raise Conflict("the volume has no backup", hint=hint)
+            hint += f", or `cloudless backup restore {name}` to select another backup of a volume with this name"
+        raise Conflict(f"the volume has no backup{' from that time' if at_ms else ''}", hint=hint)
     policy = catalog.resolve_policy(view, volume.namespace, backup.repository.volume)
     if backup.snapshot.method == DUMP_METHOD and not policy.restore_command:
         raise Conflict(
@@ -91,6 +97,17 @@ def map_backup_times(view: View) -> dict[str, int]:
     return times_ms
 
 
+def map_repository_paths(view: View, target_name: str) -> dict[str, list[str]]:
+    """Return the paths of the repositories of each volume whose backups are all in this target."""
+    paths = {}
+    for volume in list_recovery_volumes(view):
+        repositories = list_source_repositories(view, volume)
+        external = [record for record in repositories if record.snapshots and not catalog.find_storage_node(record)]
+        if {record.target for record in external} == {target_name}:
+            paths[qualified(volume.namespace, volume.name)] = list(map(catalog.format_repository_path, external))
+    return paths
+
+
 def find_restored_backup(view: View, volume: VolumeRecord) -> Backup | None:
     """Return the backup of the volume's last restore request, if that backup is still usable."""
     source = volume.restore.source if volume.restore is not None and not is_undone(volume) else None
@@ -101,13 +118,19 @@ def find_restored_backup(view: View, volume: VolumeRecord) -> Backup | None:
 
 
 def plan_volume_recovery(
-    view: View, namespace: str, name: str, order_id: str, now_ms: int, excluded_ids: Collection[str] = ()
+    view: View,
+    namespace: str,
+    name: str,
+    order_id: str,
+    now_ms: int,
+    excluded_ids: Collection[str] = (),
+    at_ms: int = 0,
 ) -> Change | None:
     """Return the restore request for a lost volume, or None if the volume does not need one. Raises Conflict."""
     stored = find_volume(view, namespace, name)
     if stored is None or not needs_restore(stored.record):
         return None
-    source = select_backup(view, stored.record, excluded_ids).source
+    source = select_backup(view, stored.record, excluded_ids, at_ms).source
     return plan_restore(view, namespace, {name: source}, order_id, now_ms)
 
 
@@ -122,7 +145,9 @@ def list_backup_warnings(view: View, volumes: Sequence[VolumeRecord]) -> Iterato
         if snapshot.check_failed:
             yield f"the backup of volume {name} failed its last verification"
         if is_unconfirmed(snapshot):
-            yield f"the backup of volume {name} {UNCONFIRMED}"
+            yield f"the backup of volume {name} {describe_doubt(snapshot)}"
+        if shrinkage := describe_shrinkage(repository, snapshot):
+            yield f"the backup of volume {name} {shrinkage}"
         if any(other.damage and other.captured_at_ms > snapshot.captured_at_ms for other in repository.snapshots):
             yield f"a newer backup of volume {name} is damaged or missing from the target"
         related = catalog.list_repositories(view, repository.namespace, repository.volume)

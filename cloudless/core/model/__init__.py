@@ -12,11 +12,11 @@ from cloudless.core.model.certificate import (
     IssuedCertificate,
     OwnCertificate,
 )
-from cloudless.core.model.cluster import ClusterRecord, CoordinatorRecord, LeaderRecord, Suspicion
+from cloudless.core.model.cluster import ClusterRecord, CoordinatorRecord, LeaderRecord, SkippedPeriod, Suspicion
 from cloudless.core.model.console.published_console import ConsoleNode, PublishedConsole
 from cloudless.core.model.console.sign_in import ConsoleSession, OidcAccount, OidcProvider
 from cloudless.core.model.container import HOST_GATEWAY, SIGNALS, ContainerSettings, Device, Dns, SidecarOf
-from cloudless.core.model.event import EventRecord, Severity
+from cloudless.core.model.event import AuditEntry, EventRecord, Severity
 from cloudless.core.model.idempotency_record import RequestRecord
 from cloudless.core.model.identity import (
     AuthorityPhase,
@@ -175,6 +175,7 @@ __all__ = [
     "ArtifactKind",
     "ArtifactRecord",
     "ArtifactVersion",
+    "AuditEntry",
     "AuthorityPhase",
     "AuthorityPurpose",
     "AuthorityRecord",
@@ -303,6 +304,7 @@ __all__ = [
     "SidecarOf",
     "Silence",
     "SilenceList",
+    "SkippedPeriod",
     "SpreadTopology",
     "StartAfter",
     "StartCondition",

@@ -4,7 +4,15 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from cloudless.core.model.unknown_fields import Record
+from cloudless.core.model.unknown_fields import Evolving, Record
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SkippedPeriod(Evolving):
+    """The time between a restored state and the resumption of the cluster. States from that time never expire."""
+
+    after_ms: int
+    before_ms: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,6 +39,7 @@ class ClusterRecord(Record):
     restored_state_at_ms: int = 0
     drill: bool = False
     resumed_at_ms: int = 0
+    skipped_periods: tuple[SkippedPeriod, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,4 +1,4 @@
-"""Human-readable cluster events. Except for `DATA_LOSS_EVENTS`, an event is deleted when its lease expires."""
+"""Human-readable cluster events. Except for `NOTIFIED_EVENTS`, an event is deleted when its lease expires."""
 
 from __future__ import annotations
 
@@ -7,11 +7,15 @@ from enum import Enum
 
 from cloudless.core.model.unknown_fields import Record
 
-DATA_LOSS_EVENTS = frozenset(
+NOTIFIED_EVENTS = frozenset(
     {
         "BackupTargetAbandoned",
         "DamagedStatesDeleted",
+        "RecoveryKeyReplaced",
+        "RecoveryKeyRetired",
         "VolumeAdopted",
+        "VolumeBackupMethodChanged",
+        "VolumeBackupShrank",
         "VolumeBackupsDeleted",
         "VolumeBackupsLost",
         "VolumeDeleted",
@@ -25,7 +29,7 @@ DATA_LOSS_EVENTS = frozenset(
         "VolumeStandbyKept",
     }
 )
-"""The kinds of events that discard or displace data, which every notification destination must receive.
+"""The kinds of events that every notification destination must receive: they displace data or affect its recovery.
 
 Such an event is committed together with its change, and without a lease. The garbage collector deletes it.
 """
@@ -55,3 +59,11 @@ class EventRecord(Record):
     source: str = ""
     term: int = 0
     actor: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AuditEntry(Record):
+    """An event in the audit trail. The namespace is stored, because the entry outlives the task that it may name."""
+
+    event: EventRecord
+    namespace: str = ""

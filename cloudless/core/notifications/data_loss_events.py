@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 from cloudless.core.model import EventRecord, NotificationStatus
-from cloudless.core.model.event import DATA_LOSS_EVENTS
+from cloudless.core.model.event import NOTIFIED_EVENTS
 from cloudless.core.notifications.messages import format_time, shorten
 from cloudless.core.text.event_subjects import namespace_of_subject
 
@@ -16,7 +16,7 @@ PENDING_EVENTS_MAX = 500
 
 def build_initial_status(events: Iterable[EventRecord]) -> NotificationStatus:
     """Return the state of a new destination, which skips the existing events. Their times may be from a wrong clock."""
-    return NotificationStatus(event_ids=tuple(sorted(event.id for event in events if event.kind in DATA_LOSS_EVENTS)))
+    return NotificationStatus(event_ids=tuple(sorted(event.id for event in events if event.kind in NOTIFIED_EVENTS)))
 
 
 def queue_events(
@@ -26,7 +26,7 @@ def queue_events(
 
     The events in the namespaces `previews` are only marked as handled.
     """
-    relevant = {event.id: event for event in events if event.kind in DATA_LOSS_EVENTS}
+    relevant = {event.id: event for event in events if event.kind in NOTIFIED_EVENTS}
     capacity = max(0, PENDING_EVENTS_MAX - len(status.pending_events))
     new_ids = sorted(relevant.keys() - status.event_ids)[:capacity]
     queued = (relevant[id] for id in new_ids if namespace_of_subject(relevant[id].subject) not in previews)

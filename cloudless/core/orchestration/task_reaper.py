@@ -26,7 +26,7 @@ from collections.abc import Iterable
 
 from cloudless.core import keys
 from cloudless.core.model import NotificationDestination, NotificationStatus, RolloutPhase, WorkloadMode, WorkloadRecord
-from cloudless.core.model.event import DATA_LOSS_EVENTS
+from cloudless.core.model.event import NOTIFIED_EVENTS
 from cloudless.core.orchestration.node_downtime import REMOVED_S, node_downtime_s
 from cloudless.core.orchestration.restart_backoff import TRACKED_EXITS_MAX
 from cloudless.core.orchestration.revisions import find_rollout
@@ -75,7 +75,7 @@ def plan_event_reap(view: View, now_ms: int, keep: int = 5_000) -> tuple[Change,
     A busy cluster produces too many events to keep all of them until their lease expires. Other events never push out
     a data loss event that a notification destination has yet to queue.
     """
-    losses = {event_id for event_id, event in view.events.items() if event.kind in DATA_LOSS_EVENTS}
+    losses = {event_id for event_id, event in view.events.items() if event.kind in NOTIFIED_EVENTS}
     queued = _select_queued_events(view, losses)
     expired = {event_id for event_id in queued if abs(now_ms - view.events[event_id].at_ms) > DATA_LOSS_RETENTION_MS}
     unqueued = losses - queued

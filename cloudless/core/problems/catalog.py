@@ -55,6 +55,8 @@ _COORDINATORS = (
     ProblemKind("coordinator-certificate-expiring", ERROR,
         "A coordinator has not renewed its own certificate, and less than a quarter of the lifetime is left."),
     ProblemKind("authority-expiring", WARNING, "A certificate authority of the cluster expires within 30 days."),
+    ProblemKind("credential-expiring", WARNING,
+        "A CI credential that is in use expires within two weeks, or has expired during the last two weeks."),
     ProblemKind("controller-failing", ERROR,
         "A coordinator has failed three times in a row to process an object or to run a background task."),
     ProblemKind("rule-failed", ERROR, "Some problems cannot be detected because of an internal error."),
@@ -141,10 +143,15 @@ _VOLUME_BACKUPS = (
     ProblemKind("volume-backup-at-risk", WARNING,
         "A volume is outgrowing its backup method, or the method does not suit the volume's data."),
     ProblemKind("volume-backup-pruning-failed", WARNING, "Old backups in the target cannot be checked or removed."),
+    ProblemKind("volume-backup-unrequested", WARNING,
+        "A target contains a backup that the cluster did not request. This is listed for a week, or until you delete "
+        "the backup."),
     ProblemKind("volume-restore-failed", ERROR,
         "The restore of a volume has failed or cannot find a node. This is a warning if the volume still has its "
         "previous data, or if the backup was to become a new volume."),
     ProblemKind("recovery-key-unsaved", WARNING, "No admin has received the key that decrypts the backups."),
+    ProblemKind("recovery-key-replacement", WARNING,
+        "The old recovery key is still valid an hour after its replacement, or the replacement cannot continue."),
 )
 _STANDBYS = (
     ProblemKind("volume-standby-incomplete", WARNING, "The standby of a protected volume is not ready yet."),

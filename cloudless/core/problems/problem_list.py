@@ -23,6 +23,7 @@ from cloudless.core.problems.coordinator_problems import (
     find_coordinator_problems,
     list_self_reported,
 )
+from cloudless.core.problems.credential_problems import find_expiring_credentials
 from cloudless.core.problems.host_failures import link_disk_failures, link_failing_routes
 from cloudless.core.problems.image_problems import find_mixed_versions
 from cloudless.core.problems.node_contents import ContentsIndex, NodeContents
@@ -161,6 +162,7 @@ def list_problems(
         *guard.run(find_tunnel_problems, view),
         *guard.run(find_closed_port_problems, view, may_see),
         *guard.run(find_authority_problems, view, now_ms),
+        *(() if restricted else guard.run(find_expiring_credentials, view, now_ms)),
         *guard.run(find_stuck_drains, view, now_ms, may_see),
         *guard.run(find_unfinished_reboots, view),
         *guard.run(find_stuck_moves, view, now_ms, may_see),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.core.cluster_problem import ClusterProblem
-from cloudless.core.disaster_recovery import state_backups
+from cloudless.core.disaster_recovery import key_replacement, state_backups
 from cloudless.core.drill_isolation import is_drill
 from cloudless.core.model import BackupTargetRecord, StateBackupStatus
 from cloudless.core.problems.catalog import build_problem
@@ -16,6 +16,7 @@ from cloudless.core.volume_backups import catalog
 FIRST_STATE_WITHIN_MS = 5 * 60_000
 STATE_AGE_MAX_MS = 3 * state_backups.INTERVAL_MS
 ARTIFACTS_WITHIN_MS = 30 * 60_000
+REPLACEMENT_WITHIN_MS = 3_600_000
 _CHECK_UPLOAD = (
     "Run `cloudless backup status` to see the progress. Check the load of the leader's host and its connection to the "
     "target."
@@ -47,11 +48,25 @@ def find_recovery_problems(view: View, now_ms: int, *, restricted: bool) -> Iter
             "schedules, backups, pruning and notifications are paused, because the cluster was restored from a backup",
             "If the original cluster no longer exists, run `cloudless cluster resume`. Do not resume in a drill.",
         )
+    if not restricted and not catalog.is_paused(view):
+        yield from _find_unfinished_replacement(view, now_ms)
     for target in () if restricted else catalog.list_targets(view):
         status = state_backups.get_status(view, target)
         yield from _find_target_problems(status)
         if _has_had_time_to_upload(view, now_ms) and not status.error:
             yield from _find_delays(target, status, now_ms)
+
+
+def _find_unfinished_replacement(view: View, now_ms: int) -> Iterator[ClusterProblem]:
+    key = catalog.find_recovery_key(view)
+    if key is None or not key.phase:
+        return
+    is_overdue = abs(now_ms - key.replaced_at_ms) >= REPLACEMENT_WITHIN_MS
+    pending = next(key_replacement.list_pending(view, now_ms), "") if is_overdue else ""
+    if reason := key.error or pending:
+        fix = "Keep both keys. Run `cloudless backup key --check FILE` with the new key to see what remains."
+        message = f"the replacement of the recovery key is unfinished: {reason}"
+        yield build_problem("recovery-key-replacement", "", message, fix)
 
 
 def _has_had_time_to_upload(view: View, now_ms: int) -> bool:

@@ -25,6 +25,7 @@ START_GRACE_MS = 3_600_000
 COMPLETION_GRACE_MS = 12 * 3_600_000
 NOTICE_MS = 86_400_000
 """How long repaired damage, and a failure that is not retried, remain in the problem list."""
+UNREQUESTED_NOTICE_MS = 7 * NOTICE_MS
 _ADD_TARGET = build_action("backup target add")
 _SHOW_KEY = build_action("backup key")
 
@@ -143,6 +144,7 @@ class _RepositoryAnalysis:
         if not self.repository.deleting:
             yield from self._check_backup()
             yield from self._check_damage()
+            yield from self._check_origins()
             if not has_unresolved_damage(self.repository):
                 yield from self._check_verification()
         yield from self._check_pruning()
@@ -228,6 +230,19 @@ class _RepositoryAnalysis:
             severity=ERROR if is_unresolved else WARNING,
             volumes=[subject],
         )
+
+    def _check_origins(self) -> Iterator[ClusterProblem]:
+        for snapshot in catalog.list_restorable(self.view, self.repository):
+            if snapshot.unrequested_at_ms and self.now_ms < snapshot.unrequested_at_ms + UNREQUESTED_NOTICE_MS:
+                message = (
+                    f"volume {self._name} has the backup {snapshot.id[:8]} in {self.repository.target}, which this "
+                    "cluster did not request; it is restored only if you select its ID"
+                )
+                fix = (
+                    "If you did not create it, a server or the recovery key may be compromised; see SECURITY.md. To "
+                    f"remove it, run `cloudless backup delete {self._name} --id {snapshot.id[:8]}`."
+                )
+                yield self._build("unrequested", message, fix, snapshot.unrequested_at_ms)
 
     def _check_pruning(self) -> Iterator[ClusterProblem]:
         target, error = self.repository.target, self.repository.pruning.error

@@ -14,6 +14,7 @@ from cloudless.core.model.network.encryption import ENFORCING, ON
 from cloudless.core.network.encryption.tunnel_status import get_tunnel
 from cloudless.core.network.settings import encryption_of
 from cloudless.core.notifications.destinations import is_paused, list_destinations, status_of
+from cloudless.core.project_protection.backup_deletion import list_deletion_risks
 from cloudless.core.project_protection.outcomes import (
     CRASH,
     NO,
@@ -53,6 +54,7 @@ def summarize_protection(
         unprotected=(
             *_list_standby_gaps(view, namespace, voter_count),
             *_list_backup_gaps(view, namespace, now_ms),
+            *list_deletion_risks(view, namespace, now_ms),
             *_list_notification_gaps(view, namespace),
             *_list_dns_gaps(view, namespace),
             *_list_encryption_gaps(view),

@@ -25,6 +25,7 @@ from cloudless.core.project_protection.outcomes import (
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.durations import format_age
 from cloudless.core.volume_backups import catalog
+from cloudless.core.volume_backups.targets import VersionAccess
 from cloudless.core.volumes.inherited_protection import list_project_workloads
 
 _RESULTS = {readiness.YES: YES, readiness.PARTLY: PARTLY, readiness.UNKNOWN: UNKNOWN, readiness.NO: NO}
@@ -67,6 +68,9 @@ def _assess_target(view: View, namespace: str, target: BackupTargetRecord, now_m
         yield YES, f"target {target.name} has the volumes, settings, secrets, and pushed images and folders"
     if target.url.startswith("/"):
         yield UNKNOWN, f"target {target.name} is a directory, which survives only if it is mounted from another machine"
+    if target.version_access == VersionAccess.KEEP:
+        guarantee = f"a compromised server cannot delete the file versions in target {target.name}"
+        yield YES, f"{guarantee}, unless the credentials may change the bucket's settings"
     age = format_age(recovery.recovery_point_ms, now_ms)
     yield result, f"`cloudless cluster create --restore` would lose the changes of the last {age}"
 

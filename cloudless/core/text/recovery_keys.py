@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import base64
 import re
 import unicodedata
 
+KEY_BYTES = 30
 KEY_LENGTH = 48
 _GROUP_LENGTH = 6
 _LABEL = "RECOVERYKEY:"
@@ -13,6 +15,10 @@ _IGNORED_CATEGORIES = ("Pd", "Pi", "Pf", "Cf")
 _IGNORED_CHARACTERS = "\"'`\N{MINUS SIGN}\N{HYPHEN BULLET}"
 _LOOKALIKES = str.maketrans("018", "OIB")
 """Base32 does not use these digits."""
+
+
+def encode_recovery_key(random_bytes: bytes) -> str:
+    return format_recovery_key(base64.b32encode(random_bytes).decode())
 
 
 def format_recovery_key(base32: str) -> str:

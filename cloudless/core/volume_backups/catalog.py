@@ -30,6 +30,17 @@ def find_recovery_key(view: View) -> RecoveryKeyRecord | None:
     return find_record(view, RecoveryKeyRecord)
 
 
+def get_generation(view: View) -> int:
+    """Return the generation of the repositories that receive new backups."""
+    key = find_recovery_key(view)
+    return key.generation if key is not None else 0
+
+
+def list_generations(view: View) -> range:
+    """Return all generations, newest first."""
+    return range(get_generation(view), -1, -1)
+
+
 def find_target(view: View, name: str) -> BackupTargetRecord | None:
     return find_record(view, BackupTargetRecord, name)
 

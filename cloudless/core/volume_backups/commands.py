@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from cloudless.core.identity.privileges import find_privileges, is_privileged
-from cloudless.core.model import BackupPolicy, TaskSpec, Volume, WorkloadRecord
+from cloudless.core.model import BackupPolicy, TaskSpec, TaskState, Volume, VolumeSnapshot, WorkloadRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.names import parse_name
@@ -25,6 +25,25 @@ def get_command_workload(view: View, policy: BackupPolicy) -> WorkloadRecord:
     raise Conflict(
         f"{failure}: no workload{selection} writes to it", hint=f"deploy the workload, or select another with {select}"
     )
+
+
+def map_writer_images(view: View, namespace: str, volume_name: str) -> dict[str, str]:
+    """Return the images of the running tasks that write to a volume, with their digests if they are pinned."""
+    images = {}
+    for workload in _list_writers(view, BackupPolicy(namespace=namespace, volume=volume_name)):
+        for task_id in sorted(view.tasks_of(namespace, workload.name)):
+            spec = view.tasks[task_id].desired.spec
+            if spec.image and view.tasks[task_id].state is TaskState.RUNNING:
+                images[spec.image] = spec.image_digest or spec.registry_digest
+    return images
+
+
+def advise_original_image(spec: TaskSpec, snapshot: VolumeSnapshot) -> str:
+    """Return a hint for a dump that the image of `spec` has failed to load, or "" if that image wrote the dump."""
+    if not snapshot.images or snapshot.images.get(spec.image) == (spec.image_digest or spec.registry_digest):
+        return ""
+    names = (f"{name}@{digest}" if digest else name for name, digest in sorted(snapshot.images.items()))
+    return f"the backup was written with another image; deploy {', '.join(names)}, and try again"
 
 
 def list_mounts(spec: TaskSpec, volume_name: str) -> list[Volume]:

@@ -12,8 +12,15 @@ from __future__ import annotations
 from cloudless.core.model import VolumeSnapshot
 from cloudless.core.volume_backups.snapshot_tags import UNSTAGED_METHODS
 
-UNCONFIRMED = "may lack files or be inconsistent, because its completion was not recorded"
-
 
 def is_unconfirmed(snapshot: VolumeSnapshot) -> bool:
-    return snapshot.adopted and snapshot.method in UNSTAGED_METHODS
+    return bool(describe_doubt(snapshot))
+
+
+def describe_doubt(snapshot: VolumeSnapshot) -> str:
+    """Return why only a user may select a backup, as the predicate of a sentence, or ""."""
+    if snapshot.unrequested_at_ms:
+        return "was not requested by this cluster, and may be forged"
+    if snapshot.adopted and snapshot.method in UNSTAGED_METHODS:
+        return "may lack files or be inconsistent, because its completion was not recorded"
+    return ""

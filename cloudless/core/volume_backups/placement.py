@@ -60,12 +60,15 @@ def select_repository(
         target, agent_id = LOCATION_PREFIX + storage.node_id, storage.agent_id
     elif catalog.find_target(view, target) is None:
         return None
+    generation = catalog.get_generation(view)
     for repository in existing:
-        if (repository.target, repository.storage_agent_id) == (target, agent_id):
+        if (repository.target, repository.storage_agent_id, repository.generation) == (target, agent_id, generation):
             return repository
+    destination = f"{target}/{agent_id}/{generation}" if generation else f"{target}/{agent_id}"
     return BackupRepository(
         namespace=volume.namespace,
-        id=_choose_repository_id(view, volume, f"{target}/{agent_id}"),
+        id=_choose_repository_id(view, volume, destination),
+        generation=generation,
         target=target,
         volume=volume.name,
         volume_id=volume.id,

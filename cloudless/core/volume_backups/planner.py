@@ -22,6 +22,7 @@ from cloudless.core.volume_backups.pool_requirements import awaits_conversion
 from cloudless.core.volume_backups.retention import select_expired
 from cloudless.core.volume_backups.schedule import is_requested
 from cloudless.core.volume_backups.transitions import Operation, get_status, update_status
+from cloudless.core.volumes.recovery_state import is_lost_node
 from cloudless.core.volumes.restore_state import find_restore, is_data_available
 from cloudless.core.volumes.volume_lookup import find_move
 
@@ -252,7 +253,7 @@ def _is_pruning_due(view: View, repository: BackupRepository, policy: BackupPoli
         return schedule.compute_retry_ms(view, repository, repository.pruning) <= now_ms
     if checks or repository.deleting or any(snapshot.deleting for snapshot in repository.snapshots):
         return True
-    return policy is not None and _is_retention_known(view) and bool(select_expired(repository, policy, now_ms))
+    return policy is not None and _may_expire(view, repository) and bool(select_expired(repository, policy, now_ms))
 
 
 def select_removable(view: View, repository: BackupRepository, now_ms: int) -> frozenset[str]:
@@ -261,7 +262,13 @@ def select_removable(view: View, repository: BackupRepository, now_ms: int) -> f
     policy = placement.map_active_policies(assignments).get(repository_key(repository))
     if policy is None or (repository.namespace, repository.id) in catalog.list_restore_sources(view):
         return frozenset()
-    return select_expired(repository, policy, now_ms) if _is_retention_known(view) else frozenset()
+    return select_expired(repository, policy, now_ms) if _may_expire(view, repository) else frozenset()
+
+
+def _may_expire(view: View, repository: BackupRepository) -> bool:
+    """A volume that a recovery has not restored keeps all backups, including those after the recovered time."""
+    volume = catalog.find_source_volume(view, repository)
+    return _is_retention_known(view) and not (volume is not None and is_lost_node(volume.node_id))
 
 
 def _is_retention_known(view: View) -> bool:

@@ -19,11 +19,12 @@ _TAG_LENGTH_MAX = 64
 
 
 def merge_listing(
-    recorded: Sequence[VolumeSnapshot], listed: Sequence[Snapshot], now_ms: int
+    recorded: Sequence[VolumeSnapshot], listed: Sequence[Snapshot], now_ms: int, at_ms: int = 0
 ) -> tuple[VolumeSnapshot, ...]:
     """Mark the backups that have disappeared from the target, and adopt complete snapshots that are not recorded.
 
-    Snapshots are not recorded if the leader failed during a backup, or if the cluster state was restored.
+    Snapshots are not recorded if the leader failed during a backup, or if the cluster state was restored. If not all
+    of them fit, those after `at_ms` are omitted first.
     """
     listed_ids, recorded_ids = {snapshot.id for snapshot in listed}, {snapshot.id for snapshot in recorded}
     merged = [
@@ -33,7 +34,8 @@ def merge_listing(
     ]
     found = (_adopt(snapshot, now_ms) for snapshot in listed if snapshot.id not in recorded_ids)
     newest_first = sort_snapshots(filter(None, found))[::-1]
-    return sort_snapshots((*merged, *newest_first[: max(0, SNAPSHOTS_MAX - len(merged))]))
+    preferred_first = sorted(newest_first, key=lambda snapshot: 0 < at_ms < snapshot.captured_at_ms)
+    return sort_snapshots((*merged, *preferred_first[: max(0, SNAPSHOTS_MAX - len(merged))]))
 
 
 def list_incomplete(listed: Sequence[Snapshot]) -> list[str]:

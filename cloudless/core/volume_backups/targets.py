@@ -6,6 +6,7 @@ import hmac
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import asdict, dataclass, field
+from enum import StrEnum
 
 from cloudless.core.model import BackupTargetRecord
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
@@ -24,6 +25,14 @@ _SFTP = re.compile(
 )
 _ENDPOINT = re.compile(rf"https?://{_HOST}(?::[0-9]{{1,5}})?/?")
 _REGION = re.compile(r"[A-Za-z0-9_-]{0,63}")
+
+
+class VersionAccess(StrEnum):
+    """What the credentials of an S3 target can do to the earlier versions of a file. The values are stored."""
+
+    UNVERSIONED = "unversioned"
+    DELETE = "delete"
+    KEEP = "keep"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

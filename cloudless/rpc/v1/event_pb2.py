@@ -26,23 +26,27 @@ from cloudless.rpc.v1 import common_pb2 as cloudless_dot_rpc_dot_v1_dot_common__
 from cloudless.rpc.v1 import objects_pb2 as cloudless_dot_rpc_dot_v1_dot_objects__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x63loudless/rpc/v1/event.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1e\x63loudless/rpc/v1/objects.proto\"t\n\x11ListEventsRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x0f\n\x07subject\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\x03\x12\x12\n\tnamespace\x18\xda\x05 \x01(\t\"u\n\x12ListEventsResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12-\n\x06\x65vents\x18\x02 \x03(\x0b\x32\x1d.cloudless.rpc.v1.EventRecord\"L\n\x0cWatchRequest\x12\x15\n\rfrom_revision\x18\x01 \x01(\x03\x12\r\n\x05kinds\x18\x02 \x03(\t\x12\x16\n\x0esign_of_life_s\x18\x03 \x01(\x01\"v\n\x06\x43hange\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x0f\n\x07\x64\x65leted\x18\x04 \x01(\x08\x12.\n\x06record\x18\x05 \x01(\x0b\x32\x1e.cloudless.rpc.v1.StoredRecord\"~\n\rWatchResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12)\n\x07\x63hanges\x18\x02 \x03(\x0b\x32\x18.cloudless.rpc.v1.Change\x12\x10\n\x08revision\x18\x03 \x01(\x03\x32\xb3\x01\n\x0c\x45ventService\x12W\n\nListEvents\x12#.cloudless.rpc.v1.ListEventsRequest\x1a$.cloudless.rpc.v1.ListEventsResponse\x12J\n\x05Watch\x12\x1e.cloudless.rpc.v1.WatchRequest\x1a\x1f.cloudless.rpc.v1.WatchResponse0\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x63loudless/rpc/v1/event.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1e\x63loudless/rpc/v1/objects.proto\"b\n\x16ListAuditEventsRequest\x12\x10\n\x08since_ms\x18\x01 \x01(\x03\x12\x0f\n\x07subject\x18\x02 \x01(\t\x12\x11\n\tnamespace\x18\x03 \x01(\t\x12\x12\n\npage_token\x18\x04 \x01(\t\"\x8e\x01\n\x17ListAuditEventsResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12-\n\x06\x65vents\x18\x02 \x03(\x0b\x32\x1d.cloudless.rpc.v1.EventRecord\x12\x12\n\nnext_token\x18\x03 \x01(\t\"t\n\x11ListEventsRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x0f\n\x07subject\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\x03\x12\x12\n\tnamespace\x18\xda\x05 \x01(\t\"u\n\x12ListEventsResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12-\n\x06\x65vents\x18\x02 \x03(\x0b\x32\x1d.cloudless.rpc.v1.EventRecord\"L\n\x0cWatchRequest\x12\x15\n\rfrom_revision\x18\x01 \x01(\x03\x12\r\n\x05kinds\x18\x02 \x03(\t\x12\x16\n\x0esign_of_life_s\x18\x03 \x01(\x01\"v\n\x06\x43hange\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x0f\n\x07\x64\x65leted\x18\x04 \x01(\x08\x12.\n\x06record\x18\x05 \x01(\x0b\x32\x1e.cloudless.rpc.v1.StoredRecord\"~\n\rWatchResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12)\n\x07\x63hanges\x18\x02 \x03(\x0b\x32\x18.cloudless.rpc.v1.Change\x12\x10\n\x08revision\x18\x03 \x01(\x03\x32\x9b\x02\n\x0c\x45ventService\x12W\n\nListEvents\x12#.cloudless.rpc.v1.ListEventsRequest\x1a$.cloudless.rpc.v1.ListEventsResponse\x12\x66\n\x0fListAuditEvents\x12(.cloudless.rpc.v1.ListAuditEventsRequest\x1a).cloudless.rpc.v1.ListAuditEventsResponse\x12J\n\x05Watch\x12\x1e.cloudless.rpc.v1.WatchRequest\x1a\x1f.cloudless.rpc.v1.WatchResponse0\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.rpc.v1.event_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_LISTEVENTSREQUEST']._serialized_start=113
-  _globals['_LISTEVENTSREQUEST']._serialized_end=229
-  _globals['_LISTEVENTSRESPONSE']._serialized_start=231
-  _globals['_LISTEVENTSRESPONSE']._serialized_end=348
-  _globals['_WATCHREQUEST']._serialized_start=350
-  _globals['_WATCHREQUEST']._serialized_end=426
-  _globals['_CHANGE']._serialized_start=428
-  _globals['_CHANGE']._serialized_end=546
-  _globals['_WATCHRESPONSE']._serialized_start=548
-  _globals['_WATCHRESPONSE']._serialized_end=674
-  _globals['_EVENTSERVICE']._serialized_start=677
-  _globals['_EVENTSERVICE']._serialized_end=856
+  _globals['_LISTAUDITEVENTSREQUEST']._serialized_start=113
+  _globals['_LISTAUDITEVENTSREQUEST']._serialized_end=211
+  _globals['_LISTAUDITEVENTSRESPONSE']._serialized_start=214
+  _globals['_LISTAUDITEVENTSRESPONSE']._serialized_end=356
+  _globals['_LISTEVENTSREQUEST']._serialized_start=358
+  _globals['_LISTEVENTSREQUEST']._serialized_end=474
+  _globals['_LISTEVENTSRESPONSE']._serialized_start=476
+  _globals['_LISTEVENTSRESPONSE']._serialized_end=593
+  _globals['_WATCHREQUEST']._serialized_start=595
+  _globals['_WATCHREQUEST']._serialized_end=671
+  _globals['_CHANGE']._serialized_start=673
+  _globals['_CHANGE']._serialized_end=791
+  _globals['_WATCHRESPONSE']._serialized_start=793
+  _globals['_WATCHRESPONSE']._serialized_end=919
+  _globals['_EVENTSERVICE']._serialized_start=922
+  _globals['_EVENTSERVICE']._serialized_end=1205
 # @@protoc_insertion_point(module_scope)

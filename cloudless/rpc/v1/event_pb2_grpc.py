@@ -39,6 +39,11 @@ class EventServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_event__pb2.ListEventsRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_event__pb2.ListEventsResponse.FromString,
                 _registered_method=True)
+        self.ListAuditEvents = channel.unary_unary(
+                '/cloudless.rpc.v1.EventService/ListAuditEvents',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_event__pb2.ListAuditEventsRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_event__pb2.ListAuditEventsResponse.FromString,
+                _registered_method=True)
         self.Watch = channel.unary_stream(
                 '/cloudless.rpc.v1.EventService/Watch',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_event__pb2.WatchRequest.SerializeToString,
@@ -51,6 +56,13 @@ class EventServiceServicer:
 
     def ListEvents(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListAuditEvents(self, request, context):
+        """List the audit trail of up to 90 days, oldest first. Since 0.13.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -71,6 +83,11 @@ def add_EventServiceServicer_to_server(servicer, server):
                     servicer.ListEvents,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_event__pb2.ListEventsRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_event__pb2.ListEventsResponse.SerializeToString,
+            ),
+            'ListAuditEvents': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListAuditEvents,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_event__pb2.ListAuditEventsRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_event__pb2.ListAuditEventsResponse.SerializeToString,
             ),
             'Watch': grpc.unary_stream_rpc_method_handler(
                     servicer.Watch,
@@ -105,6 +122,33 @@ class EventService:
             '/cloudless.rpc.v1.EventService/ListEvents',
             cloudless_dot_rpc_dot_v1_dot_event__pb2.ListEventsRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_event__pb2.ListEventsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListAuditEvents(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.EventService/ListAuditEvents',
+            cloudless_dot_rpc_dot_v1_dot_event__pb2.ListAuditEventsRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_event__pb2.ListAuditEventsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -866,6 +866,7 @@ class ClusterRecord(_message.Message):
     RESTORED_STATE_AT_MS_FIELD_NUMBER: _builtins.int
     DRILL_FIELD_NUMBER: _builtins.int
     RESUMED_AT_MS_FIELD_NUMBER: _builtins.int
+    SKIPPED_PERIODS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     created_at_ms: _builtins.int
     created_by: _builtins.str
@@ -886,6 +887,10 @@ class ClusterRecord(_message.Message):
     """Whether the cluster was restored for a drill, which isolates its tasks and cannot be resumed."""
     resumed_at_ms: _builtins.int
     """When an admin last ended the pause after a recovery."""
+    @_builtins.property
+    def skipped_periods(self) -> _containers.RepeatedCompositeFieldContainer[Global___SkippedPeriod]:
+        """The periods that the recoveries before the last one have skipped. Since 0.13."""
+
     def __init__(
         self,
         *,
@@ -900,10 +905,11 @@ class ClusterRecord(_message.Message):
         restored_state_at_ms: _builtins.int = ...,
         drill: _builtins.bool = ...,
         resumed_at_ms: _builtins.int = ...,
+        skipped_periods: _abc.Iterable[Global___SkippedPeriod] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["automation_paused", b"automation_paused", "common_ports_freed", b"common_ports_freed", "created_at_ms", b"created_at_ms", "created_by", b"created_by", "drill", b"drill", "feature_level", b"feature_level", "id", b"id", "recovering", b"recovering", "restored_from", b"restored_from", "restored_state_at_ms", b"restored_state_at_ms", "resumed_at_ms", b"resumed_at_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["automation_paused", b"automation_paused", "common_ports_freed", b"common_ports_freed", "created_at_ms", b"created_at_ms", "created_by", b"created_by", "drill", b"drill", "feature_level", b"feature_level", "id", b"id", "recovering", b"recovering", "restored_from", b"restored_from", "restored_state_at_ms", b"restored_state_at_ms", "resumed_at_ms", b"resumed_at_ms", "skipped_periods", b"skipped_periods"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1855,6 +1861,7 @@ class ArtifactVersion(_message.Message):
     PUSHED_BY_FIELD_NUMBER: _builtins.int
     IMAGE_ID_FIELD_NUMBER: _builtins.int
     HOLDERS_FIELD_NUMBER: _builtins.int
+    BUILT_FIELD_NUMBER: _builtins.int
     digest: _builtins.str
     """The hex-encoded SHA-256 of the version's index."""
     size_bytes: _builtins.int
@@ -1863,6 +1870,8 @@ class ArtifactVersion(_message.Message):
     pushed_by: _builtins.str
     image_id: _builtins.str
     """Images only: the image ID in the source Docker engine."""
+    built: _builtins.bool
+    """Images only: set if `up` has built this version, which lets the image expire. Since 0.13."""
     @_builtins.property
     def holders(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArtifactHolder]: ...
     def __init__(
@@ -1875,10 +1884,11 @@ class ArtifactVersion(_message.Message):
         pushed_by: _builtins.str = ...,
         image_id: _builtins.str = ...,
         holders: _abc.Iterable[Global___ArtifactHolder] | None = ...,
+        built: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "files", b"files", "holders", b"holders", "image_id", b"image_id", "pushed_at_ms", b"pushed_at_ms", "pushed_by", b"pushed_by", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["built", b"built", "digest", b"digest", "files", b"files", "holders", b"holders", "image_id", b"image_id", "pushed_at_ms", b"pushed_at_ms", "pushed_by", b"pushed_by", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1894,12 +1904,17 @@ class ArtifactRecord(_message.Message):
     KIND_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     VERSIONS_FIELD_NUMBER: _builtins.int
+    VOLUME_IDS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     kind: Global___ArtifactKind.ValueType
     name: _builtins.str
     @_builtins.property
     def versions(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArtifactVersion]:
         """The versions, ordered from oldest to newest."""
+
+    @_builtins.property
+    def volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Built images only: the volume directories to which this image was the last to write. Since 0.13."""
 
     def __init__(
         self,
@@ -1908,10 +1923,11 @@ class ArtifactRecord(_message.Message):
         kind: Global___ArtifactKind.ValueType = ...,
         name: _builtins.str = ...,
         versions: _abc.Iterable[Global___ArtifactVersion] | None = ...,
+        volume_ids: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "name", b"name", "namespace", b"namespace", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "name", b"name", "namespace", b"namespace", "versions", b"versions", "volume_ids", b"volume_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2340,18 +2356,48 @@ class RecoveryKeyRecord(_message.Message):
 
     SECRET_FIELD_NUMBER: _builtins.int
     CONFIRMED_FIELD_NUMBER: _builtins.int
+    EARLIER_SECRETS_FIELD_NUMBER: _builtins.int
+    EARLIER_GENERATIONS_FIELD_NUMBER: _builtins.int
+    GENERATION_FIELD_NUMBER: _builtins.int
+    REPLACED_AT_MS_FIELD_NUMBER: _builtins.int
+    PHASE_FIELD_NUMBER: _builtins.int
+    PROVED_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
     confirmed: _builtins.bool
+    generation: _builtins.int
+    """The generation of the repositories that receive new backups."""
+    replaced_at_ms: _builtins.int
+    phase: _builtins.str
+    """The phase of an unfinished replacement: "adding" or "retiring"."""
+    proved: _builtins.bool
+    """Whether an admin has proved possession of the new key."""
+    error: _builtins.str
     @_builtins.property
     def secret(self) -> Global___SecretVersion: ...
+    @_builtins.property
+    def earlier_secrets(self) -> _containers.RepeatedCompositeFieldContainer[Global___SecretVersion]:
+        """The keys that were replaced, oldest first. This field and the following fields are stored from feature level 0.13."""
+
+    @_builtins.property
+    def earlier_generations(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The generation at the time when each of these keys was replaced."""
+
     def __init__(
         self,
         *,
         secret: Global___SecretVersion | None = ...,
         confirmed: _builtins.bool = ...,
+        earlier_secrets: _abc.Iterable[Global___SecretVersion] | None = ...,
+        earlier_generations: _abc.Iterable[_builtins.int] | None = ...,
+        generation: _builtins.int = ...,
+        replaced_at_ms: _builtins.int = ...,
+        phase: _builtins.str = ...,
+        proved: _builtins.bool = ...,
+        error: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["secret", b"secret"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["confirmed", b"confirmed", "secret", b"secret"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["confirmed", b"confirmed", "earlier_generations", b"earlier_generations", "earlier_secrets", b"earlier_secrets", "error", b"error", "generation", b"generation", "phase", b"phase", "proved", b"proved", "replaced_at_ms", b"replaced_at_ms", "secret", b"secret"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2374,6 +2420,7 @@ class BackupTargetRecord(_message.Message):
     UPDATED_AT_MS_FIELD_NUMBER: _builtins.int
     CHECK_PARTS_FIELD_NUMBER: _builtins.int
     VERIFY_INTERVAL_S_FIELD_NUMBER: _builtins.int
+    VERSION_ACCESS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     url: _builtins.str
     s3_endpoint: _builtins.str
@@ -2386,6 +2433,8 @@ class BackupTargetRecord(_message.Message):
     updated_at_ms: _builtins.int
     check_parts: _builtins.int
     verify_interval_s: _builtins.float
+    version_access: _builtins.str
+    """S3 only: what the credentials could do to earlier versions of a file when the target was last set. Since 0.13."""
     @_builtins.property
     def secret(self) -> Global___SecretVersion: ...
     def __init__(
@@ -2404,10 +2453,11 @@ class BackupTargetRecord(_message.Message):
         updated_at_ms: _builtins.int = ...,
         check_parts: _builtins.int = ...,
         verify_interval_s: _builtins.float = ...,
+        version_access: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["secret", b"secret"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_only", b"append_only", "ca_pem", b"ca_pem", "check_parts", b"check_parts", "created_at_ms", b"created_at_ms", "has_pruning_credentials", b"has_pruning_credentials", "name", b"name", "s3_endpoint", b"s3_endpoint", "s3_region", b"s3_region", "secret", b"secret", "ssh_known_hosts", b"ssh_known_hosts", "updated_at_ms", b"updated_at_ms", "url", b"url", "verify_interval_s", b"verify_interval_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_only", b"append_only", "ca_pem", b"ca_pem", "check_parts", b"check_parts", "created_at_ms", b"created_at_ms", "has_pruning_credentials", b"has_pruning_credentials", "name", b"name", "s3_endpoint", b"s3_endpoint", "s3_region", b"s3_region", "secret", b"secret", "ssh_known_hosts", b"ssh_known_hosts", "updated_at_ms", b"updated_at_ms", "url", b"url", "verify_interval_s", b"verify_interval_s", "version_access", b"version_access"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2595,6 +2645,26 @@ class VolumeSnapshot(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class ImagesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     CAPTURED_AT_MS_FIELD_NUMBER: _builtins.int
     RUN_ID_FIELD_NUMBER: _builtins.int
@@ -2611,6 +2681,8 @@ class VolumeSnapshot(_message.Message):
     ADOPTED_FIELD_NUMBER: _builtins.int
     VERIFIED_BY_READING_FIELD_NUMBER: _builtins.int
     HOSTNAMES_FIELD_NUMBER: _builtins.int
+    UNREQUESTED_AT_MS_FIELD_NUMBER: _builtins.int
+    IMAGES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     captured_at_ms: _builtins.int
     run_id: _builtins.str
@@ -2627,9 +2699,15 @@ class VolumeSnapshot(_message.Message):
     adopted: _builtins.bool
     verified_by_reading: _builtins.bool
     """Set if no node had room for a restore, so the verification read all data but ran no command. Since 0.12."""
+    unrequested_at_ms: _builtins.int
+    """Set if the cluster did not request this backup: the time at which it was found. Since 0.13."""
     @_builtins.property
     def hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The volume's `hostnames` at the time of the backup. Since 0.13."""
+
+    @_builtins.property
+    def images(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The names of the images that wrote the data, with their digests if they were pinned. Since 0.13."""
 
     def __init__(
         self,
@@ -2650,10 +2728,12 @@ class VolumeSnapshot(_message.Message):
         adopted: _builtins.bool = ...,
         verified_by_reading: _builtins.bool = ...,
         hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        unrequested_at_ms: _builtins.int = ...,
+        images: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "adopted", b"adopted", "captured_at_ms", b"captured_at_ms", "check_failed", b"check_failed", "damage", b"damage", "deleting", b"deleting", "file_count", b"file_count", "freeze_s", b"freeze_s", "hostnames", b"hostnames", "id", b"id", "method", b"method", "run_id", b"run_id", "size_bytes", b"size_bytes", "verified_at_ms", b"verified_at_ms", "verified_by_reading", b"verified_by_reading", "verified_on", b"verified_on"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "adopted", b"adopted", "captured_at_ms", b"captured_at_ms", "check_failed", b"check_failed", "damage", b"damage", "deleting", b"deleting", "file_count", b"file_count", "freeze_s", b"freeze_s", "hostnames", b"hostnames", "id", b"id", "images", b"images", "method", b"method", "run_id", b"run_id", "size_bytes", b"size_bytes", "unrequested_at_ms", b"unrequested_at_ms", "verified_at_ms", b"verified_at_ms", "verified_by_reading", b"verified_by_reading", "verified_on", b"verified_on"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2807,6 +2887,7 @@ class BackupRepository(_message.Message):
     FREEZE_SETTINGS_HASH_FIELD_NUMBER: _builtins.int
     CHECK_COUNT_FIELD_NUMBER: _builtins.int
     STANDBY_REQUESTED_AT_MS_FIELD_NUMBER: _builtins.int
+    GENERATION_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     id: _builtins.str
     target: _builtins.str
@@ -2828,6 +2909,8 @@ class BackupRepository(_message.Message):
     check_count: _builtins.int
     standby_requested_at_ms: _builtins.int
     """When the leader last requested a backup in order to add a standby to the volume."""
+    generation: _builtins.int
+    """The number of times that a leaked recovery key had been replaced when the repository was created. Since 0.13."""
     @_builtins.property
     def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeSnapshot]: ...
     @_builtins.property
@@ -2865,10 +2948,11 @@ class BackupRepository(_message.Message):
         freeze_settings_hash: _builtins.str = ...,
         check_count: _builtins.int = ...,
         standby_requested_at_ms: _builtins.int = ...,
+        generation: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "profile", b"profile", "pruning", b"pruning", "verification", b"verification"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "check_count", b"check_count", "checked_at_ms", b"checked_at_ms", "created_at_ms", b"created_at_ms", "damage", b"damage", "damaged_at_ms", b"damaged_at_ms", "deleting", b"deleting", "freeze_settings_hash", b"freeze_settings_hash", "freeze_timeouts", b"freeze_timeouts", "id", b"id", "locked_until_ms", b"locked_until_ms", "namespace", b"namespace", "needs_repair", b"needs_repair", "profile", b"profile", "pruning", b"pruning", "snapshots", b"snapshots", "standby_requested_at_ms", b"standby_requested_at_ms", "storage_agent_id", b"storage_agent_id", "target", b"target", "verification", b"verification", "volume", b"volume", "volume_id", b"volume_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "check_count", b"check_count", "checked_at_ms", b"checked_at_ms", "created_at_ms", b"created_at_ms", "damage", b"damage", "damaged_at_ms", b"damaged_at_ms", "deleting", b"deleting", "freeze_settings_hash", b"freeze_settings_hash", "freeze_timeouts", b"freeze_timeouts", "generation", b"generation", "id", b"id", "locked_until_ms", b"locked_until_ms", "namespace", b"namespace", "needs_repair", b"needs_repair", "profile", b"profile", "pruning", b"pruning", "snapshots", b"snapshots", "standby_requested_at_ms", b"standby_requested_at_ms", "storage_agent_id", b"storage_agent_id", "target", b"target", "verification", b"verification", "volume", b"volume", "volume_id", b"volume_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -7421,6 +7505,7 @@ class StoredRecord(_message.Message):
     DNS_ZONE_STATUS_FIELD_NUMBER: _builtins.int
     PREVIEW_SETTINGS_FIELD_NUMBER: _builtins.int
     PREVIEW_FIELD_NUMBER: _builtins.int
+    AUDIT_ENTRY_FIELD_NUMBER: _builtins.int
     format: _builtins.int
     @_builtins.property
     def cluster(self) -> Global___ClusterRecord: ...
@@ -7536,6 +7621,8 @@ class StoredRecord(_message.Message):
     def preview_settings(self) -> Global___PreviewSettings: ...
     @_builtins.property
     def preview(self) -> Global___PreviewRecord: ...
+    @_builtins.property
+    def audit_entry(self) -> Global___AuditEntry: ...
     def __init__(
         self,
         *,
@@ -7597,12 +7684,13 @@ class StoredRecord(_message.Message):
         dns_zone_status: Global___DnsZoneStatus | None = ...,
         preview_settings: Global___PreviewSettings | None = ...,
         preview: Global___PreviewRecord | None = ...,
+        audit_entry: Global___AuditEntry | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "dns_zone", b"dns_zone", "dns_zone_status", b"dns_zone_status", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "preview", b"preview", "preview_settings", b"preview_settings", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "silences", b"silences", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "audit_entry", b"audit_entry", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "dns_zone", b"dns_zone", "dns_zone_status", b"dns_zone_status", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "preview", b"preview", "preview_settings", b"preview_settings", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "silences", b"silences", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "dns_zone", b"dns_zone", "dns_zone_status", b"dns_zone_status", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "preview", b"preview", "preview_settings", b"preview_settings", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "silences", b"silences", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "audit_entry", b"audit_entry", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "dns_zone", b"dns_zone", "dns_zone_status", b"dns_zone_status", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "preview", b"preview", "preview_settings", b"preview_settings", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "silences", b"silences", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "console_session", "oidc_provider", "oidc_account", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "runs", "namespace", "notification_destination", "notification_status", "silences", "secret", "volume", "recovery_key", "backup_target", "backup_policy", "backup_repository", "volume_standby", "state_backup", "artifact", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network", "published_console", "claims", "service_address", "project", "release", "dns_zone", "dns_zone_status", "preview_settings", "preview"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "console_session", "oidc_provider", "oidc_account", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "runs", "namespace", "notification_destination", "notification_status", "silences", "secret", "volume", "recovery_key", "backup_target", "backup_policy", "backup_repository", "volume_standby", "state_backup", "artifact", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network", "published_console", "claims", "service_address", "project", "release", "dns_zone", "dns_zone_status", "preview_settings", "preview", "audit_entry"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 
@@ -8471,3 +8559,53 @@ class ReleaseSource(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ReleaseSource: _TypeAlias = ReleaseSource  # noqa: Y015
+
+@_typing.final
+class SkippedPeriod(_message.Message):
+    """The time between a restored state and the resumption of the recovered cluster. Since 0.13."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    AFTER_MS_FIELD_NUMBER: _builtins.int
+    BEFORE_MS_FIELD_NUMBER: _builtins.int
+    after_ms: _builtins.int
+    before_ms: _builtins.int
+    def __init__(
+        self,
+        *,
+        after_ms: _builtins.int = ...,
+        before_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after_ms", b"after_ms", "before_ms", b"before_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SkippedPeriod: _TypeAlias = SkippedPeriod  # noqa: Y015
+
+@_typing.final
+class AuditEntry(_message.Message):
+    """An event in the audit trail. Since 0.13."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    EVENT_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    """The namespace of the event's subject, if it has one."""
+    @_builtins.property
+    def event(self) -> Global___EventRecord: ...
+    def __init__(
+        self,
+        *,
+        event: Global___EventRecord | None = ...,
+        namespace: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["event", b"event"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["event", b"event", "namespace", b"namespace"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AuditEntry: _TypeAlias = AuditEntry  # noqa: Y015

@@ -26,7 +26,7 @@ from cloudless.rpc.v1 import common_pb2 as cloudless_dot_rpc_dot_v1_dot_common__
 from cloudless.rpc.v1 import volume_backup_pb2 as cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x63loudless/rpc/v1/recovery.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a$cloudless/rpc/v1/volume_backup.proto\"\xb7\x01\n\x17\x43ompleteRecoveryRequest\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x13\n\x0bs3_endpoint\x18\x02 \x01(\t\x12\x11\n\ts3_region\x18\x03 \x01(\t\x12\x17\n\x0fssh_known_hosts\x18\x04 \x01(\t\x12\x0e\n\x06\x63\x61_pem\x18\x05 \x01(\t\x12>\n\x0b\x63redentials\x18\x06 \x01(\x0b\x32).cloudless.rpc.v1.BackupTargetCredentials\"j\n\x18\x43ompleteRecoveryResponse\x12\x12\n\x08progress\x18\x01 \x01(\tH\x00\x12\x32\n\x06report\x18\x02 \x01(\x0b\x32 .cloudless.rpc.v1.RecoveryReportH\x00\x42\x06\n\x04\x62ody\"\x9c\x01\n\x0eRecoveryReport\x12\x19\n\x11state_saved_at_ms\x18\x01 \x01(\x03\x12\x32\n\x07objects\x18\x02 \x03(\x0b\x32!.cloudless.rpc.v1.RecoveredObject\x12\x10\n\x08warnings\x18\x03 \x03(\t\x12\x19\n\x11\x61utomation_paused\x18\x04 \x01(\x08\x12\x0e\n\x05\x64rill\x18\xbc\n \x01(\x08\"d\n\x0fRecoveredObject\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x11\n\trecovered\x18\x04 \x01(\x08\x12\x0f\n\x07message\x18\x05 \x01(\t\"J\n\x17ResumeAutomationRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\"`\n\x18ResumeAutomationResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x12\n\nwas_paused\x18\x02 \x01(\x08\x32\xe9\x01\n\x0fRecoveryService\x12k\n\x10\x43ompleteRecovery\x12).cloudless.rpc.v1.CompleteRecoveryRequest\x1a*.cloudless.rpc.v1.CompleteRecoveryResponse0\x01\x12i\n\x10ResumeAutomation\x12).cloudless.rpc.v1.ResumeAutomationRequest\x1a*.cloudless.rpc.v1.ResumeAutomationResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x63loudless/rpc/v1/recovery.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a$cloudless/rpc/v1/volume_backup.proto\"\xde\x01\n\x17\x43ompleteRecoveryRequest\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x13\n\x0bs3_endpoint\x18\x02 \x01(\t\x12\x11\n\ts3_region\x18\x03 \x01(\t\x12\x17\n\x0fssh_known_hosts\x18\x04 \x01(\t\x12\x0e\n\x06\x63\x61_pem\x18\x05 \x01(\t\x12>\n\x0b\x63redentials\x18\x06 \x01(\x0b\x32).cloudless.rpc.v1.BackupTargetCredentials\x12\x0e\n\x05\x61t_ms\x18\x88\x0e \x01(\x03\x12\x15\n\x0crecovery_key\x18\x89\x0e \x01(\t\"j\n\x18\x43ompleteRecoveryResponse\x12\x12\n\x08progress\x18\x01 \x01(\tH\x00\x12\x32\n\x06report\x18\x02 \x01(\x0b\x32 .cloudless.rpc.v1.RecoveryReportH\x00\x42\x06\n\x04\x62ody\"\x9c\x01\n\x0eRecoveryReport\x12\x19\n\x11state_saved_at_ms\x18\x01 \x01(\x03\x12\x32\n\x07objects\x18\x02 \x03(\x0b\x32!.cloudless.rpc.v1.RecoveredObject\x12\x10\n\x08warnings\x18\x03 \x03(\t\x12\x19\n\x11\x61utomation_paused\x18\x04 \x01(\x08\x12\x0e\n\x05\x64rill\x18\xbc\n \x01(\x08\"d\n\x0fRecoveredObject\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x11\n\trecovered\x18\x04 \x01(\x08\x12\x0f\n\x07message\x18\x05 \x01(\t\"J\n\x17ResumeAutomationRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\"`\n\x18ResumeAutomationResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x12\n\nwas_paused\x18\x02 \x01(\x08\x32\xe9\x01\n\x0fRecoveryService\x12k\n\x10\x43ompleteRecovery\x12).cloudless.rpc.v1.CompleteRecoveryRequest\x1a*.cloudless.rpc.v1.CompleteRecoveryResponse0\x01\x12i\n\x10ResumeAutomation\x12).cloudless.rpc.v1.ResumeAutomationRequest\x1a*.cloudless.rpc.v1.ResumeAutomationResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,17 +34,17 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.rpc.v1.recovery_p
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_COMPLETERECOVERYREQUEST']._serialized_start=123
-  _globals['_COMPLETERECOVERYREQUEST']._serialized_end=306
-  _globals['_COMPLETERECOVERYRESPONSE']._serialized_start=308
-  _globals['_COMPLETERECOVERYRESPONSE']._serialized_end=414
-  _globals['_RECOVERYREPORT']._serialized_start=417
-  _globals['_RECOVERYREPORT']._serialized_end=573
-  _globals['_RECOVEREDOBJECT']._serialized_start=575
-  _globals['_RECOVEREDOBJECT']._serialized_end=675
-  _globals['_RESUMEAUTOMATIONREQUEST']._serialized_start=677
-  _globals['_RESUMEAUTOMATIONREQUEST']._serialized_end=751
-  _globals['_RESUMEAUTOMATIONRESPONSE']._serialized_start=753
-  _globals['_RESUMEAUTOMATIONRESPONSE']._serialized_end=849
-  _globals['_RECOVERYSERVICE']._serialized_start=852
-  _globals['_RECOVERYSERVICE']._serialized_end=1085
+  _globals['_COMPLETERECOVERYREQUEST']._serialized_end=345
+  _globals['_COMPLETERECOVERYRESPONSE']._serialized_start=347
+  _globals['_COMPLETERECOVERYRESPONSE']._serialized_end=453
+  _globals['_RECOVERYREPORT']._serialized_start=456
+  _globals['_RECOVERYREPORT']._serialized_end=612
+  _globals['_RECOVEREDOBJECT']._serialized_start=614
+  _globals['_RECOVEREDOBJECT']._serialized_end=714
+  _globals['_RESUMEAUTOMATIONREQUEST']._serialized_start=716
+  _globals['_RESUMEAUTOMATIONREQUEST']._serialized_end=790
+  _globals['_RESUMEAUTOMATIONRESPONSE']._serialized_start=792
+  _globals['_RESUMEAUTOMATIONRESPONSE']._serialized_end=888
+  _globals['_RECOVERYSERVICE']._serialized_start=891
+  _globals['_RECOVERYSERVICE']._serialized_end=1124
 # @@protoc_insertion_point(module_scope)

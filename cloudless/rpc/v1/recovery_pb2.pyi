@@ -34,11 +34,17 @@ class CompleteRecoveryRequest(_message.Message):
     SSH_KNOWN_HOSTS_FIELD_NUMBER: _builtins.int
     CA_PEM_FIELD_NUMBER: _builtins.int
     CREDENTIALS_FIELD_NUMBER: _builtins.int
+    AT_MS_FIELD_NUMBER: _builtins.int
+    RECOVERY_KEY_FIELD_NUMBER: _builtins.int
     url: _builtins.str
     s3_endpoint: _builtins.str
     s3_region: _builtins.str
     ssh_known_hosts: _builtins.str
     ca_pem: _builtins.str
+    at_ms: _builtins.int
+    """Restore each volume's newest backup up to this time. 0 selects the newest backups. Since 0.13."""
+    recovery_key: _builtins.str
+    """The cluster adopts this key if the restored state predates it. Since 0.13."""
     @_builtins.property
     def credentials(self) -> _volume_backup_pb2.BackupTargetCredentials: ...
     def __init__(
@@ -50,10 +56,12 @@ class CompleteRecoveryRequest(_message.Message):
         ssh_known_hosts: _builtins.str = ...,
         ca_pem: _builtins.str = ...,
         credentials: _volume_backup_pb2.BackupTargetCredentials | None = ...,
+        at_ms: _builtins.int = ...,
+        recovery_key: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["credentials", b"credentials"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_pem", b"ca_pem", "credentials", b"credentials", "s3_endpoint", b"s3_endpoint", "s3_region", b"s3_region", "ssh_known_hosts", b"ssh_known_hosts", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "ca_pem", b"ca_pem", "credentials", b"credentials", "recovery_key", b"recovery_key", "s3_endpoint", b"s3_endpoint", "s3_region", b"s3_region", "ssh_known_hosts", b"ssh_known_hosts", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

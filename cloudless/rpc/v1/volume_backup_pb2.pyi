@@ -374,6 +374,195 @@ class ConfirmRecoveryKeyResponse(_message.Message):
 Global___ConfirmRecoveryKeyResponse: _TypeAlias = ConfirmRecoveryKeyResponse  # noqa: Y015
 
 @_typing.final
+class CheckRecoveryKeyRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RECOVERY_KEY_FIELD_NUMBER: _builtins.int
+    recovery_key: _builtins.str
+    def __init__(
+        self,
+        *,
+        recovery_key: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["recovery_key", b"recovery_key"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CheckRecoveryKeyRequest: _TypeAlias = CheckRecoveryKeyRequest  # noqa: Y015
+
+@_typing.final
+class CheckRecoveryKeyResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Target(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        NAME_FIELD_NUMBER: _builtins.int
+        STATE_SAVED_AT_MS_FIELD_NUMBER: _builtins.int
+        ERROR_FIELD_NUMBER: _builtins.int
+        name: _builtins.str
+        state_saved_at_ms: _builtins.int
+        """The time of the newest cluster state, if the key opens it."""
+        error: _builtins.str
+        def __init__(
+            self,
+            *,
+            name: _builtins.str = ...,
+            state_saved_at_ms: _builtins.int = ...,
+            error: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "name", b"name", "state_saved_at_ms", b"state_saved_at_ms"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    IS_CURRENT_FIELD_NUMBER: _builtins.int
+    IS_REPLACED_FIELD_NUMBER: _builtins.int
+    TARGETS_FIELD_NUMBER: _builtins.int
+    is_current: _builtins.bool
+    """Whether the key is the cluster's current key."""
+    is_replaced: _builtins.bool
+    """Whether the key is one that was replaced."""
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    @_builtins.property
+    def targets(self) -> _containers.RepeatedCompositeFieldContainer[Global___CheckRecoveryKeyResponse.Target]: ...
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+        is_current: _builtins.bool = ...,
+        is_replaced: _builtins.bool = ...,
+        targets: _abc.Iterable[Global___CheckRecoveryKeyResponse.Target] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "is_current", b"is_current", "is_replaced", b"is_replaced", "targets", b"targets"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CheckRecoveryKeyResponse: _TypeAlias = CheckRecoveryKeyResponse  # noqa: Y015
+
+@_typing.final
+class GetKeyReplacementRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetKeyReplacementRequest: _TypeAlias = GetKeyReplacementRequest  # noqa: Y015
+
+@_typing.final
+class GetKeyReplacementResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    PHASE_FIELD_NUMBER: _builtins.int
+    PENDING_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    UPLOAD_BYTES_FIELD_NUMBER: _builtins.int
+    CREDENTIAL_CHANGES_FIELD_NUMBER: _builtins.int
+    LEAK_OBSTACLE_FIELD_NUMBER: _builtins.int
+    APPEND_ONLY_TARGETS_FIELD_NUMBER: _builtins.int
+    phase: _builtins.str
+    """"adding" while the new key is added to the repositories, and "retiring" until the old key has been removed. Empty
+    if no replacement is in progress.
+    """
+    error: _builtins.str
+    upload_bytes: _builtins.int
+    """The amount of data that new repositories would need, before compression."""
+    leak_obstacle: _builtins.str
+    """Why a leaked key cannot be replaced now."""
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    @_builtins.property
+    def pending(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Why the old key cannot be removed yet."""
+
+    @_builtins.property
+    def credential_changes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """When the cluster key and the credentials of each target were last changed."""
+
+    @_builtins.property
+    def append_only_targets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The append-only targets from which the cluster cannot remove the old key."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+        phase: _builtins.str = ...,
+        pending: _abc.Iterable[_builtins.str] | None = ...,
+        error: _builtins.str = ...,
+        upload_bytes: _builtins.int = ...,
+        credential_changes: _abc.Iterable[_builtins.str] | None = ...,
+        leak_obstacle: _builtins.str = ...,
+        append_only_targets: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_only_targets", b"append_only_targets", "credential_changes", b"credential_changes", "error", b"error", "header", b"header", "leak_obstacle", b"leak_obstacle", "pending", b"pending", "phase", b"phase", "upload_bytes", b"upload_bytes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetKeyReplacementResponse: _TypeAlias = GetKeyReplacementResponse  # noqa: Y015
+
+@_typing.final
+class ReplaceRecoveryKeyRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RECOVERY_KEY_FIELD_NUMBER: _builtins.int
+    LEAKED_FIELD_NUMBER: _builtins.int
+    recovery_key: _builtins.str
+    """The new key. Repeating the request during the replacement changes nothing."""
+    leaked: _builtins.bool
+    """Store all further backups in new repositories, which the old key never opens."""
+    def __init__(
+        self,
+        *,
+        recovery_key: _builtins.str = ...,
+        leaked: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["leaked", b"leaked", "recovery_key", b"recovery_key"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReplaceRecoveryKeyRequest: _TypeAlias = ReplaceRecoveryKeyRequest  # noqa: Y015
+
+@_typing.final
+class ReplaceRecoveryKeyResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReplaceRecoveryKeyResponse: _TypeAlias = ReplaceRecoveryKeyResponse  # noqa: Y015
+
+@_typing.final
 class BackupCommand(_message.Message):
     """A program and its arguments. An empty list removes the command."""
 

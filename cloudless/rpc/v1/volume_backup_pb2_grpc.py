@@ -64,6 +64,21 @@ class VolumeBackupServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.ConfirmRecoveryKeyRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.ConfirmRecoveryKeyResponse.FromString,
                 _registered_method=True)
+        self.CheckRecoveryKey = channel.unary_unary(
+                '/cloudless.rpc.v1.VolumeBackupService/CheckRecoveryKey',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.CheckRecoveryKeyRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.CheckRecoveryKeyResponse.FromString,
+                _registered_method=True)
+        self.GetKeyReplacement = channel.unary_unary(
+                '/cloudless.rpc.v1.VolumeBackupService/GetKeyReplacement',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.GetKeyReplacementRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.GetKeyReplacementResponse.FromString,
+                _registered_method=True)
+        self.ReplaceRecoveryKey = channel.unary_unary(
+                '/cloudless.rpc.v1.VolumeBackupService/ReplaceRecoveryKey',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.ReplaceRecoveryKeyRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.ReplaceRecoveryKeyResponse.FromString,
+                _registered_method=True)
         self.EnableVolumeBackups = channel.unary_unary(
                 '/cloudless.rpc.v1.VolumeBackupService/EnableVolumeBackups',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.EnableVolumeBackupsRequest.SerializeToString,
@@ -136,6 +151,27 @@ class VolumeBackupServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CheckRecoveryKey(self, request, context):
+        """Test whether a key opens the newest cluster state in each target. Since 0.13.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetKeyReplacement(self, request, context):
+        """Return the progress of the recovery key's replacement, and the facts for planning one. Since 0.13.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReplaceRecoveryKey(self, request, context):
+        """Start to replace the recovery key. The caller needs the identity on a coordinator's disk. Since 0.13.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def EnableVolumeBackups(self, request, context):
         """Enable scheduled backups or change their settings. The first backup starts immediately.
         """
@@ -202,6 +238,21 @@ def add_VolumeBackupServiceServicer_to_server(servicer, server):
                     servicer.ConfirmRecoveryKey,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.ConfirmRecoveryKeyRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.ConfirmRecoveryKeyResponse.SerializeToString,
+            ),
+            'CheckRecoveryKey': grpc.unary_unary_rpc_method_handler(
+                    servicer.CheckRecoveryKey,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.CheckRecoveryKeyRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.CheckRecoveryKeyResponse.SerializeToString,
+            ),
+            'GetKeyReplacement': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetKeyReplacement,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.GetKeyReplacementRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.GetKeyReplacementResponse.SerializeToString,
+            ),
+            'ReplaceRecoveryKey': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReplaceRecoveryKey,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.ReplaceRecoveryKeyRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.ReplaceRecoveryKeyResponse.SerializeToString,
             ),
             'EnableVolumeBackups': grpc.unary_unary_rpc_method_handler(
                     servicer.EnableVolumeBackups,
@@ -391,6 +442,87 @@ class VolumeBackupService:
             '/cloudless.rpc.v1.VolumeBackupService/ConfirmRecoveryKey',
             cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.ConfirmRecoveryKeyRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.ConfirmRecoveryKeyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CheckRecoveryKey(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.VolumeBackupService/CheckRecoveryKey',
+            cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.CheckRecoveryKeyRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.CheckRecoveryKeyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetKeyReplacement(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.VolumeBackupService/GetKeyReplacement',
+            cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.GetKeyReplacementRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.GetKeyReplacementResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReplaceRecoveryKey(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.VolumeBackupService/ReplaceRecoveryKey',
+            cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.ReplaceRecoveryKeyRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.ReplaceRecoveryKeyResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -40,6 +40,7 @@ function getBackupState(info, snapshot) {
   if (snapshot.damage) return "damaged";
   if (snapshot.checkFailed) return "check failed";
   if (snapshot.adopted && ["live", "in-place"].includes(snapshot.method)) return "unconfirmed";
+  if (Number(snapshot.unrequestedAtMs)) return "unconfirmed";
   if (snapshot.verifiedByReading) return "read, not restored";
   return Number(snapshot.verifiedAtMs) ? "verified" : "unverified";
 }

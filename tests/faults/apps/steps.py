@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import subprocess
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from pathlib import Path
 
 from tests.faults.apps.application import Application, retry
 from tests.faults.apps.checkouts import release_from_each_checkout
 from tests.faults.apps.mistakes import follow_advice, make_mistakes, release_errors
-from tests.faults.apps.project import Project, run_logged
+from tests.faults.apps.project import COMMAND_TIMEOUT_S, Project, run_logged
 from tests.faults.apps.random_faults import RandomFaults
 from tests.faults.hosts.cluster import SSH_OPTIONS
 from tests.faults.scorecard.testbed import Testbed
+from tests.waiting import wait_until
 
 ForEach = Callable[[Callable[[Application], object]], None]
 """Run an action concurrently for each application that has not failed."""
@@ -31,6 +34,7 @@ class Steps:
         self._run = partial(run_logged, testbed)
         self._victim, *self._survivors = self._cluster.hosts.values()
         self._recovery_key = str(testbed.directory / "recovery.key")
+        self._target_dir = testbed.directory / "sftp/repository"
         self._sftp_key = str(testbed.directory / "sftp/client")
 
     def up(self) -> None:
@@ -52,6 +56,33 @@ class Steps:
         keys = ("--ssh-key-file", self._sftp_key, "--save-key", self._recovery_key)
         self._run("backup", "target", "add", "offsite", self._backup_url, *keys)
         self._for_each(lambda application: application.project.run("protect", "-y"))
+
+    def login(self) -> None:
+        """Sign in over SSH, first in the existing context and then as if on a new machine."""
+        self._cluster.use_current_cli()
+        self._run("login", "--ssh")
+        self._run("login", "--ssh", "--as", "second", "-c", self._testbed.addresses[-1], *SSH_OPTIONS)
+        assert self._cluster.find_json("whoami")["role"].endswith("ADMIN")
+
+    def new_key(self, *options: str) -> None:
+        old_key, self._recovery_key = self._recovery_key, f"{self._recovery_key}.new"
+        self._run("backup", "key", "--check", old_key)
+        self._run("backup", "key", "--replace", "--save-key", self._recovery_key, "-y", *options, *SSH_OPTIONS)
+        self._run("backup", "key", "--check", self._recovery_key)
+        wait_until(lambda: "RecoveryKeyRetired" in self._cluster.cli("events", "--audit", "1h"), 5, COMMAND_TIMEOUT_S)
+        for repository in self._list_repositories():
+            assert _read_master_key(repository, self._recovery_key), f"the new key does not open {repository}"
+            assert not _read_master_key(repository, old_key), f"the old key still opens {repository}"
+
+    def leaked_key(self) -> None:
+        """The old key reveals the master keys, so none of them may encrypt a later backup."""
+        exposed = {_read_master_key(repository, self._recovery_key) for repository in self._list_repositories()}
+        self.new_key("--leaked")
+        earlier = set(self._target_dir.rglob("snapshots/*"))
+        self._for_each(lambda application: application.project.run("backup", "run", "--wait"))
+        written = {path.parents[1] for path in set(self._target_dir.rglob("snapshots/*")) - earlier}
+        assert len(written) > 1, "the state and the volumes were not backed up"
+        assert exposed.isdisjoint(_read_master_key(repository, self._recovery_key) for repository in written)
 
     def crash(self) -> None:
         self._for_each(lambda application: _kill_containers(application.project))
@@ -108,6 +139,9 @@ class Steps:
         targets = (f"root@{address}" for address in self._testbed.addresses)
         self._run("cluster", "create", "-y", *source, *SSH_OPTIONS, *targets)
 
+    def _list_repositories(self) -> list[Path]:
+        return [config.parent for config in self._target_dir.rglob("config")]
+
     def _wait_for_replication(self, project: Project) -> None:
         written_at_ms = time.time() * 1000
 
@@ -119,6 +153,11 @@ class Steps:
                 assert int(standby["capturedAtMs"]) > written_at_ms, f"the standby of {name} is not updated"
 
         retry(require_current_standbys)
+
+
+def _read_master_key(repository: Path, key_file: str) -> bytes:
+    command = ["restic", "-r", repository, "--password-file", key_file, "--no-lock", "--no-cache", "cat", "masterkey"]
+    return subprocess.run(command, capture_output=True, check=False).stdout
 
 
 def _kill_containers(project: Project) -> None:

@@ -12,7 +12,7 @@ from tests.docker_engine import image_layer
 
 IMAGE = "cloudless-test/database-servers"
 PROGRAMS = Path(shutil.which("initdb") or "").resolve().parent
-LIBRARIES = ("plpgsql", "dict_snowball", "amcheck", "auto_explain", "utf8_and_iso8859_1")
+LIBRARIES = ("plpgsql", "dict_snowball", "amcheck", "auto_explain", "hstore", "utf8_and_iso8859_1")
 MARIADB = ("mariadbd", "mariadb", "mariadb-dump", "mariadb-install-db", "my_print_defaults")
 PATH = f"{PROGRAMS}:/usr/sbin:/usr/bin:/bin"
 FILES = {

@@ -59,11 +59,13 @@ POSTGRESQL = Database(
     fill="""export PGPASSWORD="$APP_PASSWORD"
         psql -U "$POSTGRES_USER" postgres -c "create user app password '$APP_PASSWORD'" \
             -c "create database app owner app" -c "revoke connect on database postgres from public"
+        psql -U "$POSTGRES_USER" app -c "create extension hstore version '1.4'"
         pgbench -U app -iq app
         pgbench -U app -nt 5 app""",
     load="pgbench -U app -n -c 2 -R 50 -T 36000 app",
     count="""PGPASSWORD="$APP_PASSWORD" psql -U app -XAtc "select 'transfers=' || count(*) from pgbench_history
-        having getdatabaseencoding() = 'LATIN1' and sum(delta) = all(
+        having getdatabaseencoding() = 'LATIN1'
+        and (select extversion from pg_extension where extname = 'hstore') = '1.4' and sum(delta) = all(
             select sum(abalance) from pgbench_accounts union select sum(tbalance) from pgbench_tellers)" """,
     forbidden=('psql -wl -U "$POSTGRES_USER"', 'PGPASSWORD="$APP_PASSWORD" psql -U app postgres -c ""'),
     spoil="""PGPASSWORD="$APP_PASSWORD" psql -U "$POSTGRES_USER" app -c "create database old allow_connections 0" """,

@@ -37,6 +37,20 @@ log_in() {
   fail "cannot log in to PostgreSQL as a superuser ($errors); set POSTGRES_USER and POSTGRES_PASSWORD in the workload"
 }
 
+# pg_dumpall omits the versions of extensions. The name of each setting identifies a database and an extension.
+describe_extensions() {
+  databases=$(query "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2")
+  printf '%s\n' "$databases" | while IFS= read -r PGDATABASE; do
+    # The owner of a database could otherwise override the functions that the superuser calls.
+    export PGOPTIONS='-c search_path=pg_catalog'
+    query "
+      SELECT '-- cloudless ' || line FROM pg_extension, unnest(ARRAY[
+        format('extension %s %s', extname, extversion),
+        format('setting cloudless.v%s = %L', md5(current_database() || '/' || quote_ident(extname)), extversion)
+      ]) line WHERE extname <> 'plpgsql'" </dev/null
+  done
+}
+
 describe_server() {
   write_header data_dir "$data_dir"
   if [ "$data_dir" -ef "${PGDATA:-}" ]; then write_header uses_pgdata yes; fi
@@ -61,6 +75,7 @@ describe_server() {
     SELECT format('-- cloudless setting %s = %s', name, ltrim(quote_literal(translate(setting, chr(10), ' ')), 'E'))
     FROM pg_settings WHERE source IN ('configuration file', 'command line')
       AND (name LIKE '%.%' OR name IN ('shared_preload_libraries', 'max_locks_per_transaction'))"
+  describe_extensions
   write_files *.conf conf.d/* *.crt *.crl *.key *.pem
   write_header end
 }

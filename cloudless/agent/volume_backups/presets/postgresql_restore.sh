@@ -30,6 +30,32 @@ autovacuum = off
 max_worker_processes = 0
 timescaledb.restoring = on
 END
+  # A parallel index build allocates its memory in /dev/shm, which has only 64 MB by default.
+  if postgres --describe-config </dev/null | grep -q '^max_parallel_maintenance_workers'; then
+    echo 'max_parallel_maintenance_workers = 0' >>load.conf
+  fi
+}
+
+has_older_extensions() {
+  get_header extension >extensions
+  [ -s extensions ] && grep -qFxf extensions other_versions
+}
+
+list_other_versions() {
+  psql -XAtc "SELECT name || ' ' || version FROM pg_available_extension_versions
+    EXCEPT SELECT name || ' ' || default_version FROM pg_available_extensions" </dev/null
+}
+
+# Create each extension in its dumped version, if the image has that version. Table rows pass through unchanged.
+pin_extensions() {
+  dumped="current_setting('cloudless.v' || md5(current_database() || '/\\1'), true)"
+  clause="SELECT ' VERSION ' || quote_literal(version) FROM pg_available_extension_versions"
+  clause="$clause WHERE quote_ident(name) = '\\1' AND version = $dumped"
+  statement='CREATE EXTENSION IF NOT EXISTS \1 WITH SCHEMA \2'
+  LC_ALL=C sed '/^COPY .* FROM stdin;$/,/^\\\.$/b
+    /^-- Name: .*; Type: EXTENSION; /,/^CREATE EXTENSION /!b
+    s#^CREATE EXTENSION IF NOT EXISTS \([^ ]*\) WITH SCHEMA \([^$]*\);$#'"DO \$do\$ BEGIN EXECUTE \
+concat(\$sql\$$statement\$sql\$, ($clause)); END \$do\$;#"
 }
 
 # initdb has created the superuser, which can be neither dropped nor created again.
@@ -38,7 +64,7 @@ print_sql() {
   while IFS= read -r line && [ "$line" != "$creation" ]; do
     case $line in 'DROP ROLE IF EXISTS '*) ;; *) printf '%s\n' "$line" ;; esac
   done
-  cat
+  if has_older_extensions; then pin_extensions; else cat; fi
   : >complete
 }
 
@@ -69,6 +95,7 @@ as_owner pg_ctl start -ws -l "$work/log" -o "-c config_file=$work/load.conf" </d
   fail_with_log "PostgreSQL did not start"
 
 export PGOPTIONS='-c client_min_messages=error -c statement_timeout=0 -c default_transaction_read_only=off'
+list_other_versions >other_versions
 print_sql | psql -Xq -v ON_ERROR_STOP=1 >/dev/null
 [ -e complete ] || fail "the dump could not be read to its end"
 vacuumdb --all --analyze-only --quiet

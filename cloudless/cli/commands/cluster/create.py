@@ -65,7 +65,7 @@ def create(yes: bool, address: str, ssh_option: tuple[str, ...], **params: Any) 
     with host_setup.open_machines(args.hosts, ssh_option) as machines:
         provisioner = Provisioner(options, request, machines)
         if args.restore:
-            return host_setup.recover_cluster(provisioner, preparation, args.restore, args.key_file, drill=args.drill)
+            return host_setup.recover_cluster(provisioner, preparation, args.restore, args)
         host_setup.require_all_added(host_setup.add_hosts(provisioner, preparation), preparation)
     assert preparation.plan is not None
     summary = f"The cluster is ready on {', '.join(machine.id for machine in machines)} (context {options.context})."

@@ -126,7 +126,7 @@ def add(**params: Any) -> None:
         if args.replace:
             _replace_host(machines[0], request, args, preparation)
         elif args.restore:
-            recover_cluster(provisioner, preparation, args.restore, args.key_file, drill=args.drill)
+            recover_cluster(provisioner, preparation, args.restore, args)
         else:
             _add_hosts(provisioner, preparation)
 

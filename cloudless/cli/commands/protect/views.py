@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shlex
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -10,13 +9,13 @@ from typing import Any
 
 import click
 
+from cloudless.cli.interaction.recovery_key import warn_about_key_location
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.confirmation import describe_cluster
 from cloudless.cli.output.formats import show_plain, show_result
 from cloudless.cli.output.serialization import to_plain
 from cloudless.client.operations.protection.destination import ADD, REPLACE, REUSE
 from cloudless.client.operations.protection.planning import ProjectPlan
-from cloudless.core.compose.resolve.project_discovery import DEFAULT_FILES
 from cloudless.rpc.v1.project_protection_pb2 import CheckProtectionResponse, ProtectProjectResponse
 from cloudless.rpc.v1.volume_backup_pb2 import BackupTargetInfo
 
@@ -75,7 +74,7 @@ def describe_next_step(plan: ProjectPlan, key_file: Path | None) -> list[str]:
     location = f"is in {key_file}" if key_file else 'is printed above, in the line that starts with "Recovery key:"'
     return [
         f"The recovery key {location}. A recovery is impossible without it.",
-        *(_warn_about_key_location(key_file) if key_file else ()),
+        *(warn_about_key_location(key_file) if key_file else ()),
         f"Next: store the key, this command and the credentials in a password manager. To check again, {check}.",
     ]
 
@@ -103,17 +102,9 @@ def _describe_key(plan: ProjectPlan, key_file: Path | None) -> Iterator[str]:
             yield f"{key_file} is not written."
     elif key_file:
         yield f"Write it to {key_file}."
-        yield from _warn_about_key_location(key_file)
+        yield from warn_about_key_location(key_file)
     else:
         yield "Print it once. To write it to a file, add --key-file FILE."
-
-
-def _warn_about_key_location(key_file: Path) -> Iterator[str]:
-    """`protect` usually runs in a build context, where `COPY . .` would add the key to the next image."""
-    for directory in Path(os.path.realpath(key_file)).parents:
-        if any(os.path.exists(directory / name) for name in (*DEFAULT_FILES, "Dockerfile", ".git")):
-            yield f"Warning: move {key_file} out of {directory}, or your next build or commit may include the key."
-            return
 
 
 def _describe_notifications(plan: ProjectPlan) -> Iterator[str]:

@@ -82,6 +82,7 @@ class RestorePlan:
     saved_at_ms: int | None
     volume_times_ms: Mapping[str, int]
     drill: bool
+    at_ms: int = 0
 
 
 @dataclass(kw_only=True)

@@ -81,6 +81,8 @@ def _describe_changes(host: HostPlan) -> Iterator[str]:
 
 def _describe_restore(restore: RestorePlan) -> Iterator[str]:
     yield f"Restore the cluster from {restore.target}:"
+    if restore.at_ms:
+        yield f"  ignore the backups after {format_time(restore.at_ms)}, and keep them in the target"
     if restore.saved_at_ms is None:
         yield "  check the target and the key on the first host, after the firewall and package changes"
         yield "  restore the newest cluster state"
@@ -91,7 +93,7 @@ def _describe_restore(restore: RestorePlan) -> Iterator[str]:
         backup = f"backup of {format_time(time_ms)}" if time_ms else "no backup that can be restored automatically"
         yield f"    {name}: {backup}"
     if restore.volume_times_ms:
-        yield "    (as recorded with the cluster state; the final report lists the backups that were used)"
+        yield "    (a damaged or unconfirmed backup is skipped; the final report lists the backups that were used)"
     yield "  start the workloads"
     yield "  pause schedules, backups and notifications"
     if restore.drill:

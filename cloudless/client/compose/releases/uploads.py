@@ -115,5 +115,5 @@ def _build_and_push_images(
             platforms.check_pushed(deployment.client, deployment.conversion.manifests, replaced=images)
             platforms.check_local(pusher, images)
             before_push()
-            deployment.uploads += push_images(pusher, images)
+            deployment.uploads += push_images(pusher, images, built)
     return images

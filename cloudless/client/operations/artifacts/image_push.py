@@ -117,17 +117,19 @@ class ImagePusher:
         if self._worker is not None:
             self._worker.wait()
 
-    def push(self, image: str) -> PushedArtifact:
+    def push(self, image: str, *, built: bool = False) -> PushedArtifact:
         """Push an image from the local Docker engine to the cluster. The image keeps its name.
 
-        Raises NotFound if the image does not exist, or another CloudlessError.
+        An image that `up` has `built` expires. Raises NotFound if the image does not exist, or another CloudlessError.
         """
         name = parse_artifact_name(ArtifactKind.IMAGE, self._namespace, image)
         local = self._inspect(name)
         existing = self._existing_images.get((name, local.id))
         if existing is not None and existing.replicated:
             return to_pushed(existing)
-        begin = pb.PushArtifactRequest.Begin(namespace=self._namespace, kind=ARTIFACT_KIND_IMAGE, name=name)
+        begin = pb.PushArtifactRequest.Begin(
+            namespace=self._namespace, kind=ARTIFACT_KIND_IMAGE, name=name, built=built
+        )
         if existing is not None and (pushed := self._push_same_version(begin, local, existing)) is not None:
             return pushed
         export = self._get_export(name, local)

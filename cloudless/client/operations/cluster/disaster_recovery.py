@@ -19,7 +19,9 @@ RETRIES_MAX = 5
 RETRY_DELAY_S = 2.0
 
 
-def complete_recovery(client: Client, target: BackupTargetRecord, credentials: TargetCredentials) -> pb.RecoveryReport:
+def complete_recovery(
+    client: Client, target: BackupTargetRecord, credentials: TargetCredentials, recovery_key: str = "", at_ms: int = 0
+) -> pb.RecoveryReport:
     """Restore the missing images, folders and volumes, and wait for the workloads to start."""
     request = pb.CompleteRecoveryRequest(
         url=target.url,
@@ -27,6 +29,8 @@ def complete_recovery(client: Client, target: BackupTargetRecord, credentials: T
         s3_region=target.s3_region,
         ssh_known_hosts=target.ssh_known_hosts,
         ca_pem=target.ca_pem,
+        recovery_key=recovery_key,
+        at_ms=at_ms,
         credentials=volume_backup_pb2.BackupTargetCredentials(**asdict(credentials)),
     )
     for _ in range(RETRIES_MAX):

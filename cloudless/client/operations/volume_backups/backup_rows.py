@@ -30,7 +30,7 @@ class BackupRow(NamedTuple):
             return "DAMAGED"
         if self.snapshot.check_failed:
             return "CHECK_FAILED"
-        if self.snapshot.adopted and self.snapshot.method in UNSTAGED_METHODS:
+        if self.snapshot.unrequested_at_ms or (self.snapshot.adopted and self.snapshot.method in UNSTAGED_METHODS):
             return "UNCONFIRMED"
         return "VERIFIED" if self.snapshot.verified_at_ms else "UNVERIFIED"
 

@@ -20,6 +20,7 @@ from cloudless.core.disaster_recovery.state_backups import RetainedVersion, list
 from cloudless.core.model import ArtifactHolder
 from cloudless.core.state import View
 from cloudless.core.text.quantities import format_size
+from cloudless.core.volume_backups.catalog import list_generations
 from cloudless.core.volume_backups.snapshot_tags import Snapshot
 from cloudless.errors import BackupError, CloudlessError, CorruptBackup
 from cloudless.offline.backup_verification import require_free_space
@@ -35,7 +36,7 @@ class ArtifactRecovery:
 
     access: StateAccess
     transfers: ArtifactTransfers
-    open_path: Callable[[str], Repository]
+    open_artifacts: Callable[[str, int], Repository]
     work_dir: Path
     report: Callable[[str], None]
     errors: dict[tuple[str, str], str] = field(default_factory=dict)
@@ -43,21 +44,27 @@ class ArtifactRecovery:
     async def run(self) -> None:
         view = self.access.view
         for namespace, entries in list_retained_versions(view).items():
-            if missing := [entry for entry in entries if not list_reachable(view, entry.version)]:
-                await self._restore_namespace(namespace, missing)
+            # The hosts may have been lost before the newest generation had received all artifacts.
+            missing = [entry for entry in entries if not list_reachable(view, entry.version)]
+            for generation in list_generations(view):
+                if missing:
+                    await self._restore_namespace(namespace, missing, generation)
+                missing = [entry for entry in missing if (namespace, entry.version.digest) in self.errors]
 
-    async def _restore_namespace(self, namespace: str, entries: Sequence[RetainedVersion]) -> None:
-        repository = self.open_path(layout.format_artifact_repository(namespace))
+    async def _restore_namespace(self, namespace: str, entries: Sequence[RetainedVersion], generation: int) -> None:
+        repository = self.open_artifacts(namespace, generation)
         try:
             snapshots = await repository.list_snapshots()
         except BackupError as error:
-            self.errors.update({(namespace, entry.version.digest): str(error) for entry in entries})
+            for entry in entries:
+                self.errors.setdefault((namespace, entry.version.digest), str(error))
             return
         for entry in entries:
             try:
                 await self._restore_newest_intact(repository, snapshots, entry)
+                self.errors.pop((namespace, entry.version.digest), None)
             except BackupError as error:
-                self.errors[namespace, entry.version.digest] = str(error)
+                self.errors.setdefault((namespace, entry.version.digest), str(error))
 
     async def _restore_newest_intact(
         self, repository: Repository, snapshots: Sequence[Snapshot], entry: RetainedVersion

@@ -14,21 +14,26 @@ from functools import partial
 from cloudless.coordinator.api.disaster_recovery.artifact_recovery import ArtifactRecovery
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision
-from cloudless.coordinator.volume_backups.secrets import decrypt_credentials, with_credentials
+from cloudless.coordinator.volume_backups.secrets import decrypt_credentials, encrypt_recovery_key, with_credentials
 from cloudless.core import keys
 from cloudless.core.disaster_recovery import outcomes, volume_sources
-from cloudless.core.disaster_recovery.target_layout import STATE_REPOSITORY
+from cloudless.core.disaster_recovery.key_replacement import plan_replacement
+from cloudless.core.disaster_recovery.state_selection import REVOKED_CREDENTIALS_WARNING
 from cloudless.core.model import BackupRepository, BackupTargetRecord, ClusterRecord, VolumeRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.problems.catalog import join_names
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import record_unchanged
 from cloudless.core.text.qualified_names import qualified
+from cloudless.core.text.recovery_keys import explain_malformed_key
 from cloudless.core.volume_backups import catalog
-from cloudless.core.volume_backups.snapshot_list import merge_listing
+from cloudless.core.volume_backups.snapshot_list import MISSING, merge_listing
 from cloudless.core.volume_backups.snapshot_tags import Snapshot
+from cloudless.core.volume_backups.suspicious_backups import mark_unrequested
 from cloudless.core.volume_backups.targets import TargetCredentials
-from cloudless.errors import BackupError, Conflict, RepositoryMissing
+from cloudless.core.volume_backups.transitions import drop_snapshots
+from cloudless.errors import BackupError, Conflict, CorruptBackup, RepositoryMissing, WrongKey
+from cloudless.offline.state_repositories import RecoverySource, find_generations, select_generation
 from cloudless.rpc.v1 import recovery_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 
@@ -39,17 +44,19 @@ START_WAIT_MAX_S = 3600.0
 
 
 class ClusterRecovery:
-    """One attempt to complete a recovery. `progress` describes the current step."""
+    """One attempt to complete a recovery. `progress` describes the current step. `at_ms` excludes later backups."""
 
-    def __init__(self, context: HandlerContext) -> None:
+    def __init__(self, context: HandlerContext, at_ms: int = 0) -> None:
+        self._at_ms = at_ms
         self.progress = "checking the backup target"
         self._context = context
         self._access = context.access
         self._repositories = context.backup_repositories
         self._warnings: list[str] = []
 
-    async def run(self, source: BackupTargetRecord, credentials: TargetCredentials) -> pb.RecoveryReport:
-        target = await self._update_target(source, credentials)
+    async def run(self, source: RecoverySource) -> pb.RecoveryReport:
+        await self._adopt_key(source)
+        target = await self._update_target(source.target, source.credentials)
         artifact_errors = await self._restore_artifacts(target)
         volume_errors = await self._restore_volumes()
         await self._start_workloads()
@@ -62,6 +69,8 @@ class ClusterRecovery:
         self._warnings += volume_sources.list_backup_warnings(view, catalog.list_volumes_with_data(view))
         self._warnings += outcomes.list_pre_deploy_warnings(view)
         self._warnings += outcomes.list_host_path_warnings(view)
+        if self._at_ms:
+            self._warnings.append(REVOKED_CREDENTIALS_WARNING)
         return pb.RecoveryReport(
             state_saved_at_ms=self._cluster.restored_state_at_ms,
             objects=[pb.RecoveredObject(**asdict(outcome)) for outcome in results],
@@ -80,6 +89,29 @@ class ClusterRecovery:
             )
         return cluster
 
+    async def _adopt_key(self, source: RecoverySource) -> None:
+        """Continue with the caller's key if the state predates it. The state's own key may no longer open anything.
+
+        This also applies to a state of an earlier feature level, because the cluster has since reached a level at which
+        it could replace its key.
+        """
+        key, view = source.recovery_key, self._access.view
+        if not self._cluster.recovering or explain_malformed_key(key) or self._has_key(key):
+            return
+        if not any((await find_generations(source)).values()):
+            raise WrongKey(f"the key does not open the backups in {source.target.url}")
+        generation = await select_generation(source, catalog.get_generation(view))
+
+        def plan(view: View) -> Change | None:
+            secret, now_ms = encrypt_recovery_key(self._context.issuer, key), self._access.clock.wall_ms()
+            return None if self._has_key(key) else plan_replacement(view, secret, generation, now_ms, proved=True)
+
+        await self._write(plan)
+
+    def _has_key(self, key: str) -> bool:
+        ring = self._repositories.decrypt_keys()
+        return ring.is_current(key) or ring.is_replaced(key)
+
     async def _update_target(self, source: BackupTargetRecord, credentials: TargetCredentials) -> BackupTargetRecord:
         """Return the target, with the caller's settings if the stored settings are outdated.
 
@@ -94,7 +126,7 @@ class ClusterRecovery:
         append_only = is_same_location and stored.append_only
         named = replace(source, name=stored.name, created_at_ms=stored.created_at_ms, append_only=append_only)
         target, key = with_credentials(issuer, named, credentials, pruning), keys.backup_target(stored.name)
-        await self._repositories.open_path(target, STATE_REPOSITORY).list_snapshots()
+        await self._require_states(target)
         change = Change(puts=(PutRecord(key, target),), reason=f"update backup target {target.name} for the recovery")
         await self._write(lambda view: replace(change, preconditions=(record_unchanged(view, key),)))
         self._warnings.append(f"backup target {target.name} now uses {target.url} with the credentials of this command")
@@ -102,14 +134,22 @@ class ClusterRecovery:
 
     async def _is_readable(self, target: BackupTargetRecord) -> bool:
         with suppress(BackupError):
-            return await self._repositories.open_path(target, STATE_REPOSITORY).exists()
+            await self._require_states(target)
+            return True
         return False
+
+    async def _require_states(self, target: BackupTargetRecord) -> None:
+        for generation in catalog.list_generations(self._access.view):
+            with suppress(WrongKey, CorruptBackup):
+                if await self._repositories.open_states(target, generation).exists():
+                    return
+        raise RepositoryMissing(f"{target.url} contains no state of this cluster")
 
     async def _restore_artifacts(self, target: BackupTargetRecord) -> outcomes.Errors:
         recovery = ArtifactRecovery(
             self._access,
             self._context.artifact_transfers,
-            partial(self._repositories.open_path, target),
+            partial(self._repositories.open_artifacts, target),
             self._context.settings.data_dir / "backups" / ".recovery",
             self._report,
         )
@@ -138,11 +178,13 @@ class ClusterRecovery:
         """Record the volume's backups that are newer than the state, and return the IDs of unreadable repositories."""
         view = self._access.view
         errors: dict[str, BackupError] = {}
-        for record in volume_sources.list_source_repositories(view, volume):
+        sources = volume_sources.list_source_repositories(view, volume)
+        generation = max((record.generation for record in sources if record.snapshots), default=0)
+        for record in sources:
             try:
                 await self._refresh_snapshots(record)
             except BackupError as error:
-                if record.target == self._cluster.restored_from:
+                if record.target == self._cluster.restored_from and record.generation >= generation:
                     raise
                 errors[record.id] = error
                 self._warnings.append(
@@ -159,7 +201,7 @@ class ClusterRecovery:
         order_id, now_ms = self._access.ids.new(), self._access.clock.wall_ms()
         await self._write(
             lambda view: volume_sources.plan_volume_recovery(
-                view, volume.namespace, volume.name, order_id, now_ms, excluded_ids=unreadable_ids
+                view, volume.namespace, volume.name, order_id, now_ms, excluded_ids=unreadable_ids, at_ms=self._at_ms
             )
         )
 
@@ -173,7 +215,11 @@ class ClusterRecovery:
     def _plan_listing(self, record: BackupRepository, listed: Sequence[Snapshot], view: View) -> Change | None:
         if (current := catalog.find_repository(view, record.namespace, record.id)) is None:
             return None
-        updated = replace(current, snapshots=merge_listing(current.snapshots, listed, self._access.clock.wall_ms()))
+        now_ms = self._access.clock.wall_ms()
+        updated = replace(current, snapshots=merge_listing(current.snapshots, listed, now_ms, self._at_ms))
+        updated = mark_unrequested(view, current, updated, self._repositories.decrypt_keys(), now_ms)
+        if self._at_ms and listed:  # Backups that the state lists have expired since, which is not damage.
+            updated = drop_snapshots(updated, {other.id for other in updated.snapshots if other.damage == MISSING})
         return catalog.plan_repository_update(view, [updated], f"list the backups of volume {record.volume}")
 
     async def _start_workloads(self) -> None:

@@ -15,9 +15,11 @@ from cloudless.core.model import BackupTargetRecord
 from cloudless.core.network.zones import zone_catalog
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
+from cloudless.core.text.recovery_keys import normalize_recovery_key
 from cloudless.core.versions import has_reached
 from cloudless.core.volume_backups.targets import TargetCredentials, parse_url, validate_target
 from cloudless.errors import Conflict, InvalidSpec
+from cloudless.offline.state_repositories import RecoverySource
 from cloudless.rpc.v1 import recovery_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 
@@ -34,10 +36,11 @@ class RecoveryHandlers:
         self, request: pb.CompleteRecoveryRequest, context: Any
     ) -> AsyncGenerator[pb.CompleteRecoveryResponse, None]:
         target, credentials = _parse_target(request)
+        source = RecoverySource(target, credentials, normalize_recovery_key(request.recovery_key))
         await self._access.read_view(ReadOptions(), context)
         async with self._lock:
-            recovery = ClusterRecovery(self._context)
-            task = asyncio.create_task(recovery.run(target, credentials), name="recovery")
+            recovery = ClusterRecovery(self._context, request.at_ms)
+            task = asyncio.create_task(recovery.run(source), name="recovery")
             try:
                 while not task.done():
                     yield pb.CompleteRecoveryResponse(progress=recovery.progress)

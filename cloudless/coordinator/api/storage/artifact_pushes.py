@@ -44,8 +44,9 @@ from cloudless.core.artifacts.replica_placement import (
 )
 from cloudless.core.model import ArtifactHolder, ArtifactKind, ArtifactRecord, ArtifactVersion
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import require_level
+from cloudless.core.state.cluster_view import feature_level_of, require_level
 from cloudless.core.state.preview_catalog import get_project
+from cloudless.core.versions import has_reached
 from cloudless.errors import CloudlessError, Conflict, Denied, InvalidSpec, Problem, TooLarge, Unauthenticated
 from cloudless.rpc.v1 import artifact_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
@@ -66,6 +67,7 @@ class _Push:
     name: str
     digest: str
     image_id: str
+    built: bool = False
 
     def find(self, view: View) -> StoredArtifact:
         """Look up the existing record of this image or folder in the cluster state. For the first push, return a record
@@ -169,8 +171,10 @@ class ArtifactPushHandler:
             updated = replace(with_holder(view, version, holder), image_id=push.image_id)
             versions, reason = (*stored.record.versions[:-1], updated), f"{stored.title} was pushed again"
             return WriteDecision(with_versions(stored, versions, reason) if updated != version else None, {})
+        expires = push.built and has_reached(feature_level_of(view), feature_gates.IMAGE_EXPIRY)
         version = replace(
-            version or ArtifactVersion(digest=push.digest, size_bytes=received.size_bytes, files=received.files),
+            version
+            or ArtifactVersion(digest=push.digest, size_bytes=received.size_bytes, files=received.files, built=expires),
             pushed_at_ms=self._access.clock.wall_ms(),
             pushed_by=current_actor(),
             image_id=push.image_id,
@@ -259,7 +263,7 @@ def _validate_push(begin: pb.PushArtifactRequest.Begin) -> _Push:
     if problems := [Problem(field, message) for is_valid, field, message in checks if not is_valid]:
         raise InvalidSpec(problems)
     check_index_limits(0, begin.index_bytes)
-    return _Push(namespace, kind, name, begin.digest, begin.image_id)
+    return _Push(namespace, kind, name, begin.digest, begin.image_id, built=begin.built and kind is ArtifactKind.IMAGE)
 
 
 def _list_nodes_to_search(view: View, push: _Push) -> list[str]:

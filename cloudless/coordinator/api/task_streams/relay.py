@@ -76,10 +76,11 @@ def require_container(task: Task, action: str, *, hint: str = "") -> None:
 
 async def write_audit_event(access: StateAccess, task: Task, kind: str, message: str, context: Any) -> None:
     """Record an access to a task. Write errors are propagated, so that the access cannot happen without a record."""
+    workload = f"{task.desired.namespace}/{task.desired.workload}"  # The audit trail outlives the task.
     logger.info("{} {} (task {task})", current_actor() or "an anonymous caller", message, task=task.id)
 
     def decide(view: View) -> WriteDecision:
-        event = access.event(kind, f"task/{task.id}", message)
+        event = access.event(kind, f"task/{task.id}", f"{message} (workload {workload})")
         return WriteDecision(Change(puts=(event,), preconditions=(Precondition(event.key, 0),), reason=kind), {})
 
     await access.write(WriteOptions(), task.id.encode(), decide, context, allow_low_space=True)

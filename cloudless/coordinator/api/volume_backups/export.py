@@ -7,6 +7,7 @@ from typing import Any
 
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.coordinator.api.handler_context import HandlerContext
+from cloudless.coordinator.api.storage.download_events import record_download
 from cloudless.coordinator.api.storage.volumes import parse_volume_ref
 from cloudless.core.state import View
 from cloudless.core.volume_backups.restore_advice import suggest_restore
@@ -36,6 +37,9 @@ class ExportHandler:
         view = await self._access.read_view(ReadOptions(), context)
         volume = _select_data(view, namespace, name, request.id)
         archive = ArchiveVolumeRequest(volume_id=volume.id, volume_name=name, freeze_timeout_s=request.freeze_timeout_s)
+        await record_download(
+            self._access, "VolumeExported", f"volume/{namespace}/{name}", f"exported directory {volume.id}"
+        )
         async with connect_to_node_agent(view, volume.node_id, self._dialer) as channel:
             async for response in AgentBackupServiceStub(channel).ArchiveVolume(archive):  # type: ignore[no-untyped-call]
                 yield response

@@ -16,6 +16,7 @@ from cloudless.adapters.restic.repository import Repository
 from cloudless.adapters.restic.snapshot_files import Parts, SnapshotFiles
 from cloudless.adapters.restic.tree_parser import DIRECTORY, FILE, Entry
 from cloudless.coordinator.api.handler_context import HandlerContext
+from cloudless.coordinator.api.storage.download_events import record_download
 from cloudless.coordinator.api.storage.volumes import parse_volume_ref
 from cloudless.core.orchestration.restores.backup_selection import Backup, select_readable
 from cloudless.core.text.file_names import format_file_name, parse_file_name
@@ -63,6 +64,10 @@ class BackupFileHandlers:
         self, request: pb.BackupPathRequest, context: Any
     ) -> AsyncGenerator[pb.DownloadBackupFileResponse, None]:
         async with self._open(request, context) as (files, path, entry, summary):
+            # The path is omitted, because viewers can read events but not the names of files.
+            subject = "/".join(("volume", *parse_volume_ref(request)))
+            message = f"downloaded files from backup {summary.backup_id[:8]}"
+            await record_download(self._context.access, "VolumeBackupDownloaded", subject, message)
             if entry.type == DIRECTORY:
                 sizes = await files.measure_archive(path)
                 summary.size_bytes, chunks = sum(sizes), files.read_archive(path, sizes)

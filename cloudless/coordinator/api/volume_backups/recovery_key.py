@@ -6,7 +6,6 @@ its receipt, so a lost response does not lose the key.
 
 from __future__ import annotations
 
-import hmac
 from dataclasses import replace
 from typing import Any
 
@@ -14,12 +13,12 @@ from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_encryption
 from cloudless.coordinator.api.state_access import WriteDecision
 from cloudless.coordinator.identity.certificate_issuer import Issuer
-from cloudless.coordinator.volume_backups.secrets import decrypt_recovery_key, generate_recovery_key
+from cloudless.coordinator.volume_backups.secrets import decrypt_key_ring, generate_recovery_key
 from cloudless.core import feature_gates, keys
+from cloudless.core.disaster_recovery.key_replacement import plan_key_update
 from cloudless.core.identity.key_rotation import key_rotation_unchanged
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import record_unchanged
 from cloudless.core.text.recovery_keys import explain_malformed_key, normalize_recovery_key
 from cloudless.core.volume_backups.catalog import find_recovery_key
 from cloudless.errors import InvalidSpec, Problem
@@ -36,25 +35,21 @@ class RecoveryKeyHandlers:
         self, request: pb.RevealRecoveryKeyRequest, context: Any
     ) -> pb.RevealRecoveryKeyResponse:
         view = await self._access.read_view(common_pb2.ReadOptions(), context)
-        key = decrypt_recovery_key(view, self._issuer) if is_key_pending(view) else ""
+        key = decrypt_key_ring(view, self._issuer).current if is_key_pending(view) else ""
         return pb.RevealRecoveryKeyResponse(header=self._access.header(), recovery_key=key)
 
     async def ConfirmRecoveryKey(
         self, request: pb.ConfirmRecoveryKeyRequest, context: Any
     ) -> pb.ConfirmRecoveryKeyResponse:
         def decide(view: View) -> WriteDecision:
-            record, received = find_recovery_key(view), normalize_recovery_key(request.recovery_key).encode()
-            if record is None or not hmac.compare_digest(received, decrypt_recovery_key(view, self._issuer).encode()):
+            record, received = find_recovery_key(view), normalize_recovery_key(request.recovery_key)
+            if record is None or not decrypt_key_ring(view, self._issuer).is_current(received):
                 cause = explain_malformed_key(request.recovery_key) or "check it for typing errors"
                 raise InvalidSpec([Problem("recovery_key", f"is not the recovery key of this cluster: {cause}")])
             reason = "an admin has received the recovery key"
             event = self._access.event("RecoveryKeyReceived", "cluster", reason)
-            change = Change(
-                puts=(PutRecord(keys.RECOVERY_KEY, replace(record, confirmed=True)), event),
-                preconditions=(record_unchanged(view, keys.RECOVERY_KEY),),
-                reason=reason,
-            )
-            return WriteDecision(None if record.confirmed else change, {})
+            updated = replace(record, confirmed=True, proved=bool(record.earlier_secrets))
+            return WriteDecision(None if updated == record else plan_key_update(view, updated, reason, event), {})
 
         written = await self._access.write(request.options, request.DESCRIPTOR.name.encode(), decide, context)
         return pb.ConfirmRecoveryKeyResponse(header=self._access.header(written.revision))

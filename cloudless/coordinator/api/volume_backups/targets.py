@@ -7,6 +7,7 @@ from dataclasses import fields, replace
 from functools import partial
 from typing import Any
 
+from cloudless.adapters.bucket_versions.probe import probe_version_access
 from cloudless.adapters.restic.ssh import scan_host_keys
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.coordinator.api.handler_context import HandlerContext
@@ -17,9 +18,9 @@ from cloudless.coordinator.api.volume_backups.recovery_key import (
     with_recovery_key,
 )
 from cloudless.coordinator.volume_backups.agent_calls import BackupAgents
-from cloudless.coordinator.volume_backups.secrets import decrypt_recovery_key, with_credentials
+from cloudless.coordinator.volume_backups.secrets import decrypt_key_ring, with_credentials
 from cloudless.coordinator.volume_backups.target_probe import TargetProbe
-from cloudless.core import keys
+from cloudless.core import feature_gates, keys
 from cloudless.core.disaster_recovery.state_backups import get_status
 from cloudless.core.disaster_recovery.state_checks import request_deletion
 from cloudless.core.identity.key_rotation import key_rotation_unchanged
@@ -27,11 +28,12 @@ from cloudless.core.model import BackupRepository, BackupTargetRecord
 from cloudless.core.name_patterns import PLAIN_NAME, PLAIN_NAME_DESCRIPTION
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import record_unchanged
+from cloudless.core.state.cluster_view import feature_level_of, record_unchanged
+from cloudless.core.versions import has_reached
 from cloudless.core.volume_backups import catalog
 from cloudless.core.volume_backups.checks import configure_checks
 from cloudless.core.volume_backups.requests import require_not_paused, require_not_restoring
-from cloudless.core.volume_backups.targets import TargetCredentials, find_ssh_server, parse_url, validate_target
+from cloudless.core.volume_backups.targets import TargetCredentials, find_ssh_server, is_s3, parse_url, validate_target
 from cloudless.errors import Conflict, InvalidSpec, Problem
 from cloudless.rpc.v1 import common_pb2
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
@@ -54,6 +56,9 @@ class TargetHandlers:
         if (server := find_ssh_server(target.url)) is not None and not target.ssh_known_hosts:
             target = replace(target, ssh_known_hosts=await scan_host_keys(*server))
         warnings = [*await self._test(target, credentials, pruning), *_list_side_effects(view, target)]
+        if is_s3(target.url) and has_reached(feature_level_of(view), feature_gates.VERSION_ACCESS):
+            tested = [credentials, pruning] if pruning else [credentials]
+            target = replace(target, version_access=await probe_version_access(target, tested))
 
         def decide(view: View) -> WriteDecision:
             _require_acceptable(view, target)
@@ -86,7 +91,7 @@ class TargetHandlers:
             target=target,
             credentials=credentials,
             pruning_credentials=pruning,
-            recovery_key=decrypt_recovery_key(view, self._issuer),
+            ring=decrypt_key_ring(view, self._issuer),
             agents=self._agents,
         )
         with_volumes = {volume.node_id for volume in catalog.list_volumes_with_data(view)}
@@ -179,6 +184,7 @@ def _parse_request(
         s3_region=request.s3_region,
         ssh_known_hosts=request.ssh_known_hosts or pinned_host_keys,
         ca_pem=request.ca_pem,
+        version_access="",
         append_only=request.append_only or pruning is not None,
     )
     problems = validate_target(target, credentials, pruning)

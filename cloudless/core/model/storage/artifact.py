@@ -41,6 +41,7 @@ class ArtifactVersion(Evolving):
     pushed_by: str = ""
     image_id: str = ""
     holders: tuple[ArtifactHolder, ...] = ()
+    built: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,3 +55,4 @@ class ArtifactRecord(Record):
     kind: ArtifactKind
     name: str
     versions: tuple[ArtifactVersion, ...] = ()
+    volume_ids: tuple[str, ...] = ()

@@ -11,10 +11,20 @@ from cloudless.core.model.unknown_fields import Evolving, Record
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RecoveryKeyRecord(Record):
-    """The encrypted key that opens all repositories. Admins can read it until one of them has `confirmed` receipt."""
+    """The encrypted key that opens all repositories. Admins can read it until one of them has `confirmed` receipt.
+
+    `core.disaster_recovery.key_replacement` explains the other fields.
+    """
 
     secret: SecretVersion
     confirmed: bool = False
+    earlier_secrets: tuple[SecretVersion, ...] = ()
+    earlier_generations: tuple[int, ...] = ()
+    generation: int = 0
+    replaced_at_ms: int = 0
+    phase: str = ""
+    proved: bool = False
+    error: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,6 +50,7 @@ class BackupTargetRecord(Record):
     verify_interval_s: float = 0.0
     created_at_ms: int = 0
     updated_at_ms: int = 0
+    version_access: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -116,6 +127,8 @@ class VolumeSnapshot(Evolving):
     adopted: bool = False
     verified_by_reading: bool = False
     hostnames: Mapping[str, str] = field(default_factory=dict)
+    unrequested_at_ms: int = 0
+    images: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -207,3 +220,4 @@ class BackupRepository(Record):
     freeze_timeouts: int = 0
     freeze_settings_hash: str = ""
     standby_requested_at_ms: int = 0
+    generation: int = 0

@@ -20,7 +20,7 @@ from cloudless.core.volume_backups.catalog import (
     list_restorable,
     resolve_policy,
 )
-from cloudless.core.volume_backups.live_copies import UNCONFIRMED, is_unconfirmed
+from cloudless.core.volume_backups.live_copies import describe_doubt, is_unconfirmed
 from cloudless.core.volume_backups.methods import is_captured_alone
 from cloudless.core.volume_backups.presets import is_dump
 from cloudless.core.volumes.volume_lookup import find_volume
@@ -76,7 +76,7 @@ def explain_skipped(view: View, backup: Backup) -> str:
     if backup.snapshot.check_failed:
         return "it failed its verification"
     if is_unconfirmed(backup.snapshot):
-        return f"it {UNCONFIRMED}"
+        return f"it {describe_doubt(backup.snapshot)}"
     missing = _list_missing_companions(view, backup)
     return f"it was interrupted before volume {', '.join(missing)} was stored" if missing else ""
 
@@ -132,7 +132,7 @@ def select_readable(view: View, namespace: str, name: str, id_prefix: str, at_ms
         hint = _format_list_hint(namespace, name)
         raise Conflict(f"cannot read {backup.label} of volume {name}: {reason}", hint=hint)
     if is_unconfirmed(backup.snapshot):
-        return backup, [f"{backup.label} {UNCONFIRMED}"]
+        return backup, [f"{backup.label} {describe_doubt(backup.snapshot)}"]
     return backup, [f"{backup.label} failed its verification"] * backup.snapshot.check_failed
 
 

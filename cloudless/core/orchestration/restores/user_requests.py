@@ -24,7 +24,7 @@ from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups.catalog import resolve_policy
 from cloudless.core.volume_backups.commands import get_command_workload
-from cloudless.core.volume_backups.live_copies import UNCONFIRMED, is_unconfirmed
+from cloudless.core.volume_backups.live_copies import describe_doubt, is_unconfirmed
 from cloudless.core.volume_backups.presets import PRESETS, is_dump
 from cloudless.core.volumes.restore_state import find_restore, is_data_available, require_not_restoring
 from cloudless.core.volumes.status import find_tasks_using
@@ -174,7 +174,9 @@ def _check_backup(view: View, name: str, backup: Backup) -> list[str]:
     """Return warnings about a backup. Raises Conflict for a dump that cannot become the data of volume `name`."""
     namespace, original = backup.repository.namespace, backup.repository.volume
     warnings = [f"{backup.label} of volume {original} failed its verification"] * backup.snapshot.check_failed
-    warnings += [f"{backup.label} of volume {original} {UNCONFIRMED}"] * is_unconfirmed(backup.snapshot)
+    warnings += [f"{backup.label} of volume {original} {describe_doubt(backup.snapshot)}"] * is_unconfirmed(
+        backup.snapshot
+    )
     if not is_dump(backup.snapshot.method):
         return warnings
     policy, is_preset = resolve_policy(view, namespace, original), backup.snapshot.method in PRESETS

@@ -18,6 +18,9 @@ from cloudless.adapters.volume_backups.content_profile import profile_contents
         ("15/PG_VERSION 16/PG_VERSION", "PostgreSQL", True),
         ("ibdata1 mysql.ibd undo_001 #innodb_redo/#ib_redo9 binlog.000002 auto.cnf shop/orders.ibd", "MySQL", False),
         ("aria_log_control ibdata1 ib_logfile0 shop/db.opt .my-healthcheck.cnf", "MariaDB", False),
+        ("aria_log_control ibdata1 mysql/db.MAD mysql/slow_log.CSM sys/sys_config.MAI", "MariaDB", False),
+        ("aria_log_control ibdata1 shop/old.MAI", "MariaDB", True),
+        ("ibdata1 shop/old.MYI", "MySQL", True),
         ("ibdata1 shop/a.jpg", "MySQL", True),
     ],
 )

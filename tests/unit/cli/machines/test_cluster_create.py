@@ -19,6 +19,7 @@ from cloudless.cli.machines.ssh import CommandResult, Ssh
 from cloudless.cli.main import cli
 from cloudless.cli.options import confirmation
 from cloudless.errors import BackupError, Conflict
+from cloudless.offline.target_restore import DownloadedState
 from cloudless.rpc.v1.cluster_pb2 import Member
 from cloudless.rpc.v1.network_pb2 import GetNetworkResponse
 from cloudless.rpc.v1.node_pb2 import Node
@@ -202,8 +203,8 @@ def test_a_restore_is_checked_first_and_described_in_the_plan(servers, monkeypat
     (tmp_path / "key").write_text("recovery-key")
     monkeypatch.setattr(recovery_source, "find_restic", Mock())
     monkeypatch.setattr(recovery_source, "fetch_state", fetch := Mock())
-    fetch.return_value.manifest.created_at_ms = 1000
-    times = fetch.return_value.volume_times_ms = {"shop/db": 500, "shop/cache": 0}
+    times = {"shop/db": 500, "shop/cache": 0}
+    fetch.return_value = DownloadedState(tmp_path, Mock(created_at_ms=1000), "offsite", False, times)
     command = f"cluster create h1 --key-file {tmp_path}/key --restore {tmp_path}"
     assert f"from {tmp_path}:\n  restore the cluster state saved at" in run(f"{command} --dry-run").stdout
     assert "check the target and the key on the first host" in run(f"{command}/remote --dry-run").stdout
@@ -212,13 +213,15 @@ def test_a_restore_is_checked_first_and_described_in_the_plan(servers, monkeypat
     plan = run(f"{command} --dry-run").stdout
     assert "shop/db: backup of 1970" in plan
     assert "shop/cache: no backup" in plan
+    assert "ignore the backups after 1970-01-02" in run(f"{command} --at 1970-01-02 --dry-run").stdout
+    assert fetch.call_args.args[0].at_ms == 2 * 86_400_000 - 1
     fetch.side_effect = BackupError("wrong key")
     assert "wrong key" in run(f"{command} -y", fails=True).stderr
     assert (servers.changes, servers.installation) == ({}, None)
 
 
 @pytest.mark.parametrize("command", ["cluster create", "node add --new-cluster"])
-@pytest.mark.parametrize("options", ["--drill", "--restore /backups", "--key-file key"])
+@pytest.mark.parametrize("options", ["--drill", "--restore /backups", "--key-file key", "--at 2d"])
 def test_incomplete_restore_options_are_rejected(servers, monkeypatch, command, options):
     monkeypatch.setattr(confirmation, "is_interactive", lambda: False)
     assert "--restore" in run(f"{command} h1 {options}", fails=True).stderr

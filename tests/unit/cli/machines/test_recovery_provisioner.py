@@ -13,7 +13,7 @@ from cloudless.cli.machines.remote_install import ProvisionRequest
 from cloudless.cli.machines.ssh import Ssh
 from cloudless.core.volume_backups.targets import parse_target
 from cloudless.errors import AlreadyExists, InvalidSpec, StartupError
-from cloudless.offline.target_restore import RecoverySource
+from cloudless.offline.state_repositories import RecoverySource
 from tests.unit.cli.machines import test_provisioner
 
 rig = test_provisioner.rig

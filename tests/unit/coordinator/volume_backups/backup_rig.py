@@ -12,6 +12,7 @@ from cloudless.adapters.restic.checker import CheckResult
 from cloudless.agent.volume_backups.operations import BackupOperations
 from cloudless.coordinator.api.volume_backups import policies, targets
 from cloudless.coordinator.api.volume_backups.backups import VolumeBackupHandlers
+from cloudless.coordinator.api.volume_backups.key_replacement import KeyReplacementHandlers
 from cloudless.coordinator.api.volume_backups.policies import PolicyHandlers
 from cloudless.coordinator.api.volume_backups.recovery_key import RecoveryKeyHandlers
 from cloudless.coordinator.controllers.volume_backups import VolumeBackupController
@@ -26,6 +27,7 @@ from cloudless.core.problems.volume_backup_problems import find_volume_backup_pr
 from cloudless.core.volume_backups.catalog import list_repositories
 from cloudless.core.volume_backups.snapshot_tags import Snapshot, SnapshotTags, format_tags
 from cloudless.errors import CorruptBackup, NotFound, RepositoryMissing, TargetFailed, WrongKey
+from cloudless.offline import state_repositories
 from cloudless.rpc.v1 import agent_backup_pb2 as agent_pb
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
 from tests.harness.builders import DOCKER, build_node, build_workload
@@ -47,25 +49,39 @@ class StoredRepository:
 
 
 class FakeRepository:
-    def __init__(self, rig, access):
+    def __init__(self, rig, access, fallback_passwords=()):
         self.rig, self.access = rig, access
+        self.passwords = {access.password, *fallback_passwords}
 
     def open(self):
         self.rig.inject("open")
         stored = self.rig.storage.get(self.access.location)
         if stored is None:
             raise RepositoryMissing("no repository")
-        if self.access.password not in stored.passwords:
+        if self.passwords.isdisjoint(stored.passwords):
             raise WrongKey("wrong password")
         return stored
 
     async def exists(self):
         return self.access.location in self.rig.storage and bool(self.open())
 
-    async def initialize(self, extra_password):
+    async def initialize(self, extra_password=""):
         await self.rig.work("initialize")
         self.rig.storage.setdefault(self.access.location, StoredRepository({self.access.password}))
-        self.open().passwords.add(extra_password)
+        self.open().passwords.update(filter(None, [extra_password]))
+
+    async def accepts(self, password):
+        return await self.exists() and password in self.open().passwords
+
+    async def add_key(self, password):
+        await self.rig.work("key")
+        self.rig.inject("key")
+        self.open().passwords.add(password)
+
+    async def remove_keys(self, password):
+        await self.rig.work("key")
+        assert await self.accepts(self.access.password)
+        self.open().passwords.discard(password)
 
     async def list_snapshots(self, expected_ids=()):
         await self.rig.work("list")
@@ -121,6 +137,7 @@ class FakeAgents:
         self.backups.append(request)
         await self.rig.work("backup")
         self.rig.inject("backup")
+        self.rig.inject(request.method or "freeze")
         result = agent_pb.BackUpVolumesResponse.Result(
             method=request.method or "freeze", captured_at_ms=self.rig.now_ms()
         )
@@ -128,7 +145,7 @@ class FakeAgents:
         for source in request.volumes:
             tags = SnapshotTags(volume_name=source.volume_name, file_count=1, size_bytes=1, **description)
             snapshot = await FakeRepository(self.rig, source.repository).back_up(None, format_tags(tags))
-            result.snapshots.add(volume_id=source.volume_id, snapshot_id=snapshot.id)
+            result.snapshots.add(volume_id=source.volume_id, snapshot_id=snapshot.id, size_bytes=self.rig.size_bytes)
         progress.update("uploading")
         await CLOCK.sleep(2.2)
         return result
@@ -155,6 +172,8 @@ class Rig:
         self.service, self.view, self.agents = service, service.view, FakeAgents(self)
         self.storage, self.faults, self.corrupted, self.skipped_s = {}, {}, set(), 0
         self.checks = []
+        self.size_bytes = 0
+        self.version_access = ""
         self.profiles = {}
         service.clock.wall_ms = self.now_ms
         self.durations_s, self.starts, self.active, self.term = {}, Counter(), [], 0
@@ -188,6 +207,12 @@ class Rig:
 
     async def fetch_profiles(self, *_):
         return self.profiles
+
+    async def probe_version_access(self, *_):
+        return self.version_access
+
+    def list_events(self, kind):
+        return [event.message for event in self.view.events.values() if event.kind == kind]
 
     def inject(self, step):
         if step in self.faults:
@@ -225,7 +250,13 @@ class Rig:
             await CLOCK.sleep(10)
 
     async def call(self, method, /, **fields):
-        classes = (targets.TargetHandlers, RecoveryKeyHandlers, PolicyHandlers, VolumeBackupHandlers)
+        classes = (
+            targets.TargetHandlers,
+            RecoveryKeyHandlers,
+            KeyReplacementHandlers,
+            PolicyHandlers,
+            VolumeBackupHandlers,
+        )
         (handler_class,) = (candidate for candidate in classes if hasattr(candidate, method))
         handler = handler_class(SimpleNamespace(access=self.service.access, issuer=self.service.issuer, dialer=None))
         return await getattr(handler, method)(getattr(pb, f"{method}Request")(**fields), context())
@@ -292,6 +323,8 @@ async def backup_rig(directory):
         with (
             patch.object(repositories, "Repository", partial(FakeRepository, rig)),
             patch.object(target_probe, "Repository", partial(FakeRepository, rig)),
+            patch.object(state_repositories, "Repository", partial(FakeRepository, rig)),
+            patch.object(targets, "probe_version_access", rig.probe_version_access),
             patch.object(policies, "fetch_profiles", rig.fetch_profiles),
             patch.object(targets, "BackupAgents", lambda _: rig.agents),
         ):

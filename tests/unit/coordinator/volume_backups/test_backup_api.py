@@ -8,7 +8,7 @@ from cloudless import errors
 from cloudless.adapters.pki.encryption import ClusterKey
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
 from cloudless.coordinator.identity.secret_encryption import plan_secret_reencryption
-from cloudless.coordinator.volume_backups.secrets import decrypt_credentials, decrypt_recovery_key
+from cloudless.coordinator.volume_backups.secrets import decrypt_credentials, decrypt_key_ring
 from cloudless.core import keys
 from cloudless.core.identity.authorization import Caller
 from cloudless.core.identity.key_rotation import keys_in_use
@@ -51,7 +51,7 @@ async def test_key_rotation_encrypts_the_recovery_key_and_credentials_again(tmp_
             await rig.put(put.key, put.record)
         issuer = SimpleNamespace(get_key={new_key.name: new_key}.get)
         assert new_key.name in keys_in_use(rig.view)
-        assert decrypt_recovery_key(rig.view, issuer) == recovery_key
+        assert decrypt_key_ring(rig.view, issuer).current == recovery_key
         assert decrypt_credentials(issuer, catalog.get_target(rig.view, "offsite")).s3_access_key_id == "writer"
 
 

@@ -12,7 +12,7 @@ from cloudless.core.volume_backups.catalog import repository_key, resolve_policy
 from cloudless.core.volumes.standby_state import find_switch, mark_switch_failed
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import BackupVerificationFailed, Conflict, FreezeTimeout, InsufficientDiskSpace, InvalidSpec
-from tests.harness.builders import build_node
+from tests.harness.builders import build_node, build_running_task
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.identity.serving import CLUSTER_ID
 from tests.unit.coordinator.volume_backups.backup_rig import DAY_S, KEEP_ONE, backup_rig, claim
@@ -275,3 +275,38 @@ async def test_one_command_covers_two_volumes_that_are_each_too_large_to_copy(tm
         assert not (await rig.enable(method="in-place", freeze_timeout_s=30)).warnings
         response = await rig.enable("db")
         assert ([volume.method for volume in response.volumes], list(response.warnings)) == (["in-place"], [])
+
+
+@pytest.mark.parametrize("volume", ["data", ""])
+@pytest.mark.parametrize(
+    ("profile", "level", "method"),
+    [
+        (DATABASE, "0.13", "postgresql"),
+        (DATABASE, "0.12", ""),
+        (replace(DATABASE, has_other_data=True), "0.13", ""),
+        (replace(FILES, file_count=10**7), "0.13", ""),
+    ],
+)
+@virtually
+async def test_suspended_backups_switch_only_to_a_dump_that_covers_all_data(tmp_path, volume, profile, level, method):
+    async with method_rig(tmp_path, FILES, level) as rig:
+        await rig.enable(volume)
+        rig.profiles["default-data"] = profile
+        rig.faults["freeze"] = FreezeTimeout("too slow")
+        await rig.settle()
+        await rig.settle(DAY_S)
+        assert get_policy(rig).method == method
+        assert [snapshot.method for snapshot in rig.repository.snapshots] == [method] * 2 * bool(method)
+        assert len(rig.list_events("VolumeBackupMethodChanged")) == bool(method)
+
+
+@virtually
+async def test_a_dump_that_another_image_cannot_load_names_the_image_that_wrote_it(tmp_path):
+    async with method_rig(tmp_path, DATABASE, "0.13") as rig:
+        for key, record in build_running_task("db", image="db:1", registry_digest="sha256:1234"):
+            await rig.put(key, record)
+        await rig.enable()
+        rig.faults["verify"] = BackupVerificationFailed("the extension is missing")
+        await rig.settle()
+        assert rig.repository.snapshots[0].images == {"db:1": "sha256:1234"}
+        assert "deploy db:1@sha256:1234" in rig.problems["unverified"].message

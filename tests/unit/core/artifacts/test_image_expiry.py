@@ -1,0 +1,87 @@
+"""The images that `up` builds expire, unless something still needs them."""
+
+import pytest
+
+from cloudless.core import keys
+from cloudless.core.artifacts.artifact_catalog import list_artifacts
+from cloudless.core.artifacts.replication import plan_replication
+from cloudless.core.model import (
+    ArtifactKind,
+    ArtifactRecord,
+    ArtifactVersion,
+    BackupRepository,
+    HeldVolume,
+    Volume,
+    VolumeProfile,
+    VolumeRecord,
+    VolumeSnapshot,
+)
+from tests.harness.builders import DOCKER, TestCluster, build_malformed, build_node, build_running_task, build_workload
+
+DAY_MS = 86_400_000
+MOUNT = Volume(name="data", mount_path="/data", persistent=True, claim="data")
+
+
+def push(cluster, name, day=0, built=True):
+    versions = (ArtifactVersion(digest=name, pushed_at_ms=day * DAY_MS, built=built),)
+    record = ArtifactRecord(namespace="default", kind=ArtifactKind.IMAGE, name=name, versions=versions)
+    cluster.put(keys.artifact("default", "image", name), record)
+
+
+def deploy(cluster, image, directory_id):
+    push(cluster, image)
+    cluster.put(
+        keys.volume("default", "data"), VolumeRecord(namespace="default", name="data", id=directory_id, node_id="n1")
+    )
+    cluster.put(keys.workload("default", "db"), build_workload("db", executor=DOCKER, image=image, volumes=(MOUNT,)))
+    for key, record in build_running_task("db", image=image):
+        cluster.put(key, record)
+
+
+def list_kept(cluster, day=30):
+    for _ in range(2):
+        cluster.commit(plan_replication(cluster.machine, day * DAY_MS).changes)
+    return [stored.record.name for stored in list_artifacts(cluster.machine)]
+
+
+def test_only_built_and_unused_images_expire_after_seven_days():
+    cluster = TestCluster()
+    push(cluster, "web:old")
+    push(cluster, "web:new", day=1)
+    push(cluster, "web:manual", built=False)
+    deploy(cluster, "db:1", "first")
+    assert list_kept(cluster, day=7) == ["db:1", "web:manual", "web:new"]
+
+
+def test_the_last_image_that_wrote_to_a_copy_is_kept_as_long_as_the_copy():
+    cluster = TestCluster()
+    copy = HeldVolume(id="first", namespace="default", name="data")
+    cluster.put(keys.node_info("n1"), build_node("n1", volumes=(copy,)))
+    for image, directory_id in (("db:1", "first"), ("db:2", "first"), ("db:3", "restored")):
+        deploy(cluster, image, directory_id)
+        kept = list_kept(cluster)
+    assert kept == ["db:2", "db:3"]
+    cluster.put(keys.node_info("n1"), build_node("n1"))
+    assert list_kept(cluster) == ["db:3"]
+
+
+@pytest.mark.parametrize(("database", "kept"), [("PostgreSQL", ["db:1"]), ("", [])])
+def test_the_image_of_a_database_backup_is_kept(database, kept):
+    cluster = TestCluster()
+    push(cluster, "db:1")
+    contents = {
+        "snapshots": (VolumeSnapshot(id="s", images={"db:1": ""}),),
+        "profile": VolumeProfile(database=database),
+    }
+    cluster.put(
+        keys.backup_repository("default", "r"), BackupRepository(namespace="default", id="r", target="t", **contents)
+    )
+    assert list_kept(cluster) == kept
+
+
+@pytest.mark.parametrize("key", [keys.workload("default", "web"), keys.backup_repository("default", "r")])
+def test_nothing_expires_while_a_possible_reference_is_unreadable(key):
+    cluster = TestCluster()
+    cluster._fold(1, [build_malformed(key, 1)])
+    push(cluster, "web:old")
+    assert list_kept(cluster) == ["web:old"]
