@@ -121,8 +121,9 @@ _CAUSE_BY_PATTERN = {
     r"already contains (keys|snapshots)": _NO_CONFIG,
     _REQUEST + r"(denied|\(40[13]\)|forbidden|(un|not )authorized|access key|signature|read-only file system)": DENIED,
     r"failed loading snapshot.*invalid data returned": CORRUPT_SNAPSHOT_FILE,
-    r"ciphertext verification failed|config cannot be loaded: nonce is invalid|invalid data returned|wrong data returned|not found in (the )?(repository|index)"
+    r"ciphertext verification failed|invalid data returned|wrong data returned|not found in (the )?(repository|index)"
     r"|unknown blob|index is not complete|packs from index missing|decompress\w* .*failed|pack size does not match"
+    r"|config cannot be loaded: nonce is invalid"
     rf"|<data/.*({NOT_FOUND}|{TOO_SHORT})": CORRUPT,
     r"dial tcp|connection (refused|reset|lost|closed)|timed out|i/o timeout|no route to host|network is unreachable"
     r"|could not resolve|ssh command exited|unable to start the sftp session|returned error, retrying"

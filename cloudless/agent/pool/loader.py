@@ -10,6 +10,7 @@ from pathlib import Path
 from cloudless.adapters.btrfs.support import check_pool_support
 from cloudless.agent.pool.conversion import VolumeConverter
 from cloudless.agent.pool.pool_monitor import PoolMonitor
+from cloudless.agent.pool.pool_scrubber import PoolScrubber
 from cloudless.agent.pool.pooled_volumes import PooledVolumes
 from cloudless.agent.pool.volume_pool import VolumePool
 from cloudless.agent.state.pool_layout import has_pool
@@ -53,6 +54,8 @@ class PoolLoader:
         converter = VolumeConverter(pool, volumes, runner, self._admitted_task_ids, clock)
         self._pooled = PooledVolumes(pool, volumes, converter, images)
         self._monitor = PoolMonitor(pool, clock, on_change)
+        self._scrubber = PoolScrubber(data_dir, clock, on_change)
+        self._may_scrub = False
 
     def load(self) -> PooledVolumes:
         return self._pooled
@@ -68,6 +71,7 @@ class PoolLoader:
         await asyncio.gather(self._wait_for_support(), self._maintain())
 
     def set_feature_level(self, level: str) -> None:
+        self._may_scrub = has_reached(level, feature_gates.POOL_SCRUBS)
         if not self._has_feature_level and has_reached(level, feature_gates.STANDBYS):
             self._has_feature_level = True
             self._on_change()
@@ -79,7 +83,7 @@ class PoolLoader:
         return {PROTECT_VOLUMES: "the volume pool is unavailable" if self.is_broken else self._support_fault}
 
     def list_conditions(self) -> list[NodeCondition]:
-        return [self._monitor.condition] if self._monitor.condition else []
+        return list(filter(None, (self._monitor.condition, self._scrubber.condition)))
 
     @property
     def is_full(self) -> bool:
@@ -102,7 +106,8 @@ class PoolLoader:
 
     async def _maintain(self) -> None:
         await self.used.wait()
-        await asyncio.gather(self._monitor.run(), self._pooled.converter.run())
+        scrubs = self._scrubber.run(lambda: self._may_scrub and self._monitor.condition is None)
+        await asyncio.gather(self._monitor.run(), self._pooled.converter.run(), scrubs)
 
     async def _wait_for_support(self) -> None:
         """Detect that btrfs-progs has been installed, so that the agent needs no restart."""

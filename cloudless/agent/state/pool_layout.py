@@ -27,6 +27,7 @@ from cloudless.adapters.host.durable_files import sync_directory, sync_filesyste
 POOL, POOL_FILE, POOL_ID = "pool", "pool.img", "pool.id"
 SUBVOLUMES, POOL_STAGING, SNAPSHOTS = "pool/volumes", "pool/staging", "pool/snapshots"
 POOL_PROBE = "pool.probe"
+POOL_SCRUB = "pool.scrub"
 """A file without meaningful content, which tests the disk. It is in the pool unless there is a pool file."""
 CONTENT = "volume"
 

@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from datetime import UTC, datetime
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
@@ -92,6 +93,7 @@ def gather_cluster(
         problems=read_problems(statuses, nodes),
         problems_omitted=count_omitted_problems(statuses),
         problems_complete=is_complete,
+        today=datetime.now(UTC).date(),
         elections=-1 if events is None else _count_elections(events, coordinators),
         elections_within_s=EVENTS_WITHIN_S,
         certificates=() if is_complete else gather_certificates(coordinators, query_timeout_s, credentials),

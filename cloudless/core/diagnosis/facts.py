@@ -8,6 +8,7 @@ recorded as a fact, in the `error` field.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from datetime import date
 
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.discovery.host_address import AddressChange
@@ -235,6 +236,7 @@ class ClusterFacts:
     problems: tuple[ClusterProblem, ...] = ()
     problems_omitted: int = 0
     problems_complete: bool = False
+    today: date | None = None
     elections: int = -1
     elections_within_s: float = 0.0
     certificates: tuple[CertificateFacts, ...] = ()

@@ -8,6 +8,7 @@ from cloudless.core.diagnosis.cluster_rules import WAITING_PHASES
 from cloudless.core.diagnosis.facts import ClusterFacts, CoordinatorFacts, MemberFacts
 from cloudless.core.diagnosis.finding import Finding
 from cloudless.core.diagnosis.finding_catalog import create_finding
+from cloudless.core.diagnosis.release_age import find_old_release
 from cloudless.core.model import AutopilotRecord
 from cloudless.core.versions import format_level, parse_level, parse_version
 
@@ -120,6 +121,8 @@ def check_versions(cluster: ClusterFacts) -> Iterator[Finding]:
             "version-skew", "", *_format_versions(running), versions=", ".join(sorted(set(running.values())))
         )
     yield from _check_feature_level(running, cluster.feature_level)
+    if old_version := find_old_release(running.values(), cluster.today):
+        yield create_finding("release-old", "", version=old_version)
     stores = {coordinator.id: coordinator.etcd_version for coordinator in cluster.answering if coordinator.etcd_version}
     minors = sorted({parsed[:2] for version in stores.values() if (parsed := parse_version(version))})
     if minors and (minors[0][0] != minors[-1][0] or minors[-1][1] - minors[0][1] > 1):

@@ -111,6 +111,8 @@ _CONDITIONS = (
         "The tunnel between two nodes has not worked for 30 seconds, or an agent cannot update its tunnel."),
     ProblemKind(node_condition.POOL_FULL, ERROR, "The pool for protected volumes is almost full and cannot grow."),
     ProblemKind(node_condition.POOL_BROKEN, ERROR, "The pool for protected volumes is missing, damaged or read-only."),
+    ProblemKind(node_condition.POOL_SCRUB_ERRORS, WARNING,
+        "The monthly scrub has found damaged data in the pool, or could not run. It is then repeated daily."),
     ProblemKind("node-clock-skew", WARNING,
         "For a minute, the node's clock has differed from those of its coordinators by over 30 seconds."),
     ProblemKind("node-certificate-expiring", ERROR,

@@ -5,10 +5,12 @@ from __future__ import annotations
 import string
 from collections.abc import Callable
 from dataclasses import replace
+from datetime import date
 from typing import Any
 
 import pytest
 
+from cloudless import __version__
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.diagnosis import (
     GROUPS,
@@ -34,6 +36,7 @@ from cloudless.core.diagnosis.facts import (
     VolumeFacts,
     WorkloadPortFacts,
 )
+from cloudless.core.diagnosis.release_age import find_old_release
 from cloudless.core.discovery.host_address import AddressChange
 from cloudless.core.loss_report import LossReport, NameOutcome
 from cloudless.core.model import NodeNetwork
@@ -83,6 +86,11 @@ def cluster(*changed: CoordinatorFacts, **changes: Any) -> Facts:
     ones = [by_id.get(id) or coordinator(number, **changes) for number, id in enumerate(IDS, 1)]
     others = [one for one in changed if one.id not in IDS]
     return Facts(cluster=ClusterFacts(coordinators=(*ones, *others), elections=1, elections_within_s=600.0))
+
+
+def build_dated_facts(version, today):
+    facts = cluster(version=version)
+    return replace(facts, cluster=replace(facts.cluster, today=today))
 
 
 def all_are(**changes: Any) -> Facts:
@@ -202,6 +210,7 @@ PLANTED: dict[str, Callable[[], Facts]] = {
     "corrupt": lambda: all_are(store=store(alarms=("CORRUPT of 1",))),
     "version-skew": lambda: cluster(coordinator(3, version="1.3.0")),
     "upgrade-unfinished": lambda: all_are(version="1.3.1", feature_level="1.2"),
+    "release-old": lambda: build_dated_facts("0.12.0", date(2027, 7, 3)),
     "etcd-skew": lambda: cluster(coordinator(3, etcd_version="3.7.1")),
     "etcd-refused": lambda: cluster(coordinator(3, etcd_version="3.5.4", etcd_verdict="refused", etcd_reason="lossy")),
     "etcd-degraded": lambda: cluster(coordinator(3, etcd_verdict="degraded", etcd_reason="lost events")),
@@ -431,3 +440,9 @@ def test_unprotected_volumes_are_not_reported_before_backups_are_available() -> 
 def test_the_clock_warning_names_the_host():
     (finding,) = diagnose(host(clock_synchronised=False, hostname="laptop"))
     assert "the clock of laptop" in finding.says
+
+
+def test_a_release_is_old_after_six_months_unless_it_is_newer_than_the_client():
+    assert not find_old_release(["0.12.0"], date(2027, 6, 30))
+    assert find_old_release([__version__, "99.0.0"], date(2099, 1, 1)) == __version__
+    assert not find_old_release(["99.0.0"], date(2099, 1, 1))
