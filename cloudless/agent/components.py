@@ -83,6 +83,7 @@ from cloudless.agent.tasks.preview_usage import PreviewUsage
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.resource_usage import UsageMeter, measure_tasks
 from cloudless.agent.tasks.runner import TaskRunner
+from cloudless.agent.usage_history.disk_survey import DiskSurveyor
 from cloudless.agent.usage_history.recorder import UsageRecorder
 from cloudless.agent.usage_history.resource_sampler import ResourceSampler
 from cloudless.agent.usage_history.route_sampler import RouteSampler
@@ -244,6 +245,7 @@ class Components:
         routes.on_responses = self.service_faults.routes.add_responses
         self.usage = UsageRecorder(data_dir, ResourceSampler(self.runner, self.clock), routes, self.clock)
         self.stack.push_async_callback(self.usage.save)
+        self.disk_surveyor = DiskSurveyor(data_dir, self.disk_space, self.runner, self.clock)
 
     def _find_namespace(self, task_id: str) -> str | None:
         task = self.runner.tasks.get(task_id)
@@ -271,7 +273,7 @@ class Components:
             (volume_backups.SERVICE, self.backups),
             (node_storage.SERVICE, node_storage.AgentStorage(node_id, data_dir, reserve_mb, get_agent_id)),
             (snapshots.SERVICE, snapshot_service),
-            (usage_history.SERVICE, usage_history.AgentUsage(self.usage.history)),
+            (usage_history.SERVICE, usage_history.AgentUsage(self.usage.history, self.disk_surveyor)),
         ]
 
     async def build_network_parts(self) -> tuple[NetworkParts, MapFiles]:

@@ -64,6 +64,7 @@ def list_loops(agent: Components) -> list[Coroutine[Any, Any, None]]:
         agent.build_image_collector().run(),
         agent.logs.run(),
         agent.usage.run(),
+        agent.disk_surveyor.run(),
         agent.service_faults.run(),
         agent.trash.run(),
         agent.pool.run(),

@@ -179,10 +179,18 @@ def build_task_template(**fields: object) -> TaskSpec:
     return replace(TaskSpec(command=("sleep", "60"), requests=SMALL), **fields)  # type: ignore[arg-type]
 
 
-def build_running_task(workload, **template):
+def build_running_task(workload: str, **template: object) -> tuple[tuple[str, Record], ...]:
     """Return the keys and records of the running task t1 on node n1."""
-    owner = {"namespace": "default", "workload": workload, "workload_uid": "uid-1", "task_generation": 1}
-    desired = TaskDesired(id="t1", slot=0, node_id="n1", spec=build_task_template(**template), **owner)
+    desired = TaskDesired(
+        id="t1",
+        slot=0,
+        node_id="n1",
+        spec=build_task_template(**template),
+        namespace="default",
+        workload=workload,
+        workload_uid="uid-1",
+        task_generation=1,
+    )
     observed = TaskObserved(task_id="t1", node_id="n1", sequence=1, state=TaskState.RUNNING)
     return (keys.task_desired("t1"), desired), (keys.task_observed("t1"), observed)
 

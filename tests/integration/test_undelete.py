@@ -1,5 +1,6 @@
 """Delete and undelete volumes on a real cluster, and check that other users cannot access them."""
 
+import json
 import subprocess
 
 import pytest
@@ -10,6 +11,7 @@ from cloudless.rpc.v1 import volume_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.event_pb2 import ListEventsRequest
 from cloudless.rpc.v1.workload_pb2 import DeleteWorkloadRequest
+from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import manifest_of
 from tests.live_files import glob_live
 
@@ -124,3 +126,18 @@ def test_a_node_that_is_short_of_space_purges_and_records_an_event(cluster, tmp_
             ledger.undelete()
     finally:
         subprocess.run(["umount", "--lazy", directory.parent], check=True)
+
+
+def test_the_disk_usage_lists_a_deleted_volume_with_the_command_that_frees_it(cluster, tmp_path):
+    def find_items(kind):
+        items = json.loads(must(run_cli(cluster, "node", "top", "--disk", "-o", "json")))
+        return [item for item in items if (item["kind"], item["name"]) == (kind, f"default/{NAME}")]
+
+    ledger = Ledger(cluster, tmp_path / "seen")
+    ledger.append("$(seq 200000)")
+    (volume,), (item,) = ledger.volumes(), find_items("volume")
+    assert 10**6 < int(item["sizeBytes"]) < 2 * 10**6
+    ledger.delete()
+    cluster.until(lambda: find_items("deleted-volume"), "the volume is in the trash")
+    must(run_cli(cluster, *find_items("deleted-volume")[0]["remedy"].split()[1:], "-y"))
+    cluster.until(lambda: not ledger.directories(volume.id), "the space is free")

@@ -24,14 +24,15 @@ from cloudless.core import keys
 from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.identity.authorization import Caller
 from cloudless.core.identity.ci_credentials import TTL_DEFAULT_S
-from cloudless.core.model import ArtifactKind, IdentityRecord, NotificationStatus, Role, VolumeProfile
+from cloudless.core.model import ArtifactKind, IdentityRecord, NotificationStatus, Resources, Role, VolumeProfile
 from cloudless.core.notifications.planner import NotificationPlanner
 from cloudless.core.problems.credential_problems import find_expiring_credentials
 from cloudless.core.state.releases import find_project
 from cloudless.core.volume_backups.catalog import list_repositories, list_volumes_with_data
 from cloudless.rpc.v1.artifact_pb2 import ReceiveArtifactResponse
 from cloudless.rpc.v1.common_pb2 import WriteOptions
-from tests.harness.virtual_time import freeze, running, virtually
+from tests.harness.builders import build_node
+from tests.harness.virtual_time import eventually, freeze, running, virtually
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.releases.shop import Shop, build_manifest, mount
 from tests.unit.coordinator.volume_backups.backup_rig import DAY_S, backup_rig
@@ -59,6 +60,10 @@ class Team:
             keys.node_status("n2"),
         ):
             await self.shop.delete_key(key)
+        await self.rig.put(
+            keys.node_info("n1"),
+            build_node("n1", Resources(cpu_millicores=64_000, memory_mb=256_000), agent_id="disk-n1"),
+        )
         await self.rig.upgrade("0.13")
         await self.rig.add_target()
         await self.rig.call("EnableVolumeBackups")
@@ -102,8 +107,12 @@ class Team:
             ]
             for manifest in manifests:
                 manifest["metadata"] |= {"namespace": project, "labels": {PROJECT_LABEL: project}}
-            await self.shop.up(*manifests, wait_s=WORK_S / 5)
-            assert find_project(self.rig.view, project).releases[-1].status.value == "HEALTHY"
+            await self.shop.up(*manifests, wait_s=1)
+            await eventually(lambda: self.get_release(project).status.value != "DEPLOYING", within_s=900)
+            assert self.get_release(project).status.value == "HEALTHY", (project, tag, self.get_release(project))
+
+    def get_release(self, project):
+        return find_project(self.rig.view, project).releases[-1]
 
     async def push(self, project, image):
         push = _Push(project, ArtifactKind.IMAGE, image, hashlib.sha256(image.encode()).hexdigest(), "", built=True)

@@ -230,8 +230,8 @@ class DockerExecutor:
         }
         return await measure(self._engine, {id: rows[id] for id in sorted(rows.keys() & set(task_ids))})
 
-    async def measure_written_bytes(self, task_id: str) -> int:
-        return await measure_files(self._engine, await self._containers.list_rows(task_id))
+    async def measure_written_bytes(self, task_id: str, *, with_volumes: bool = True) -> int:
+        return await measure_files(self._engine, await self._containers.list_rows(task_id), with_volumes=with_volumes)
 
     def read_logs(self, task_id: str, query: LogQuery) -> AsyncGenerator[LogChunk, None]:
         return TaskLogReader(self._containers).read_logs(task_id, query)

@@ -33,12 +33,12 @@ async def measure(engine: Engine, rows: Mapping[str, dict[str, Any]]) -> dict[st
             query.cancel()
 
 
-async def measure_files(engine: Engine, rows: list[dict[str, Any]]) -> int:
+async def measure_files(engine: Engine, rows: list[dict[str, Any]], *, with_volumes: bool = True) -> int:
     """Return the bytes in the writable layers and the Docker volumes of the listed containers."""
     containers = [await engine.get(f"/containers/{row['Id']}/json", row_name(row), {"size": 1}) for row in rows]
     size_bytes: int = sum(container.get("SizeRw", 0) for container in containers)
     mounts = (mount for container in containers for mount in container["Mounts"] if mount["Type"] == "volume")
-    for source in {mount["Source"] for mount in mounts}:
+    for source in {mount["Source"] for mount in mounts} if with_volumes else ():
         with suppress(TemporaryError):  # A containerized agent may not see Docker's directories.
             size_bytes += await tar_stream.measure(Path(source))
     return size_bytes

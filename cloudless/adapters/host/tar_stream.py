@@ -41,9 +41,9 @@ def check_copy_support() -> str:
     return "" if b"GNU tar" in version.stdout else "the `tar` command on this host is not GNU tar"
 
 
-async def measure(directory: Path) -> int:
+async def measure(directory: Path, *, skip_mounts: bool = False) -> int:
     """Return the disk usage of a directory in bytes. Unreadable files are not counted."""
-    arguments = ("du", "-skH", str(directory))
+    arguments = ("du", "-skHx" if skip_mounts else "-skH", str(directory))
     process = await asyncio.create_subprocess_exec(*arguments, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
     try:
         output, _ = await process.communicate()

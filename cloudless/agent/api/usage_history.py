@@ -1,9 +1,10 @@
-"""Implement AgentUsageService, through which coordinators read this node's usage history."""
+"""Implement AgentUsageService, through which coordinators read this node's usage history and disk usage."""
 
 from __future__ import annotations
 
 from typing import Any
 
+from cloudless.agent.usage_history.disk_survey import DiskSurveyor
 from cloudless.core.usage_history.history import UsageHistory
 from cloudless.core.usage_history.series import ABSENT, DAY, HOUR, RESPONSE_SERIES_MAX
 from cloudless.rpc.v1 import agent_usage_pb2 as pb
@@ -12,8 +13,13 @@ SERVICE = pb.DESCRIPTOR.services_by_name["AgentUsageService"]
 
 
 class AgentUsage:
-    def __init__(self, history: UsageHistory) -> None:
+    def __init__(self, history: UsageHistory, surveyor: DiskSurveyor) -> None:
         self._history = history
+        self._surveyor = surveyor
+
+    async def SurveyDisks(self, request: pb.SurveyDisksRequest, context: Any) -> pb.SurveyDisksResponse:
+        measurements = (item for disk in (await self._surveyor.survey()).values() for item in disk)
+        return pb.SurveyDisksResponse(items=[pb.SurveyDisksResponse.Item(**item._asdict()) for item in measurements])
 
     async def ReadRecordedUsage(
         self, request: pb.ReadRecordedUsageRequest, context: Any

@@ -28,6 +28,7 @@ class Shortage:
     path: Path
     condition: NodeCondition
     fault: str = ""
+    lacks_space: bool = False
 
 
 def build_failure(path: Path, fault: str, kind: str = DISK_PRESSURE) -> Shortage:
@@ -54,8 +55,9 @@ def find_space_shortage(path: Path, space: DiskSpace, reserve_mb: int, previous:
         message, fault = f"{disk} is almost full: its free space fell below {warning_mb}Mi", ""
     else:
         return None
-    fix = "Free up space on the disk or enlarge it; `docker system df` on the node shows how much space Docker uses"
-    return Shortage(path, NodeCondition(kind=DISK_PRESSURE, message=message, fix=fix, warning=not fault), fault)
+    fix = "Free up space on the disk or enlarge it; `cloudless node top --disk` shows what uses it"
+    condition = NodeCondition(kind=DISK_PRESSURE, message=message, fix=fix, warning=not fault)
+    return Shortage(path, condition, fault, lacks_space=True)
 
 
 def find_inode_shortage(path: Path, space: DiskSpace, previous: Shortage | None) -> Shortage | None:

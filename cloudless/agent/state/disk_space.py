@@ -44,6 +44,7 @@ class DiskMonitor:
         self._on_change = on_change
         self.list_docker_dirs: Callable[[], Sequence[Path]] = tuple
         self.fault = ""
+        self.usage_notes: dict[Path, str] = {}
         self._shortages: list[Shortage] = []
         self._conditions: dict[str, NodeCondition] = {}
         # Use a dedicated thread, so that a hanging disk does not block the shared thread pool.
@@ -57,6 +58,9 @@ class DiskMonitor:
 
     def list_conditions(self) -> tuple[NodeCondition, ...]:
         return tuple(self._conditions.values())
+
+    def list_filling_paths(self) -> list[Path]:
+        return [shortage.path for shortage in self._shortages if shortage.lacks_space]
 
     async def check(self) -> str:
         """Check whether the disks are usable and have enough free space. Return a description of the problem, or "".
@@ -99,6 +103,8 @@ class DiskMonitor:
             )
             if condition.kind == DISK_FAILED and (failure := self._probe.failure):
                 since_ms = failure.since_ms - failure.unwritable_ms
+            if shortage.lacks_space and (note := self.usage_notes.get(shortage.path)):
+                condition = replace(condition, fix=f"{condition.fix}, and {note}")
             conditions.setdefault(condition.kind, replace(condition, since_ms=since_ms))
         if conditions == self._conditions:
             return

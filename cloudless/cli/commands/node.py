@@ -117,8 +117,11 @@ def _warn_about_nodes(nodes: Sequence[Node]) -> None:
 
 @node.command("top", cls=Command)
 @click.argument("node_ids", type=NODE, nargs=-1)
-def top(node_ids: tuple[str, ...]) -> None:
+@click.option("--disk", is_flag=True, help="List what uses each disk and backup target, and the command that frees it.")
+def top(node_ids: tuple[str, ...], disk: bool) -> None:
     """Show the current resource usage of NODE_IDS, or of all nodes."""
+    if disk:
+        return _show_disk_usage(node_ids)
     from cloudless.cli.output.top import NODE_TOP, NodeTop, show_usage
     from cloudless.client.operations.nodes import list_nodes, read_node_usage
     from cloudless.core.model import Resources
@@ -132,6 +135,20 @@ def top(node_ids: tuple[str, ...]) -> None:
     tops = [NodeTop(used, capacity.get(used.node_id, Resources())) for used in response.nodes]
     tops.sort(key=lambda top: -top.used.usage.cpu_millicores)
     show_usage(options, NODE_TOP, tops, response.silent_node_ids, "no node responded")
+
+
+def _show_disk_usage(node_ids: tuple[str, ...]) -> None:
+    from cloudless.cli.output.formats import show_list
+    from cloudless.cli.output.top import DISK_USAGE
+    from cloudless.client.operations.nodes import read_disk_usage
+    from cloudless.client.progress import warn
+
+    options = current()
+    with options.client() as client:
+        response = read_disk_usage(client, node_ids, read=options.read())
+    show_list(options, DISK_USAGE, response.items, empty="no node responded")
+    for warning in response.warnings:
+        warn(warning)
 
 
 @node.command("describe", cls=Command)

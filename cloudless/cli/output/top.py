@@ -11,8 +11,8 @@ from cloudless.cli.options.client_options import Options
 from cloudless.cli.output.formats import Column, Listing, show_list
 from cloudless.cli.output.serialization import to_plain
 from cloudless.core.model import Resources
-from cloudless.core.text.quantities import format_cpu, format_mb
-from cloudless.rpc.v1.usage_pb2 import NodeUsage, ReadTaskUsageResponse, Usage
+from cloudless.core.text.quantities import format_cpu, format_mb, format_size
+from cloudless.rpc.v1.usage_pb2 import DiskUsageItem, NodeUsage, ReadTaskUsageResponse, Usage
 
 _MIB = 1024 * 1024
 TaskEntry = ReadTaskUsageResponse.Entry
@@ -91,3 +91,17 @@ def show_task_usage(options: Options, namespace: str, workload: str) -> None:
         response = read_task_usage(client, namespace, workload, read=options.read())
     tasks = sorted(response.tasks, key=lambda entry: -entry.usage.cpu_millicores)
     show_usage(options, TASK_TOP, tasks, response.silent_node_ids, "no tasks are running")
+
+
+DISK_USAGE: Listing[DiskUsageItem] = Listing(
+    kind="usage",
+    name=lambda item: "/".join(filter(None, (item.location, item.kind, item.name))),
+    plain=to_plain,
+    columns=[
+        Column("LOCATION", lambda item: item.location),
+        Column("KIND", lambda item: item.kind),
+        Column("NAME", lambda item: item.name or "-"),
+        Column("SIZE", lambda item: format_size(item.size_bytes) if item.size_bytes >= 0 else "unknown"),
+        Column("TO FREE IT", lambda item: item.remedy),
+    ],
+)

@@ -12,11 +12,13 @@ from cloudless.client.transport.rpc_catalog import (
     LIST_EVENTS,
     LIST_NODES,
     LIST_TASKS,
+    READ_DISK_USAGE,
     READ_NODE_USAGE,
     REMOVE_NODE,
     UPDATE_NODE,
 )
 from cloudless.client.transport.sync_client import Client
+from cloudless.errors import MethodNotAllowed
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
 from cloudless.rpc.v1.node_pb2 import (
     GetNodeRequest,
@@ -29,7 +31,7 @@ from cloudless.rpc.v1.node_pb2 import (
 
 if TYPE_CHECKING:
     from cloudless.rpc.v1.objects_pb2 import EventRecord, Taint
-    from cloudless.rpc.v1.usage_pb2 import ReadNodeUsageResponse
+    from cloudless.rpc.v1.usage_pb2 import ReadDiskUsageResponse, ReadNodeUsageResponse
     from cloudless.rpc.v1.workload_pb2 import Task
 
 RECENT_EVENTS_MAX = 10
@@ -91,6 +93,19 @@ def read_node_usage(
     from cloudless.rpc.v1.usage_pb2 import ReadNodeUsageRequest
 
     return client.call(READ_NODE_USAGE, ReadNodeUsageRequest(read=read, node_ids=node_ids))
+
+
+def read_disk_usage(
+    client: Client, node_ids: Sequence[str] = (), *, read: ReadOptions | None = None
+) -> ReadDiskUsageResponse:
+    """Return what uses the disks of the given nodes, or of all nodes and backup targets."""
+    from cloudless.rpc.v1.usage_pb2 import ReadDiskUsageRequest
+
+    request = ReadDiskUsageRequest(read=read, node_ids=node_ids)
+    try:
+        return client.call(READ_DISK_USAGE, request, timeout_s=max(client.timeout_s, READ_DISK_USAGE.attempt_s))
+    except MethodNotAllowed as error:
+        raise MethodNotAllowed("the coordinators cannot measure disks", hint="run `cloudless upgrade`") from error
 
 
 def cordon_node(client: Client, node_id: str, *, request_id: str = "", if_revision: int = 0) -> UpdateNodeResponse:

@@ -177,6 +177,7 @@ DELETE_OIDC_PROVIDER: Method[sign_in_pb2.DeleteOidcProviderRequest, sign_in_pb2.
 READ_NODE_USAGE: Method[usage_pb2.ReadNodeUsageRequest, usage_pb2.ReadNodeUsageResponse] = Method("UsageService/ReadNodeUsage", "usage", attempt_s=4.0)
 READ_TASK_USAGE: Method[usage_pb2.ReadTaskUsageRequest, usage_pb2.ReadTaskUsageResponse] = Method("UsageService/ReadTaskUsage", "usage", attempt_s=4.0)
 READ_NODE_HISTORY: Method[usage_pb2.ReadNodeHistoryRequest, usage_pb2.UsageHistoryResponse] = Method("UsageService/ReadNodeHistory", "usage", attempt_s=10.0)
+READ_DISK_USAGE: Method[usage_pb2.ReadDiskUsageRequest, usage_pb2.ReadDiskUsageResponse] = Method("UsageService/ReadDiskUsage", "usage", attempt_s=150.0)
 READ_WORKLOAD_HISTORY: Method[usage_pb2.ReadWorkloadHistoryRequest, usage_pb2.UsageHistoryResponse] = Method("UsageService/ReadWorkloadHistory", "usage", attempt_s=10.0)
 LIST_VOLUMES: Method[volume_pb2.ListVolumesRequest, volume_pb2.ListVolumesResponse] = Method("VolumeService/ListVolumes", "volume")
 GET_VOLUME: Method[volume_pb2.GetVolumeRequest, volume_pb2.GetVolumeResponse] = Method("VolumeService/GetVolume", "volume")

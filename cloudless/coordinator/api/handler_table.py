@@ -80,6 +80,7 @@ from cloudless.coordinator.api.task_streams.exec import ExecHandlers
 from cloudless.coordinator.api.task_streams.port_forward import PortForwardHandlers
 from cloudless.coordinator.api.tasks import TaskHandlers
 from cloudless.coordinator.api.upgrade import UpgradeHandlers
+from cloudless.coordinator.api.usage_history.disk_usage import DiskUsageHandler
 from cloudless.coordinator.api.usage_history.handler import UsageHistoryHandler
 from cloudless.coordinator.api.volume_backups.backups import VolumeBackupHandlers
 from cloudless.coordinator.api.volume_backups.clones import CloneHandler
@@ -181,7 +182,7 @@ class HandlerTable:
             "peers": (self.peers,),
             "recovery": (RecoveryHandlers(context),),
             "sessions": (self.sessions,),
-            "usage": (UsageHandlers(access, self.usage), UsageHistoryHandler(context)),
+            "usage": (UsageHandlers(access, self.usage), UsageHistoryHandler(context), DiskUsageHandler(context)),
             "what_if": (WhatIfHandler(context),),
         }
 

@@ -147,7 +147,7 @@ _VERSIONS = (
         "finish the upgrade."),
     FindingTemplate("release-old", _N, "the cluster runs cloudless {version}, which is more than six months old",
         "install the latest release on this machine, and run `cloudless upgrade`",
-        "Only the latest release receives security fixes, including those of the libraries that it installs."),
+        "Only the latest release receives security fixes, including updates of the libraries that it installs."),
     FindingTemplate("etcd-skew", _T, "etcd versions are more than one minor version apart: {versions}",
         "upgrade the oldest etcd member by one minor version at a time; use `cloudless cluster upgrade --check` to "
         "verify each step",

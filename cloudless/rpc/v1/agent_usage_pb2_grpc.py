@@ -40,6 +40,11 @@ class AgentUsageServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_agent__usage__pb2.ReadRecordedUsageRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__usage__pb2.ReadRecordedUsageResponse.FromString,
                 _registered_method=True)
+        self.SurveyDisks = channel.unary_unary(
+                '/cloudless.rpc.v1.AgentUsageService/SurveyDisks',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_agent__usage__pb2.SurveyDisksRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__usage__pb2.SurveyDisksResponse.FromString,
+                _registered_method=True)
 
 
 class AgentUsageServiceServicer:
@@ -52,6 +57,13 @@ class AgentUsageServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SurveyDisks(self, request, context):
+        """Measure what uses the node's disks. Since 0.13.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_AgentUsageServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -59,6 +71,11 @@ def add_AgentUsageServiceServicer_to_server(servicer, server):
                     servicer.ReadRecordedUsage,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__usage__pb2.ReadRecordedUsageRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_agent__usage__pb2.ReadRecordedUsageResponse.SerializeToString,
+            ),
+            'SurveyDisks': grpc.unary_unary_rpc_method_handler(
+                    servicer.SurveyDisks,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__usage__pb2.SurveyDisksRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_agent__usage__pb2.SurveyDisksResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -89,6 +106,33 @@ class AgentUsageService:
             '/cloudless.rpc.v1.AgentUsageService/ReadRecordedUsage',
             cloudless_dot_rpc_dot_v1_dot_agent__usage__pb2.ReadRecordedUsageRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_agent__usage__pb2.ReadRecordedUsageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SurveyDisks(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.AgentUsageService/SurveyDisks',
+            cloudless_dot_rpc_dot_v1_dot_agent__usage__pb2.SurveyDisksRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_agent__usage__pb2.SurveyDisksResponse.FromString,
             options,
             channel_credentials,
             insecure,

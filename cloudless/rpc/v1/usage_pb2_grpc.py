@@ -49,6 +49,11 @@ class UsageServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadNodeHistoryRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.UsageHistoryResponse.FromString,
                 _registered_method=True)
+        self.ReadDiskUsage = channel.unary_unary(
+                '/cloudless.rpc.v1.UsageService/ReadDiskUsage',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadDiskUsageRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadDiskUsageResponse.FromString,
+                _registered_method=True)
         self.ReadWorkloadHistory = channel.unary_unary(
                 '/cloudless.rpc.v1.UsageService/ReadWorkloadHistory',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadWorkloadHistoryRequest.SerializeToString,
@@ -78,6 +83,13 @@ class UsageServiceServicer:
 
     def ReadNodeHistory(self, request, context):
         """Return the past CPU and memory usage of a node's host. Since 0.11.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReadDiskUsage(self, request, context):
+        """Measure what uses the disks of nodes, and estimate what uses the backup targets. Since 0.13.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -114,6 +126,11 @@ def add_UsageServiceServicer_to_server(servicer, server):
                     servicer.ReadNodeHistory,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadNodeHistoryRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.UsageHistoryResponse.SerializeToString,
+            ),
+            'ReadDiskUsage': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReadDiskUsage,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadDiskUsageRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadDiskUsageResponse.SerializeToString,
             ),
             'ReadWorkloadHistory': grpc.unary_unary_rpc_method_handler(
                     servicer.ReadWorkloadHistory,
@@ -207,6 +224,33 @@ class UsageService:
             '/cloudless.rpc.v1.UsageService/ReadNodeHistory',
             cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadNodeHistoryRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_usage__pb2.UsageHistoryResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadDiskUsage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.UsageService/ReadDiskUsage',
+            cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadDiskUsageRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadDiskUsageResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -132,6 +132,8 @@ class Steps:
 
     def total_loss(self) -> None:
         self._for_each(_back_up)
+        usage = self._run("node", "top", "--disk")
+        assert all(kind in usage for kind in ("volume", "docker-images", "backups")), "the disk usage is incomplete"
         self._cluster.replace_all_machines()
         self._testbed.configure_engines(self._testbed.images.registry)
         self._cluster.set_cli_variable("SFTP_KEY_FILE", self._sftp_key)

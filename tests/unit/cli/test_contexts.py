@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from click.testing import CliRunner, Result
@@ -28,7 +29,7 @@ from cloudless.client.transport import rpc_catalog
 from cloudless.core.identity.identity_uri import Identity, IdentityKind
 from cloudless.core.identity.join_tokens import Token
 from cloudless.core.model import AuthorityPurpose
-from cloudless.errors import BadCredentials, InvalidSpec, NotFound, Unavailable
+from cloudless.errors import BadCredentials, Denied, InvalidSpec, NotFound, Unavailable
 from cloudless.rpc.v1 import identity_pb2 as pb
 from cloudless.rpc.v1 import node_pb2, objects_pb2, workload_pb2
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
@@ -188,6 +189,8 @@ def test_credentials_are_renewed_on_use_and_survive_an_outage(file: ContextFile)
     assert issuer.asked[-1] == ("10.0.0.1:8080", "Renew")
     issuer.now_ms = due_ms + 30 * 86_400_000
     assert find_credentials(file, made, issuer, issuer.now_ms) is not None
+    with pytest.raises(Denied, match="`cloudless login --ssh --as prod`"):
+        find_credentials(file, made, AsyncMock(side_effect=Denied("expired")), issuer.now_ms + 40 * 86_400_000)
     assert issuer.asked[-1] == ("10.0.0.1:8443", "Reenrol")
 
 

@@ -4,10 +4,12 @@ import gzip
 import hashlib
 import json
 import shlex
+from contextlib import nullcontext
 
 import pytest
 from click.testing import CliRunner
 
+from cloudless.cli.machines import key_replacement
 from cloudless.cli.main import cli
 from cloudless.cli.options.volume_backups import parse_time_ms
 from cloudless.client.transport import rpc_catalog as rpc
@@ -91,6 +93,9 @@ def test_enable_sends_only_the_given_settings_and_lists_uncovered_data(coordinat
         "target add t /backups --region north",
         "enable",
         "enable shop/",
+        "key --replace",
+        "key --leaked",
+        "key --check key --replace --save-key new",
         "disable data --all",
         "delete data",
         "restore data -y --as ''",
@@ -324,3 +329,33 @@ def test_a_rejected_volume_does_not_stop_the_others(coordinator, run, volumes):
 
 def test_the_list_explains_replaced_data(run, volumes):
     assert "DATA replaced: " in run("backup list").stderr
+
+
+@pytest.mark.parametrize(
+    ("result", "text"),
+    [
+        ({"is_current": True, "targets": [{"name": "offsite"}]}, "The key opens"),
+        ({"is_current": True, "targets": [{"name": "offsite", "error": "timed out"}]}, "target offsite: timed out"),
+        ({"is_replaced": True}, "has been replaced"),
+        ({}, "not the cluster's recovery key"),
+    ],
+)
+def test_only_a_key_that_opens_every_target_counts_as_saved(coordinator, run, result, text):
+    answer(coordinator, rpc.CHECK_RECOVERY_KEY, **result)
+    checked = run("backup key --check -", "KEY")
+    assert text in checked.output
+    assert bool(sent(coordinator, rpc.CONFIRM_RECOVERY_KEY)) == (checked.exit_code == 0) == (text == "The key opens")
+
+
+def test_a_new_key_is_saved_before_it_is_sent_and_a_repetition_sends_it_again(coordinator, run, tmp_path, monkeypatch):
+    received = []
+    monkeypatch.setattr(key_replacement, "_open_coordinator", lambda *_, **__: nullcontext(received.append))
+    answer(coordinator, rpc.GET_KEY_REPLACEMENT, upload_bytes=5 * 10**9)
+    (tmp_path / "taken").write_text("notes")
+    assert "uploads up to 5.0 GB" in run("backup key --replace --leaked --save-key key").stderr
+    assert "contains no recovery key" in run("backup key --replace --save-key taken -y").stderr
+    assert "nothing was changed" in run("backup key --replace --save-key missing/key -y").stderr
+    assert not received
+    outputs = [run("backup key --replace --save-key key -y").output for _ in range(2)]
+    assert received == (tmp_path / "key").read_text().split() * 2
+    assert received[0] not in str(outputs)

@@ -24,7 +24,7 @@ def histories(monkeypatch):
     def connect(view, node_id, dialer):
         if node_id not in histories:
             raise AgentUnreachable("no connection")
-        agent = AgentUsage(histories[node_id])
+        agent = AgentUsage(histories[node_id], None)
         return nullcontext(SimpleNamespace(ReadRecordedUsage=lambda request: agent.ReadRecordedUsage(request, None)))
 
     monkeypatch.setattr(agent_queries, "connect_to_node_agent", connect)

@@ -10,6 +10,7 @@ from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_curre
 from cloudless.coordinator.identity.secret_encryption import plan_secret_reencryption
 from cloudless.coordinator.volume_backups.secrets import decrypt_credentials, decrypt_key_ring
 from cloudless.core import keys
+from cloudless.core.disk_usage.items import list_target_items
 from cloudless.core.identity.authorization import Caller
 from cloudless.core.identity.key_rotation import keys_in_use
 from cloudless.core.model import Role, StateBackupStatus, Volume
@@ -177,3 +178,16 @@ async def test_commands_never_run_with_more_privileges_than_their_author_has(tmp
         assert [call.dump_workload for call in rig.agents.backups] == ["db"]
         act_as(Role.VIEWER)
         assert "swordfish" not in str(await rig.call("ListVolumeBackups"))
+
+
+@virtually
+async def test_the_backups_of_replaced_data_are_listed_with_the_command_that_deletes_them(tmp_path):
+    async with backup_rig(tmp_path) as rig:
+        rig.size_bytes = 900
+        await rig.protect()
+        replaced_id, rig.size_bytes = rig.repository.id, 100
+        await rig.put_volume(id="replacement")
+        await rig.settle()
+        old, current = list_target_items(rig.view, rig.now_ms())
+        assert (old.kind, old.size_bytes, current.kind, current.size_bytes) == ("old-backups", 900, "backups", 100)
+        assert old.remedy == f"cloudless backup delete default/data --id {replaced_id}"

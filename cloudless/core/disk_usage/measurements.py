@@ -1,0 +1,46 @@
+"""The sizes that an agent measures on its node."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from enum import StrEnum
+from typing import NamedTuple
+
+from cloudless.core.text.quantities import format_size
+
+UNKNOWN_SIZE = -1
+SURVEY_TIMEOUT_S = 120.0
+
+
+class Usage(StrEnum):
+    """The values appear in the API."""
+
+    VOLUME = "volume"
+    SNAPSHOTS = "snapshots"
+    POOL_SPACE = "pool-free-space"
+    PUSHED = "pushed-images"
+    STORED_BACKUPS = "stored-backups"
+    LOGS = "logs"
+    CONTAINER = "container-files"
+    DOCKER_VOLUMES = "docker-volumes"
+    DOCKER_IMAGES = "docker-images"
+    OTHER = "other-files"
+
+
+class Measurement(NamedTuple):
+    kind: str
+    subject: str
+    size_bytes: int
+
+
+def describe_largest(measurements: Iterable[Measurement]) -> str:
+    """Name the kind that uses the most space. All users can read the result, so it names no project."""
+    sizes_bytes: Counter[str] = Counter()
+    for measurement in measurements:
+        sizes_bytes[measurement.kind] += max(0, measurement.size_bytes)
+    if not sizes_bytes.total():
+        return ""
+    ((kind, size_bytes),) = sizes_bytes.most_common(1)
+    title = "volumes and their copies" if kind == Usage.VOLUME else kind.replace("-", " ")
+    return f"the largest share is {title} ({format_size(size_bytes)})"
