@@ -20,7 +20,7 @@ from tests.waiting import wait_until
 def s3_server(directory, host="127.0.0.1"):
     """Run SeaweedFS. restic creates the bucket. The access key `reader` has the same secret, but cannot write.
 
-    The access key `cluster` needs a bucket policy.
+    The access key `cluster` can write, but is not an admin.
     """
     directory.mkdir(exist_ok=True)
     identities = [
@@ -28,7 +28,7 @@ def s3_server(directory, host="127.0.0.1"):
         for name, actions in {
             "admin": ["Admin", "Read", "List", "Write"],
             "reader": ["Read", "List"],
-            "cluster": [],
+            "cluster": ["Read", "List", "Write"],
         }.items()
     ]
     (directory / "s3.json").write_text(json.dumps({"identities": identities}))

@@ -54,6 +54,9 @@ class VersionedBucket:
                 self.cluster.delete_object(Bucket=BUCKET, Key=key, VersionId=version_id)
             with suppress(ClientError):
                 self.cluster.delete_objects(Bucket=BUCKET, Delete={"Objects": [{"Key": key, "VersionId": version_id}]})
+        for directory in ("shop", "shop/", "shop/config.versions", "shop/config.versions/"):
+            with suppress(ClientError):
+                self.cluster.delete_object(Bucket=BUCKET, Key=directory)
         return f"{datetime.fromtimestamp(intact_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
     def copy_versions(self, intact_at):

@@ -16,12 +16,11 @@ from tests.versioned_bucket import BUCKET, SECRET, versioned_bucket
 def bucket(tmp_path_factory):
     with versioned_bucket(tmp_path_factory.mktemp("s3")) as bucket:
         bucket.admin.create_bucket(Bucket="plain")
-        bucket.admin.create_bucket(Bucket="merged")
-        bucket.admin.put_bucket_versioning(Bucket="merged", VersioningConfiguration={"Status": "Enabled"})
+        bucket.admin.create_bucket(Bucket="batches")
+        bucket.admin.put_bucket_versioning(Bucket="batches", VersioningConfiguration={"Status": "Enabled"})
         policy = json.loads(bucket.admin.get_bucket_policy(Bucket=BUCKET)["Policy"])
-        for statement in policy["Statement"]:
-            statement["Resource"] = ["arn:aws:s3:::merged", "arn:aws:s3:::merged/*"]
-        bucket.admin.put_bucket_policy(Bucket="merged", Policy=json.dumps(policy))
+        policy["Statement"] = [policy["Statement"][-1] | {"Resource": "arn:aws:s3:::batches/*"}]
+        bucket.admin.put_bucket_policy(Bucket="batches", Policy=json.dumps(policy))
         yield bucket
 
 
@@ -30,7 +29,7 @@ def bucket(tmp_path_factory):
     [
         (BUCKET, ["cluster"], "keep"),
         (BUCKET, ["cluster", "admin"], "delete"),
-        ("merged", ["cluster"], "delete"),
+        ("batches", ["cluster"], "delete"),
         ("plain", ["admin"], "unversioned"),
         (BUCKET, ["unknown"], ""),
     ],
@@ -56,6 +55,7 @@ EXPIRY = {"Status": "Enabled", "Filter": {}, "NoncurrentVersionExpiration": {"No
         ("put_bucket_versioning", {"VersioningConfiguration": {"Status": "Suspended"}}),
         ("put_bucket_lifecycle_configuration", {"LifecycleConfiguration": {"Rules": [EXPIRY]}}),
         ("put_bucket_policy", {"Policy": "{}"}),
+        ("delete_bucket_policy", {}),
         ("delete_bucket", {}),
     ],
 )
