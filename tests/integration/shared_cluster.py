@@ -25,7 +25,9 @@ from tests.integration.cluster import LocalCluster, stale
 from tests.integration.running_cluster import AGENTS, SettingsByProcess, run_cluster
 from tests.integration.timers import GENEROUS, Timers
 
-VOLATILE = frozenset({Kind.COORDINATOR, Kind.ELECTION, Kind.SUSPICION, Kind.AUTOPILOT_STATUS, Kind.EVENT, Kind.REQUEST})
+VOLATILE = frozenset({
+    Kind.COORDINATOR, Kind.ELECTION, Kind.SUSPICION, Kind.AUTOPILOT_STATUS, Kind.EVENT, Kind.REQUEST, Kind.AUDIT_ENTRY,
+})  # fmt: skip
 """The cluster writes these by itself at any time, so they are not compared."""
 RESTORABLE = frozenset({
     Kind.AUTOPILOT, Kind.BACKUP_SETTINGS, Kind.CLAIMS, Kind.CONFIG, Kind.EVENT, Kind.NAMESPACE, Kind.NETWORK,

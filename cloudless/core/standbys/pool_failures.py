@@ -51,7 +51,7 @@ def _find_shared_cause(view: View, group: VolumeGroup, now_ms: int) -> str:
     kinds = {condition.kind for condition in view.nodes[group.node_id].conditions}
     if DISK_PRESSURE in kinds and DISK_FAILED not in kinds:
         return f"the disk of node {group.node_id} is full, and the volume may fill the standby's disk too"
-    failovers = (failover for record in group.records for failover in record.failovers)
+    failovers = (past for record in group.records for past in record.failovers if not past.node_was_offline)
     left_ids = {past.from_node_id for past in failovers if abs(now_ms - past.completed_at_ms) < RETURN_AFTER_S * 1000}
     if (standby := find_complete_standby(view, group)) and standby.node_id in left_ids:
         return f"the volume failed over from node {standby.node_id} less than {RETURN_AFTER_S / 60:g} minutes ago"

@@ -126,8 +126,8 @@ def _build_switched_record(view: View, volume: StoredVolume, now_ms: int) -> Vol
             captured_at_ms=switch.captured_at_ms,
             completed_at_ms=now_ms,
             automatic=switch.automatic,
-            cause=_describe_failure(view, record.node_id),
         )
+        failover = _add_cause(view, failover)
         record = replace(record, failovers=(*record.failovers, failover)[-FAILOVERS_MAX:])
     return replace(
         record,
@@ -142,14 +142,17 @@ def _build_switched_record(view: View, volume: StoredVolume, now_ms: int) -> Vol
     )
 
 
-def _describe_failure(view: View, node_id: str) -> str:
+def _add_cause(view: View, failover: VolumeFailover) -> VolumeFailover:
     """The node's own problem disappears as soon as its disk responds again or its host has rebooted."""
+    node_id = failover.from_node_id
     node = view.nodes.get(node_id)
     if node is None or not has_reached(feature_level_of(view), feature_gates.DISK_FAILOVERS):
-        return ""
+        return failover
     if node.pool_failure is not None:
-        return f"the disk or volume pool of {node_id} failed"
-    return "" if node.reachable else f"{node_id} went offline"
+        return replace(failover, cause=f"the disk or volume pool of {node_id} failed")
+    if not node.reachable:
+        return replace(failover, cause=f"{node_id} went offline", node_was_offline=True)
+    return failover
 
 
 def _give_up_tasks(view: View, group: VolumeGroup, now_ms: int) -> Change:

@@ -2323,6 +2323,7 @@ class VolumeFailover(_message.Message):
     COMPLETED_AT_MS_FIELD_NUMBER: _builtins.int
     AUTOMATIC_FIELD_NUMBER: _builtins.int
     CAUSE_FIELD_NUMBER: _builtins.int
+    NODE_WAS_OFFLINE_FIELD_NUMBER: _builtins.int
     from_node_id: _builtins.str
     to_node_id: _builtins.str
     displaced_id: _builtins.str
@@ -2331,6 +2332,8 @@ class VolumeFailover(_message.Message):
     automatic: _builtins.bool
     cause: _builtins.str
     """Why the previous node could not keep the volume, if that is known. Since 0.13."""
+    node_was_offline: _builtins.bool
+    """Whether the previous node was offline without having reported a failed disk. Since 0.13."""
     def __init__(
         self,
         *,
@@ -2341,10 +2344,11 @@ class VolumeFailover(_message.Message):
         completed_at_ms: _builtins.int = ...,
         automatic: _builtins.bool = ...,
         cause: _builtins.str = ...,
+        node_was_offline: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["automatic", b"automatic", "captured_at_ms", b"captured_at_ms", "cause", b"cause", "completed_at_ms", b"completed_at_ms", "displaced_id", b"displaced_id", "from_node_id", b"from_node_id", "to_node_id", b"to_node_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["automatic", b"automatic", "captured_at_ms", b"captured_at_ms", "cause", b"cause", "completed_at_ms", b"completed_at_ms", "displaced_id", b"displaced_id", "from_node_id", b"from_node_id", "node_was_offline", b"node_was_offline", "to_node_id", b"to_node_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -169,6 +169,7 @@ class VolumeFailover(Evolving):
     completed_at_ms: int = 0
     automatic: bool = False
     cause: str = ""
+    node_was_offline: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

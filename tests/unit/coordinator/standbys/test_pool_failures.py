@@ -78,6 +78,19 @@ async def test_a_volume_does_not_fail_back_immediately():
 
 
 @virtually
+async def test_a_volume_on_a_failed_disk_returns_to_a_node_that_was_only_offline():
+    async with protected_cluster(level="0.13") as cluster:
+        await cluster.set_online("n1", False)
+        await cluster.wait_for_task("n3")
+        await cluster.set_online("n1", True)
+        await cluster.set_online("n2", False)
+        await CLOCK.sleep(600)
+        await cluster.wait_for_standby("n1")
+        cluster.broken_pools = {"n3": 1}
+        await cluster.wait_for_task("n1", within_s=30)
+
+
+@virtually
 async def test_a_standby_on_a_failed_disk_is_replaced_without_delay():
     async with protected_cluster(level="0.13") as cluster:
         cluster.broken_pools = {"n3": 1}
