@@ -172,7 +172,11 @@ async def test_output_and_exit_code_are_returned_and_the_caller_is_recorded(worl
     assert await heard(world.call(start("/bin/exit", "7"))) == (127, b"", b"cannot run /bin/exit: command not found\n")
     assert await heard(world.call(start("exit", "7"))) == (7, b"", b"")
     told = [(event.kind, event.subject, event.message) for event in world.access.events]
-    assert told[0] == ("TaskExec", "task/web-0", "ran the program 'say' inside a task on node n1")
+    assert told[0] == (
+        "TaskExec",
+        "task/web-0",
+        "ran the program 'say' inside a task on node n1 (workload default/web)",
+    )
     assert len(told) == 3
     assert "secret" not in str(told)
 

@@ -32,7 +32,9 @@ def steps(coordinator, monkeypatch):
     monkeypatch.setattr(docker_cli, "build", lambda *_: steps.append("build"))
     monkeypatch.setattr(project_resources, "detect_origin", lambda *_: project_resources.ImageOrigin.REGISTRY)
     monkeypatch.setattr(pending_uploads, "inspect_local_image", lambda image: SimpleNamespace(id="id"))
-    monkeypatch.setattr(uploads, "push_images", lambda _, images: steps.extend(f"push {name}" for name in images) or [])
+    monkeypatch.setattr(
+        uploads, "push_images", lambda _, images, built: steps.extend(f"push {name}" for name in images) or []
+    )
     return steps
 
 
