@@ -13,8 +13,8 @@ If all sources fail, EtcdNotFound lists the reasons. The official release comes 
 on Debian and must first download a suite's whole package list.
 
 For an existing data directory, `last_run` is the etcd version that last used it. Incompatible versions are skipped. An
-older version is selected only if the host has no other. Cached binaries of the same minor version are preferred,
-because an upgrade is the operator's decision.
+older version is selected only if the host has no other. Binaries of the same minor version, even older ones, are
+preferred to a cached newer minor version, because that upgrade is the operator's decision.
 
 The returned binary has just been run on this host and has reported its version.
 """
@@ -136,11 +136,17 @@ def find(search: SearchOptions | None = None) -> EtcdBinary:
         binary = _try_candidate(candidate, search, refused)
         if binary and search.last_run is not None and binary.version < search.last_run:
             older.append(binary)
-        elif binary:
+        elif binary and not _is_needless_minor_upgrade(binary, older, search.last_run):
             return binary
     if older:
         return max(older, key=lambda binary: binary.version)
     raise EtcdNotFound(tuple(refused))
+
+
+def _is_needless_minor_upgrade(binary: EtcdBinary, older: list[EtcdBinary], last_run: Version | None) -> bool:
+    if last_run is None or binary.version.minor == last_run.minor:
+        return False
+    return any(other.version.minor == last_run.minor for other in older)
 
 
 def _candidates(search: SearchOptions) -> Iterator[_Candidate]:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.adapters.caddy.binary_lookup import find_caddy
+from cloudless.adapters.caddy.binary_lookup import find_caddy, read_binary_version
 from cloudless.errors import HostNotReady
 
 
@@ -17,3 +17,15 @@ def caddy_binary() -> Path:
         return find_caddy()
     except HostNotReady as error:
         pytest.skip(f"needs Caddy: {error}")
+
+
+def copy_as_next_patch(binary: Path, target: Path) -> str:
+    """Copy Caddy with a higher version number, because no newer release may exist. Return that version."""
+    version = read_binary_version(binary)
+    minor, _, patch = version.rpartition(".")
+    newer = f"{minor}.{int(patch) + 1}"
+    assert len(newer) == len(version), "the version number must keep its length in the binary"
+    target.parent.mkdir(parents=True, exist_ok=True)
+    target.write_bytes(binary.read_bytes().replace(version.encode(), newer.encode()))
+    target.chmod(0o755)
+    return newer

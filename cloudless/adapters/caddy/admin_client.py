@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from cloudless.adapters.caddy.proxy_directory import ProxyDirectory
 from cloudless.adapters.host.http_client import connect_unix, fetch
-from cloudless.core.network.proxy.caddy_config_snippets import ADMIN_SOCKET, Json
+from cloudless.core.network.proxy.caddy_config_snippets import Json
 from cloudless.core.network.proxy.config import NOTE_ID
 from cloudless.core.network.proxy.in_flight_requests import exclude_streams
 from cloudless.errors import HostNotReady
@@ -77,7 +77,7 @@ def _connect(home: ProxyDirectory) -> socket.socket:
 
     This avoids the length limit for socket paths, and does not follow symlinks that Caddy's user may have created.
     """
-    handle = os.open(home.path / ADMIN_SOCKET, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC)
+    handle = os.open(home.path / home.admin_socket, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC)
     try:
         return connect_unix(f"/proc/self/fd/{handle}")
     finally:

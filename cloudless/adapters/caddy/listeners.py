@@ -52,16 +52,21 @@ def steer(host: str, port: int, user: int | None, side: int) -> None:
         _select_side(third, side)
 
 
+def copy_descriptor(pidfd: int, descriptor: int) -> int:
+    """Duplicate a descriptor of another process. Raises OSError before Linux 5.6, or if tracing it is not permitted."""
+    duplicate: int = ctypes.CDLL(None, use_errno=True).syscall(_SYS_PIDFD_GETFD, pidfd, descriptor, 0)
+    if duplicate < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return duplicate
+
+
 def stop_listening(pidfd: int, descriptor: int) -> None:
     """Make a listening socket of another process refuse new connections. Its accepted connections stay open.
 
     Caddy keeps its inherited sockets open until it exits, so clients would otherwise wait for a server that no longer
-    accepts them. Raises OSError before Linux 5.6, or without the permission to trace the process.
+    accepts them. Raises OSError.
     """
-    duplicate = ctypes.CDLL(None, use_errno=True).syscall(_SYS_PIDFD_GETFD, pidfd, descriptor, 0)
-    if duplicate < 0:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
-    with socket.socket(fileno=duplicate) as listener:
+    with socket.socket(fileno=copy_descriptor(pidfd, descriptor)) as listener:
         if listener.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
             listener.shutdown(socket.SHUT_RD)
 

@@ -15,13 +15,13 @@ import resource
 import select
 import signal
 import subprocess
-from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from typing import IO
 
-from cloudless.adapters.caddy.listeners import stop_listening
+from cloudless.adapters.caddy.listeners import copy_descriptor, stop_listening
 from cloudless.adapters.caddy.proxy_directory import DIRECTORY_NAME, ProxyDirectory
 from cloudless.adapters.caddy.versions import parse_version_output
 from cloudless.adapters.host import procfs
@@ -72,6 +72,14 @@ class CaddyProcess:
             with suppress(OSError):  # the port then closes when Caddy exits
                 stop_listening(self._pidfd.fileno(), descriptor)
         self._send(signal.SIGTERM)
+
+    def copy_listeners(self, descriptors: Iterable[int], sockets: ExitStack) -> list[int]:
+        """Return duplicates of Caddy's listening sockets, which stay open until `sockets` is closed. Raises OSError."""
+        copies = []
+        for descriptor in descriptors:
+            copies.append(copy_descriptor(self._pidfd.fileno(), descriptor))
+            sockets.callback(os.close, copies[-1])
+        return copies
 
     def read_version(self, user: int | None) -> str:
         """Return the version of the running binary, or "" if it is unknown. This call blocks.
@@ -132,20 +140,28 @@ def start_process(binary: Path, home: ProxyDirectory, config: Json, descriptors:
 
 
 def find_process(home: ProxyDirectory) -> CaddyProcess | None:
-    """Find the running Caddy process whose working directory is `home`. Return None if no such process exists."""
+    """Find the newest Caddy process whose working directory is `home`. Return None if no such process exists."""
+    return next(list_processes(home), None)
+
+
+def list_processes(home: ProxyDirectory) -> Iterator[CaddyProcess]:
+    """Yield the Caddy processes of `home`, newest first. Older ones are finishing their requests after a handover."""
     if not home.path.is_dir():
-        return None
+        return
     argv, stat = _build_argv(home, "run"), home.path.stat()
+    starts = []
     for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
         with suppress(FileNotFoundError, ProcessLookupError):
             if procfs.argv_of(pid) == argv and Path(f"/proc/{pid}").stat().st_uid in (stat.st_uid, stat.st_gid):
-                return CaddyProcess(pid)
-    return None
+                starts.append((procfs.start_ticks(pid) or 0, pid))
+    for _, pid in sorted(starts, reverse=True):
+        with suppress(ProcessLookupError):
+            yield CaddyProcess(pid)
 
 
 def kill_proxy(data_dir: Path) -> None:
-    """Kill any Caddy process that an agent left running, and block until it has exited."""
-    if process := find_process(ProxyDirectory(data_dir / DIRECTORY_NAME)):
+    """Kill the Caddy processes that an agent left running, and block until they have exited."""
+    for process in list_processes(ProxyDirectory(data_dir / DIRECTORY_NAME)):
         process.kill()
 
 

@@ -6,6 +6,9 @@
     own/               Caddy's admin socket and logs
     output             Caddy's standard output and standard error, such as crash messages
     ports              the automatically chosen ports, if none are configured
+    previous.sock      the admin socket of the process that a newer Caddy has replaced (see `handover`)
+    update, updated    a request for a newer Caddy, and its result (see `update_request`)
+    failed-version     the version of Caddy that last failed to replace the running one
 """
 
 from __future__ import annotations
@@ -17,7 +20,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from cloudless.core.network.proxy.caddy_config_snippets import CHALLENGES, OWN, UNREADY
+from cloudless.adapters.host.durable_files import write_durably
+from cloudless.core.network.proxy.caddy_config_snippets import ADMIN_SOCKET, CHALLENGES, OWN, UNREADY
 
 DIRECTORY_NAME = "proxy"
 """The name of the proxy's directory within the agent's data directory."""
@@ -29,6 +33,7 @@ class ProxyDirectory:
 
     path: Path
     user: int | None = None
+    admin_socket: str = ADMIN_SOCKET
 
     def prepare(self) -> None:
         """Create Caddy's working directory and its subdirectories if they are missing, and set their permissions.
@@ -72,6 +77,15 @@ class ProxyDirectory:
                 staged.write_bytes(content.encode())
                 staged.chmod(0o644)
                 staged.replace(path)
+
+    def load_failed_version(self) -> str:
+        with suppress(OSError):
+            return (self.path / "failed-version").read_text(encoding="ascii", errors="replace")
+        return ""
+
+    def save_failed_version(self, version: str) -> None:
+        """Record a version that must not be preferred at the next start. Raises OSError."""
+        write_durably(self.path / "failed-version", version)
 
     def load_ports(self) -> tuple[int, int] | None:
         with suppress(OSError, ValueError):

@@ -54,7 +54,7 @@ class Caddy:
     async def start(cls, binary: Path, home: ProxyDirectory, apps: Json, note: CaddyMetadata) -> Caddy:
         note = replace(note, digest=_digest(apps))
         process = start_process(binary, home, _config(apps, note), [*note.descriptors[0], *note.descriptors[1]])
-        if await _query_metadata(home, process, _LOAD_TIMEOUT_S) is None:
+        if await _query_metadata(home, process, _LOAD_TIMEOUT_S, note) is None:
             await process.stop()
             raise HostNotReady(
                 f"Caddy failed to start: {read_exit_error(home)}", hint=f"see Caddy's log in {home.path}"
@@ -85,6 +85,9 @@ class Caddy:
         # The active side closes last, because the kernel would send new connections to the remaining side.
         self.process.request_stop([*descriptors[1 - side], *descriptors[side]])
 
+    def take_connections(self) -> None:
+        _steer(self._home, self.metadata)
+
     def serves(self, apps: Json) -> bool:
         return self.metadata.digest == _digest(apps)
 
@@ -99,18 +102,23 @@ class Caddy:
         self.metadata = note
 
 
-async def _query_metadata(home: ProxyDirectory, process: CaddyProcess, timeout_s: float) -> CaddyMetadata | None:
+async def _query_metadata(
+    home: ProxyDirectory, process: CaddyProcess, timeout_s: float, expected: CaddyMetadata | None = None
+) -> CaddyMetadata | None:
     """Query a running Caddy server for its listen address, ports and other state that the agent stored in its
     configuration. Return None if the server has exited or does not respond.
 
     The query is attempted twice, because the agent itself may have been paused during the first attempt.
+    With `expected`, other responses are ignored, because they come from the process that is being replaced.
     """
     for _ in range(2):
         with suppress(TimeoutError, TypeError):  # TypeError means that another version wrote the metadata
             async with asyncio.timeout(timeout_s / 2):
                 while process.is_alive():
                     with suppress(HostNotReady):
-                        return CaddyMetadata(**await admin_client.read_metadata(home, timeout_s))
+                        note = CaddyMetadata(**await admin_client.read_metadata(home, timeout_s))
+                        if expected in (None, note):
+                            return note
                     await asyncio.sleep(_RETRY_DELAY_S)
     return None
 

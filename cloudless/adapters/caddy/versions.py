@@ -1,4 +1,4 @@
-"""The version of Caddy that cloudless is tested with. It is also the oldest version that works.
+"""The version of Caddy that cloudless is tested with, and the oldest version that works.
 
 Other versions treat requests differently. For example, 2.11.4 drops every header that has an underscore in its name.
 """
@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 
 TESTED_VERSION = "2.11.2"
+OLDEST_VERSION = "2.11.2"
 
 
 def parse_version_output(output: bytes) -> str:

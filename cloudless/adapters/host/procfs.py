@@ -101,13 +101,19 @@ def pids() -> Iterator[int]:
 
 def listener_of(port: int) -> int | None:
     """Return the PID of the process that listens on TCP `port`, or None if no such process is visible."""
-    inodes = {f"socket:[{inode}]" for inode in _listening_inodes(port)}
+    inodes = {f"socket:[{inode}]" for inode in _list_tcp_inodes((port,), listening=True)}
     if not inodes:
         return None
     for entry in _PROC.iterdir():
         if entry.name.isdigit() and inodes & set(_open_files(entry)):
             return int(entry.name)
     return None
+
+
+def has_clients(pid: int, ports: tuple[int, ...]) -> bool:
+    """Return whether a process has an open connection that it accepted on one of the TCP ports."""
+    inodes = {f"socket:[{inode}]" for inode in _list_tcp_inodes(ports, listening=False)}
+    return not inodes.isdisjoint(_open_files(_PROC / str(pid)))
 
 
 def kill_by_environment(prefix: str, *, since_ticks: int = 0) -> None:
@@ -189,7 +195,7 @@ def _namespaces(pid: str) -> tuple[str, str] | None:
         return None
 
 
-def _listening_inodes(port: int) -> Iterator[str]:
+def _list_tcp_inodes(ports: tuple[int, ...], *, listening: bool) -> Iterator[str]:
     for table in ("net/tcp", "net/tcp6"):
         try:
             lines = (_PROC / table).read_text(encoding="ascii").splitlines()[1:]
@@ -197,7 +203,7 @@ def _listening_inodes(port: int) -> Iterator[str]:
             continue
         for line in lines:
             fields = line.split()
-            if fields[3] == _LISTEN and int(fields[1].rpartition(":")[2], 16) == port:
+            if (fields[3] == _LISTEN) == listening and int(fields[1].rpartition(":")[2], 16) in ports:
                 yield fields[9]
 
 

@@ -283,10 +283,10 @@ class Installer:
                 stream.write(unit.encode())
                 os.fchmod(stream.fileno(), 0o644)
 
-    def restart(self, role: str) -> None:
+    def restart(self, role: str, *, unit_changed: bool = True) -> None:
         """Restart a service with its unit file as it is, and wait until it has joined the cluster."""
         systemd = Systemd(self.layout.booted)
-        systemd.start(unit_name(role), unit_changed=True)
+        systemd.start(unit_name(role), unit_changed=unit_changed)
         settings = _read_settings(role, {"PATH": PATH, **self._open_settings(role).read()})
         self._start(role, settings, systemd, restart=False, unit_changed=False)
 

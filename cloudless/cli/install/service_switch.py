@@ -19,10 +19,13 @@ from pathlib import Path
 
 import click
 
+from cloudless.adapters.caddy.update_request import UpdateMethod, UpdateOutcome
 from cloudless.cli.install import readiness
 from cloudless.cli.install.environments import activate, remove_unused
 from cloudless.cli.install.installer import Installer
 from cloudless.cli.install.options import InstallOptions
+from cloudless.cli.install.preflight import wait_for_safe_restart
+from cloudless.cli.install.program_updates import CaddyUpdate, EtcdUpdate
 from cloudless.cli.install.service_paths import AGENT, COORDINATOR, Layout, unit_name
 from cloudless.cli.install.service_rollback import OldService, prepare_rollback, roll_back
 from cloudless.cli.install.systemd import Systemd
@@ -68,6 +71,46 @@ def switch_service(role: str, fence_s: float, rollback: bool) -> None:
     except CloudlessError as error:
         sys.exit(f"error: {error.message}" + (f"\nhint: {error.hint}" if error.hint else ""))
     remove_unused(Path(sys.prefix))
+
+
+@main.command("outdated")
+def print_outdated_roles() -> None:
+    """Print the roles whose etcd or Caddy can be updated. Nothing is downloaded."""
+    layout = Layout()
+    if layout.unit_file(COORDINATOR).exists() and EtcdUpdate(layout).is_pending():
+        click.echo(COORDINATOR)
+    if layout.unit_file(AGENT).exists() and CaddyUpdate(layout).is_pending():
+        click.echo(AGENT)
+
+
+@main.command("update")
+@click.argument("role")
+@click.argument("fence_s", type=float)
+@click.argument("method", type=UpdateMethod)
+def update_program(role: str, fence_s: float, method: UpdateMethod) -> None:
+    """Update the etcd of the coordinator or the Caddy of the agent. The last line of the output is the outcome."""
+    try:
+        outcome, message = _update_etcd(fence_s) if role == COORDINATOR else CaddyUpdate(Layout()).run(method)
+    except (CloudlessError, OSError) as error:
+        outcome, message = UpdateOutcome.FAILED, str(error)
+    prefix = {UpdateOutcome.UPDATED: "", UpdateOutcome.FAILED: "error: "}.get(outcome, "warning: ")
+    click.echo(f"{prefix}{message}")
+    click.echo(outcome)
+
+
+def _update_etcd(fence_s: float) -> tuple[UpdateOutcome, str]:
+    layout = Layout()
+    update = EtcdUpdate(layout)
+
+    def check() -> None:
+        _require_fast_restart(COORDINATOR, fence_s)
+        wait_for_safe_restart(update.settings, lambda status: None)
+
+    def restart() -> None:
+        Installer(layout, failures_max=1).restart(COORDINATOR, unit_changed=False)
+        readiness.require_stable(readiness.Service(Systemd(layout.booted), unit_name(COORDINATOR)), STABLE_S)
+
+    return update.run(check, restart)
 
 
 def _switch(role: str, fence_s: float, old_services: dict[str, OldService], *, rollback: bool) -> None:

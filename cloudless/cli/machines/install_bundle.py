@@ -137,9 +137,10 @@ if [ -e etcd.tar.gz ] && ! "$new/bin/cloudless" etcd show >log 2>&1; then
 fi
 if [ -e restic.gz ]; then
   restic={RESTIC_DIR}/restic
+  is_no_downgrade() {{ {{ "$restic" version || true; "$restic.new" version; }} | cut -d ' ' -f 2 | sort -cV; }}
   store_restic() {{
     mkdir -p "${{restic%/*}}" && gzip -dc restic.gz >"$restic.new" && chmod 755 "$restic.new" &&
-      "$restic.new" version && mv "$restic.new" "$restic"
+      "$restic.new" version && is_no_downgrade && mv "$restic.new" "$restic"
   }}
   # A host that cannot store or run this binary downloads restic when it is first needed.
   store_restic >log 2>&1 || rm -f "$restic.new" 2>/dev/null || true

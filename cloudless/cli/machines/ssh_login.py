@@ -10,7 +10,6 @@ import re
 import shlex
 import shutil
 import socket
-from dataclasses import replace
 
 from cloudless.cli.install.readiness import to_local_address
 from cloudless.cli.install.service_paths import COORDINATOR
@@ -18,14 +17,13 @@ from cloudless.cli.machines.admin_login import choose_user_name
 from cloudless.cli.machines.cluster_hosts import read_cluster_id, read_directories, read_setting
 from cloudless.cli.machines.install_bundle import PROGRAM
 from cloudless.cli.machines.remote_host import Machine
-from cloudless.cli.machines.ssh import Ssh, create_socket_dir, read_options, require_ssh
-from cloudless.cli.machines.ssh_targets import SshTarget, load_context_targets
+from cloudless.cli.machines.ssh import Ssh, create_socket_dir, require_ssh
+from cloudless.cli.machines.ssh_targets import list_known_targets
 from cloudless.cli.options.ssh_access import SshAccess
 from cloudless.client.identity.contexts import Context, ContextFile
 from cloudless.client.identity.login import get_local_user_name, sign_in
 from cloudless.core.discovery.addresses import join_address, split_address
 from cloudless.core.discovery.common_ports import COMMON_API_PORT, UNCOMMON_API_PORT
-from cloudless.core.discovery.seeds import parse_seed
 from cloudless.core.text.setting_parsers import ENROL_PORT
 from cloudless.errors import CloudlessError, Conflict, Unavailable
 
@@ -36,7 +34,7 @@ def sign_in_over_ssh(file: ContextFile, context: Context, person: str, access: S
     person = person or context.person or _build_user_name()
     errors: dict[str, CloudlessError] = {}
     with create_socket_dir() as directory:
-        for target in _list_targets(context, access):
+        for target in list_known_targets(context, access):
             machine = Machine(Ssh(target.target, target.options, directory))
             try:
                 _connect(machine, context)
@@ -59,17 +57,6 @@ def _build_user_name() -> str:
     """Include this machine's name, because signing in as an existing user would sign that user out."""
     user = get_local_user_name()
     return choose_user_name(user, socket.gethostname(), [user])
-
-
-def _list_targets(context: Context, access: SshAccess) -> list[SshTarget]:
-    remembered = list(load_context_targets(context).values())
-    known_hosts = {target.target.rpartition("@")[2] for target in remembered}
-    hosts = dict.fromkeys(parse_seed(address).host for address in context.coordinators)
-    targets = [*remembered, *(SshTarget(f"root@{host}") for host in hosts if host not in known_hosts)]
-    if access.user:
-        targets = [replace(target, target=f"{access.user}@{target.target.rpartition('@')[2]}") for target in targets]
-    targets = list(map(SshTarget, access.targets.values())) or targets
-    return [replace(target, options=read_options(access.options) or target.options) for target in targets]
 
 
 def _connect(machine: Machine, context: Context) -> None:

@@ -10,13 +10,16 @@ import json
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 from cloudless.adapters.host.durable_files import write_durably
 from cloudless.cli.machines.remote_host import Machine
+from cloudless.cli.machines.ssh import read_options
+from cloudless.cli.options.ssh_access import SshAccess
 from cloudless.client.connection import ConnectionSettings
 from cloudless.client.identity.contexts import Context, ContextFile
+from cloudless.core.discovery.seeds import parse_seed
 
 _FILE_OPTIONS = ("-i", "-F")
 
@@ -41,6 +44,18 @@ def load_context_targets(context: Context) -> dict[str, SshTarget]:
         return {name: SshTarget(str(host["target"]), tuple(map(str, host["options"]))) for name, host in hosts.items()}
     except (OSError, ValueError, KeyError, TypeError, AttributeError):
         return {}
+
+
+def list_known_targets(context: Context, access: SshAccess) -> list[SshTarget]:
+    """Return the targets that can be found without asking the cluster."""
+    remembered = list(load_context_targets(context).values())
+    known_hosts = {target.target.rpartition("@")[2] for target in remembered}
+    hosts = dict.fromkeys(parse_seed(address).host for address in context.coordinators)
+    targets = [*remembered, *(SshTarget(f"root@{host}") for host in hosts if host not in known_hosts)]
+    if access.user:
+        targets = [replace(target, target=f"{access.user}@{target.target.rpartition('@')[2]}") for target in targets]
+    targets = list(map(SshTarget, access.targets.values())) or targets
+    return [replace(target, options=read_options(access.options) or target.options) for target in targets]
 
 
 def remember_targets(settings: ConnectionSettings, machines: Iterable[Machine]) -> None:

@@ -161,7 +161,7 @@ _VERSIONS = (
         "coordinator",
         "This etcd release can revoke all leases when the disk is slow."),
     FindingTemplate("etcd-old", _N, "{subject} runs etcd {version}: {reason}",
-        "plan an upgrade to the latest patch release of that etcd version",
+        "run `cloudless upgrade`, or update the etcd binary if you have selected your own",
         "This etcd release has known bugs, but they rarely cause problems."),
 )
 _STATE = (

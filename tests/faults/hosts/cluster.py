@@ -71,7 +71,10 @@ class HostCluster:
         self._trial.note("the cluster is ready")
 
     def use_current_cli(self) -> None:
+        """Prepare for an upgrade, which looks for a newer etcd on an empty local mirror."""
         self._environment["PYTHONPATH"] = str(ROOT)
+        for host in self.hosts.values():
+            host.run("echo CLOUDLESS_ETCD_RELEASE_URL=file:///var/empty >>/etc/cloudless/coordinator.env")
 
     def set_cli_variable(self, name: str, value: str) -> None:
         self._environment[name] = value

@@ -19,6 +19,7 @@ from tests.faults.scorecard.host_outage import HostOutage
 from tests.faults.scorecard.images import FOREIGN_ARCHITECTURE
 from tests.faults.scorecard.managed_dns import WithManagedDns
 from tests.faults.scorecard.previews import DestructivePreview
+from tests.faults.scorecard.program_upgrade import ProgramUpgrade, PythonRemoval
 from tests.faults.scorecard.release import Release
 from tests.faults.scorecard.rolling_reboot import RollingReboot
 from tests.faults.scorecard.row import Row
@@ -165,6 +166,21 @@ ROWS = (
         "The new agent crashes on the database's host, and the upgrade is repeated",
         Upgrade(crashes_agent=True),
         **_UPGRADE,
+    ),
+    Row(
+        "upgrade-programs",
+        "An upgrade from 0.12 also replaces etcd and Caddy",
+        ProgramUpgrade(),
+        add_protected_volumes,
+        installed_release="0.12.0",
+    ),
+    Row(
+        "python-removed",
+        "All hosts lose their Python, and `upgrade` repairs them",
+        PythonRemoval(),
+        add_protected_volumes,
+        installed_release="0.12.0",
+        outage_limit_s=math.inf,
     ),
 )
 RELEASE_ROWS = tuple(row for row in ROWS if isinstance(row.incident, Release))

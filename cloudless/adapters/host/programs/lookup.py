@@ -3,9 +3,10 @@
 The following sources are tried in order:
 
 1. CLOUDLESS_<NAME>_BIN. An unusable binary is an error, because an operator's explicit choice is never overridden.
-2. The tested version, on PATH or in the download cache, which is next to the etcd cache.
+2. The tested version or a newer patch release, on PATH or in the download cache. The newest one is used.
 3. The tested version, downloaded from its official URL or from a mirror.
 4. Another supported version, on PATH or in the download cache.
+5. A version that has failed on this host.
 
 If no source works, HostNotReady lists all of the failures. A binary is returned only after it has run on this host and
 printed its version.
@@ -21,7 +22,7 @@ import subprocess
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import chain
+from itertools import islice
 from pathlib import Path
 
 from cloudless.adapters.host.programs.download import Release, fetch
@@ -44,6 +45,7 @@ class Program:
     releases_page: str
     parse_version_output: Callable[[bytes], str]
     download_timeout_s: float = math.inf
+    failed_version: str = ""
 
     @property
     def name(self) -> str:
@@ -64,7 +66,7 @@ def find_program(program: Program, environ: Mapping[str, str], report: ProgressR
     This call blocks, and can take minutes if the program has to be downloaded.
     """
     if configured := environ.get(program.binary_variable):
-        _, problem = _check_binary(program, Path(configured))
+        _, problem = check_binary(program, Path(configured))
         if problem:
             raise HostNotReady(
                 problem,
@@ -73,17 +75,13 @@ def find_program(program: Program, environ: Mapping[str, str], report: ProgressR
             )
         return Path(configured).absolute()
     problems: list[str] = []
-    untested: list[Path] = []
-    for path in chain(_list_installed(program, environ), _download_releases(program, environ, report, problems)):
-        version, problem = _check_binary(program, path)
-        if problem:
-            problems.append(problem)
-        elif version == program.tested_version:
-            return path.absolute()
-        else:
-            untested.append(path)
-    if untested:
-        return untested[0].absolute()
+    usable = list(_list_usable(program, _list_installed(program, environ), problems))
+    if not any(is_tested_or_patched(version, program.tested_version) for version, _ in usable):
+        downloads = _download_releases(program, environ, report, problems)
+        usable += islice(_list_usable(program, downloads, problems), 1)
+    if usable:
+        _, path = max(usable, key=lambda binary: _rank(program, binary[0]))
+        return path.absolute()
     raise HostNotReady(
         f"no usable {program.title} binary was found: " + "; ".join(dict.fromkeys(problems)),
         hint=f"if this host has no internet access, install {program.title} {program.tested_version} from "
@@ -91,6 +89,29 @@ def find_program(program: Program, environ: Mapping[str, str], report: ProgressR
         f"{program.title} binary. To download through a proxy, set HTTPS_PROXY; to use a mirror, set "
         f"{program.mirror_variable}",
     )
+
+
+def is_tested_or_patched(version: str, tested_version: str) -> bool:
+    numbers, tested = _parse_version(version), _parse_version(tested_version)
+    return numbers[:2] == tested[:2] and numbers >= tested
+
+
+def is_newer(version: str, other: str) -> bool:
+    return _parse_version(version) > _parse_version(other)
+
+
+def _rank(program: Program, version: str) -> tuple[bool, bool, list[int]]:
+    is_tested = is_tested_or_patched(version, program.tested_version)
+    return version != program.failed_version, is_tested, _parse_version(version)
+
+
+def _list_usable(program: Program, paths: Iterator[Path], problems: list[str]) -> Iterator[tuple[str, Path]]:
+    for path in paths:
+        version, problem = check_binary(program, path)
+        if problem:
+            problems.append(problem)
+        else:
+            yield version, path
 
 
 def _list_installed(program: Program, environ: Mapping[str, str]) -> Iterator[Path]:
@@ -120,7 +141,7 @@ def _download_releases(
             problems.append(str(error))
 
 
-def _check_binary(program: Program, path: Path) -> tuple[str, str]:
+def check_binary(program: Program, path: Path) -> tuple[str, str]:
     """Return the version of a binary, and the reason why the binary is unusable or "" if it is usable."""
     try:
         result = subprocess.run(

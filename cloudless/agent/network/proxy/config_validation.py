@@ -49,8 +49,12 @@ class PlanValidator:
 
     async def get_binary(self) -> Path:
         if self._binary is None or not self._binary.exists():
-            self._binary = await _run_in_daemon_thread(_find_binary)
+            self._binary = await _run_in_daemon_thread(lambda: _find_binary(self._home))
         return self._binary
+
+    def use_binary(self, binary: Path | None) -> None:
+        """With None, the binary is looked up again."""
+        self._binary = binary
 
     def is_due(self, plan: tuple[Item, ...]) -> bool:
         """Return whether it is time to revalidate the configuration items that Caddy rejected."""
@@ -108,8 +112,8 @@ class PlanValidator:
         return await _run_in_daemon_thread(lambda: validate_config(binary, self._home, build_apps(items, _ANY_PORTS)))
 
 
-def _find_binary() -> Path:
-    return find_caddy(report=create_line_reporter(logger.info))
+def _find_binary(home: ProxyDirectory) -> Path:
+    return find_caddy(report=create_line_reporter(logger.info), failed_version=home.load_failed_version())
 
 
 async def _run_in_daemon_thread(work: Callable[[], T]) -> T:

@@ -1,7 +1,7 @@
 """Keep the node's Caddy process running with the desired proxy configuration.
 
 The supervisor starts Caddy if it is not running, adopts a process from a previous agent, and replaces a process that
-hangs.
+hangs. On request, it switches to a newer Caddy.
 """
 
 from __future__ import annotations
@@ -9,13 +9,18 @@ from __future__ import annotations
 import asyncio
 import time
 from contextlib import ExitStack, suppress
+from pathlib import Path
 
 from loguru import logger
 
 from cloudless.adapters.caddy.admin_client import list_busy_addresses
-from cloudless.adapters.caddy.process import CaddyProcess, find_process
+from cloudless.adapters.caddy.binary_lookup import find_caddy, read_binary_version
+from cloudless.adapters.caddy.handover import Predecessor, SocketsUnavailable, hand_over, require_stable
+from cloudless.adapters.caddy.process import CaddyProcess, find_process, list_processes
 from cloudless.adapters.caddy.proxy_directory import ProxyDirectory
 from cloudless.adapters.caddy.server import Caddy, CaddyMetadata
+from cloudless.adapters.caddy.update_request import UpdateMethod, UpdateOutcome, report_result, take_request
+from cloudless.adapters.host.programs.lookup import is_newer
 from cloudless.agent.network.proxy.config_validation import PlanValidator
 from cloudless.agent.network.proxy.listen_address import ProxyAddress
 from cloudless.agent.network.proxy.version_check import check_version
@@ -48,6 +53,7 @@ class Supervisor:
         self._hang_timeout_s = hang_timeout_s
         self._validator = PlanValidator(home)
         self._caddy: Caddy | None = None
+        self._predecessors: list[Predecessor] = []
         self._served: tuple[tuple[Item, ...], int] | None = None
         self.loaded: tuple[Item, ...] = ()
 
@@ -71,10 +77,15 @@ class Supervisor:
         with self.health.awaiting_response():
             await self._check_process()
         if self._caddy is None:
-            await self._start(plan, names_port)
+            await self._start(await self._validator.get_binary(), plan, names_port)
         elif self._served != (plan, names_port) or self._validator.is_due(plan):
             await self._reload(self._caddy, plan, names_port)
         self._served = (plan, names_port)
+        if method := take_request(self._home):
+            outcome, message = await self._update(method, names_port)
+            logger.info("{}", message)
+            report_result(self._home, outcome, message)
+        await self._remove_finished_predecessors()
         await self._check_version()
         return self._validator.describe(plan)
 
@@ -83,6 +94,7 @@ class Supervisor:
         if process is not None:
             await process.stop(grace_s)
         self._caddy, self.conditions = None, []
+        await self._kill_predecessors()
 
     async def stop_after_requests(self, limit_s: float) -> None:
         """Close Caddy's ports, wait up to `limit_s` for its requests to finish, and stop it. Streams are cut off."""
@@ -111,6 +123,7 @@ class Supervisor:
         if self._caddy is None:
             self._served, self.loaded = None, ()
             self._caddy = await Caddy.adopt(self._home, self._hang_timeout_s)
+            await self._adopt_predecessors()
         elif not await self._caddy.is_responsive(self._hang_timeout_s):
             logger.warning("the proxy {}", "is not responding" if self._caddy.process.is_alive() else "has exited")
             self.health.restarts += 1
@@ -118,8 +131,77 @@ class Supervisor:
         if self._caddy and not self._address.matches(self._caddy.metadata):
             await self.stop(STOP_GRACE_S)
 
-    async def _start(self, plan: tuple[Item, ...], names_port: int) -> None:
-        binary = await self._validator.get_binary()
+    async def _update(self, method: UpdateMethod, names_port: int) -> tuple[UpdateOutcome, str]:
+        assert self._caddy is not None
+        running = await asyncio.to_thread(self._caddy.process.read_version, self._home.user)
+        binary = await asyncio.to_thread(find_caddy, releases=())
+        version = await asyncio.to_thread(read_binary_version, binary)
+        if not is_newer(version, running):
+            return UpdateOutcome.KEPT, f"Caddy {running} keeps running, because the agent finds no newer binary"
+        # The version counts as failed until it has worked, so a crash or a full disk also leads back to the old one.
+        await asyncio.to_thread(self._home.save_failed_version, version)
+        try:
+            if method is UpdateMethod.HANDOVER:
+                await self._hand_over(self._caddy, binary, names_port)
+            else:
+                await self._restart(binary, names_port)
+        except SocketsUnavailable as error:
+            message = f"Caddy {running} cannot pass its ports to Caddy {version} on this host ({error})"
+            result = UpdateOutcome.NEEDS_RESTART, message
+        except (HostNotReady, OSError) as error:
+            self._validator.use_binary(None)
+            state = "was rolled back" if self._caddy else "the proxy is down"
+            return UpdateOutcome.FAILED, f"Caddy {version} failed and {state}: {error}"
+        else:
+            self._validator.use_binary(binary)
+            result = UpdateOutcome.UPDATED, f"Caddy {version} has replaced Caddy {running}"
+        await asyncio.to_thread(self._home.save_failed_version, "")
+        return result
+
+    async def _hand_over(self, old: Caddy, binary: Path, names_port: int) -> None:
+        self._caddy = await hand_over(old, binary, self._home, _build(self.loaded, old.metadata, names_port))
+        await self._drain(old.process)
+
+    async def _restart(self, binary: Path, names_port: int) -> None:
+        old_binary = await asyncio.to_thread(find_caddy, releases=(), failed_version=self._home.load_failed_version())
+        self._validator.use_binary(old_binary)
+        await self.stop_after_requests(STOP_GRACE_S)
+        try:
+            caddy = await self._start(binary, self.loaded, names_port)
+            await require_stable(caddy, self._home)
+        except (HostNotReady, OSError):
+            self._caddy = None
+            await self._start(old_binary, self.loaded, names_port)
+            raise
+
+    async def _drain(self, process: CaddyProcess) -> None:
+        self._predecessors.append(Predecessor(process))
+        await self._predecessors[-1].drain(self._home)
+
+    async def _adopt_predecessors(self) -> None:
+        if self._caddy is None:
+            await self._kill_predecessors()
+            return
+        for process in list_processes(self._home):
+            if process.pid == self._caddy.process.pid:
+                process.release()
+            else:
+                await self._drain(process)
+
+    async def _remove_finished_predecessors(self) -> None:
+        for predecessor in list(self._predecessors):
+            if await asyncio.to_thread(predecessor.is_finished, self.ports):
+                self._predecessors.remove(predecessor)
+                await asyncio.to_thread(predecessor.process.kill)
+
+    async def _kill_predecessors(self) -> None:
+        """They hold the listening sockets, so the ports cannot be opened again while they run."""
+        while self._predecessors:
+            await asyncio.to_thread(self._predecessors.pop().process.kill)
+        for process in list_processes(self._home):
+            await asyncio.to_thread(process.kill)
+
+    async def _start(self, binary: Path, plan: tuple[Item, ...], names_port: int) -> Caddy:
         await asyncio.to_thread(self._home.prepare)
         with ExitStack() as sockets:
             note = self._address.listen(self._home, sockets)
@@ -127,6 +209,7 @@ class Supervisor:
             self._caddy = await Caddy.start(binary, self._home, _build(checked, note, names_port), note)
         self.loaded = checked
         logger.info("the proxy listens on ports {} and {}", *self.ports)
+        return self._caddy
 
     async def _reload(self, caddy: Caddy, plan: tuple[Item, ...], names_port: int) -> None:
         if caddy.serves(_build(plan, caddy.metadata, names_port)):

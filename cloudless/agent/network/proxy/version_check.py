@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from cloudless.adapters.caddy.versions import TESTED_VERSION
+from cloudless.adapters.host.programs.lookup import is_newer, is_tested_or_patched
 from cloudless.core.model import NodeCondition
 
 UNTESTED_PROXY = "proxy-version-untested"
@@ -10,8 +11,12 @@ UNTESTED_PROXY = "proxy-version-untested"
 
 def check_version(version: str, pid: int, now_ms: int) -> list[NodeCondition]:
     """Return the conditions for the Caddy process `pid`. An empty `version` means that the version is unknown."""
-    if version in ("", TESTED_VERSION):
+    if not version or is_tested_or_patched(version, TESTED_VERSION):
         return []
+    if is_newer(TESTED_VERSION, version):
+        message = f"the proxy runs Caddy {version}, which lacks the fixes of version {TESTED_VERSION}"
+        fix = "Run `cloudless upgrade`."
+        return [NodeCondition(kind=UNTESTED_PROXY, message=message, fix=fix, since_ms=now_ms, warning=True)]
     message = (
         f"the proxy runs Caddy {version} instead of the tested version {TESTED_VERSION}; newer versions drop request "
         "headers that have `_` or `.` in their names, and may close idle streams"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -16,9 +16,11 @@ from cloudless.cli.options.help import ExpertOption
 from cloudless.cli.options.name_completion import NODE
 from cloudless.cli.options.ssh_access import SshAccess, ssh_access_options
 from cloudless.cli.options.unsupported_options import cluster_wide, no_names
-from cloudless.errors import CloudlessError, Conflict
+from cloudless.errors import CloudlessError, Conflict, Unavailable
 
 if TYPE_CHECKING:
+    from cloudless.cli.machines.remote_host import Machine
+    from cloudless.cli.machines.upgrade.cluster_state import Service
     from cloudless.cli.machines.upgrade.plan import UpgradePlan
     from cloudless.cli.machines.upgrade.rolling_upgrade import RollingUpgrade
     from cloudless.client.transport.sync_client import Client
@@ -63,27 +65,36 @@ def upgrade(**params: Any) -> None:
     """Upgrade the cluster to the version of this CLI.
 
     The command backs up the cluster state, installs this version over SSH, and restarts one coordinator or agent at a
-    time. Tasks keep running. Without HOST, all hosts are upgraded. After an interruption, run the command again.
+    time. It also updates etcd, Caddy and restic. Tasks keep running. Without HOST, all hosts are upgraded. After an
+    interruption, run the command again.
 
     You can downgrade until you finish the upgrade, which needs its own confirmation or --finish.
     """
+    from cloudless.cli.machines.upgrade.repair import repair_hosts
     from cloudless.client.operations.cluster.upgrade import finish_upgrade
 
     args = _Arguments(**params)
     with _open_upgrade(args) as rolling:
+        if broken := rolling.list_broken_hosts():
+            _confirm_repair(broken, args)
+            for machine in broken:
+                repair_hosts([machine], rolling.bundle)
         plan = rolling.plan()
         if args.finish:
             _require_complete(plan)
-        level, backup = plan.state.feature_level, ""
-        if plan.restarts or (args.finish and plan.can_finish):
+        level, backup, outdated = plan.state.feature_level, "", plan.updates
+        can_confirm = args.yes or args.dry_run or confirmation.is_interactive()
+        has_work = bool(plan.restarts or (plan.updates and can_confirm))
+        if has_work or (args.finish and plan.can_finish):
             _confirm_plan(plan, args)
-        if plan.restarts and not args.dry_run:
+        if has_work and not args.dry_run:
             backup = _back_up(rolling.client, args)
             rolling.run(plan)
+            outdated = rolling.update_programs(plan, _confirm_interruption)
         if plan.can_finish and not args.dry_run and _confirm_finish(args):
             backup = backup or _back_up(rolling.client, args)
             level = finish_upgrade(rolling.client).feature_level
-    _show_result(plan, args, level, backup)
+    _show_result(plan, args, level, backup, outdated)
 
 
 @contextmanager
@@ -92,7 +103,14 @@ def _open_upgrade(args: _Arguments) -> Iterator[RollingUpgrade]:
     from cloudless.cli.machines.remote_install import build_bundle
     from cloudless.cli.machines.upgrade.rolling_upgrade import RollingUpgrade
 
-    with open_cluster_hosts(current(), args.access) as cluster, current().client() as client:
+    with ExitStack() as stack:
+        try:
+            cluster = stack.enter_context(open_cluster_hosts(current(), args.access))
+        except Unavailable:
+            if not _repair_coordinators(args):
+                raise
+            cluster = stack.enter_context(open_cluster_hosts(current(), args.access))
+        client = stack.enter_context(current().client())
         try:
             machines = {host.name: cluster.connect(host) for host in cluster.select(args.hosts or cluster.hosts)}
         except CloudlessError as error:
@@ -106,6 +124,35 @@ def _open_upgrade(args: _Arguments) -> Iterator[RollingUpgrade]:
             timeout_s=args.wait_timeout,
             allow_task_restart=args.allow_task_restart,
         )
+
+
+def _repair_coordinators(args: _Arguments) -> bool:
+    """Repair a cluster that is down because its coordinators cannot start. Return False if that is not the cause."""
+    from cloudless.cli.machines.remote_install import build_bundle
+    from cloudless.cli.machines.upgrade.repair import open_broken_coordinators, repair_hosts
+
+    context = current().find_context()
+    if context is None or not context.cluster_id or args.hosts:
+        return False
+    click.echo("the cluster does not respond; checking its hosts over SSH", err=True)
+    with open_broken_coordinators(context, args.access) as machines:
+        if machines:
+            _confirm_repair(machines, args)
+            repair_hosts(machines, build_bundle(with_etcd=False))
+        return bool(machines)
+
+
+def _confirm_repair(machines: list[Machine], args: _Arguments) -> None:
+    fault = f"cloudless no longer starts on {', '.join(machine.ssh.target for machine in machines)}"
+    if args.dry_run:
+        raise Unavailable(fault, hint="run this command without --dry-run to install it again")
+    click.echo(f"{fault}. Version {__version__} will be installed there first. Settings and data are kept.", err=True)
+    confirmation.confirm_plan("Continue?", yes=args.yes)
+
+
+def _confirm_interruption(service: Service) -> bool:
+    question = f"Restart Caddy on {service.host}? Requests to this host fail for a few seconds."
+    return confirmation.is_interactive() and click.confirm(question, err=True)
 
 
 def _require_complete(plan: UpgradePlan) -> None:
@@ -157,7 +204,7 @@ def _back_up(client: Client, args: _Arguments) -> str:
     return response.backup.name
 
 
-def _show_result(plan: UpgradePlan, args: _Arguments, level: str, backup: str) -> None:
+def _show_result(plan: UpgradePlan, args: _Arguments, level: str, backup: str, outdated: list[Service]) -> None:
     from cloudless.cli.output.formats import show_result
     from cloudless.core.versions import level_of
 
@@ -169,14 +216,19 @@ def _show_result(plan: UpgradePlan, args: _Arguments, level: str, backup: str) -
         "restarts": [asdict(service) for service in plan.restarts],
         "remaining": [asdict(service) for service in plan.remaining],
         "unchecked": [asdict(service) for service in plan.unchecked],
+        "outdatedPrograms": [{"host": service.host, "program": service.program} for service in outdated],
         "featureLevel": level,
         "finished": is_finished,
     }
-    show_result(current(), _summarize(plan, args, is_finished), document)
+    summary, next_step = _summarize(plan, args, is_finished)
+    if outdated:
+        programs = ", ".join(f"{service.program} on {service.host}" for service in outdated)
+        summary += f" These programs are still outdated: {programs}."
+    show_result(current(), (summary, next_step), document)
 
 
 def _summarize(plan: UpgradePlan, args: _Arguments, is_finished: bool) -> tuple[str, str]:
-    if args.dry_run and (plan.restarts or (args.finish and plan.can_finish)):
+    if args.dry_run and (plan.restarts or plan.updates or (args.finish and plan.can_finish)):
         return "Nothing was changed.", "Next: run this command without --dry-run."
     if plan.remaining:
         return (

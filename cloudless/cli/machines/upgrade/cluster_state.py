@@ -32,6 +32,11 @@ class Service:
     def __str__(self) -> str:
         return f"the {self.role} on {self.host}"
 
+    @property
+    def program(self) -> str:
+        """The server that this service supervises."""
+        return "etcd" if self.role == COORDINATOR else "Caddy"
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterState:
@@ -99,15 +104,18 @@ class ClusterState:
         """Yield the reasons to postpone a restart. Every voter and every service of the selected hosts must work."""
         if not self.leader_id:
             yield "the cluster has no leader"
-        for name, host in self.hosts.items():
-            member, node = host.member, host.node
-            if member and (name in selected or not member.learner):
-                if member.health not in ("healthy", STANDBY):
-                    yield f"coordinator {member.name} is {member.health}"
-                elif not member.learner and Service(name, COORDINATOR) not in self.versions:
-                    yield f"coordinator {member.name} is not running"
-            if node and name in selected and (node.phase in ("OFFLINE", "ENROLLING") or node.info.restarting):
-                yield f"the agent on {name} is not connected"
+        for name in self.hosts:
+            yield from self.list_host_faults(name, is_selected=name in selected)
+
+    def list_host_faults(self, name: str, *, is_selected: bool) -> Iterator[str]:
+        member, node = self.hosts[name].member, self.hosts[name].node
+        if member and (is_selected or not member.learner):
+            if member.health not in ("healthy", STANDBY):
+                yield f"coordinator {member.name} is {member.health}"
+            elif not member.learner and Service(name, COORDINATOR) not in self.versions:
+                yield f"coordinator {member.name} is not running"
+        if node and is_selected and (node.phase in ("OFFLINE", "ENROLLING") or node.info.restarting):
+            yield f"the agent on {name} is not connected"
 
     def list_regressions(self, before: ClusterState) -> list[str]:
         """Describe the workloads and network components that worked `before`, and now exist but do not work."""

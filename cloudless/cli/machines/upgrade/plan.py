@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from cloudless import __version__
 from cloudless.cli.install.service_paths import AGENT
@@ -16,13 +16,15 @@ from cloudless.errors import Conflict
 class UpgradePlan:
     """`remaining` lists the services that still run another version after the `restarts`.
 
-    `unchecked` lists the spares on hosts that were not selected. Their versions are unknown.
+    `unchecked` lists the spares on hosts that were not selected. Their versions are unknown. `updates` lists the
+    services that already run this build, but with an outdated etcd or Caddy.
     """
 
     state: ClusterState
     restarts: list[Service]
     remaining: list[Service]
     unchecked: list[Service]
+    updates: list[Service] = field(default_factory=list)
 
     @property
     def hosts(self) -> list[str]:
@@ -64,6 +66,10 @@ def describe_steps(plan: UpgradePlan, *, backup: bool, finish: bool) -> Iterator
         yield f"Install the new version beside the old version on {', '.join(plan.hosts)}."
     for service in plan.restarts:
         yield " ".join(_describe_restart(plan.state, service))
+    if plan.restarts:
+        yield "Update etcd and Caddy where they are outdated, one host at a time. For etcd, the coordinator restarts."
+    for service in () if plan.restarts else plan.updates:
+        yield f"Update {service.program} on {service.host}." + " The coordinator restarts." * (service.role != AGENT)
     if finish:
         yield "Finish the upgrade, which enables the new features. Afterward, you cannot downgrade."
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 
+from cloudless.adapters.caddy.update_request import UpdateMethod, UpdateOutcome
 from cloudless.cli.machines.install_bundle import ACTIVE_DIR, PROGRAMS_DIR, STAGED_DIR, TAKE_LOCK, Bundle
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.machines.remote_install import upload_bundle
@@ -24,7 +25,7 @@ scope="systemd-run --scope --quiet --collect"  # A scope survives the end of the
 # The speed check needs some of the service's priority. The full weight would starve tasks and older services.
 [ "$3" = inf ] || scope="$scope --property CPUWeight=300"
 $scope true >/dev/null 2>&1 || scope=
-$scope "$new/bin/python" -I -m {_MODULE} switch "$2" "$3" "$4" </dev/null >{LOG_FILE} 2>&1
+$scope "$new/bin/python" -I -m {_MODULE} "$5" "$2" "$3" "$4" </dev/null >{LOG_FILE} 2>&1
 code=$?
 cat {LOG_FILE}
 exit $code
@@ -48,8 +49,32 @@ def stage_bundle(machine: Machine, bundle: Bundle) -> None:
 def switch_service(machine: Machine, bundle: Bundle, role: str, fence_s: float, *, rollback: bool) -> None:
     """Restart a service with the uploaded build, and wait until it has rejoined the cluster."""
     option = "--rollback" if rollback else "--no-rollback"
-    command = machine.as_root(["sh", "-c", SWITCH_SCRIPT, "sh", bundle.build, role, str(fence_s), option])
-    code = machine.ssh.follow(command, b"", machine.report)
+    _run_detached(machine, role, [bundle.build, role, str(fence_s), option, "switch"], machine.report)
+
+
+def list_outdated_roles(machine: Machine) -> Collection[str]:
+    """Return the roles whose etcd or Caddy can be updated. The host must have this build."""
+    query = f"{TAKE_LOCK}; {ACTIVE_DIR}/bin/python -I -m {_MODULE} outdated"
+    return machine.run_script(query, "read the versions of etcd and Caddy").splitlines()
+
+
+def update_program(machine: Machine, bundle: Bundle, role: str, fence_s: float, method: UpdateMethod) -> UpdateOutcome:
+    """Update the etcd of a coordinator or the Caddy of an agent."""
+    outcome = UpdateOutcome.FAILED
+
+    def read_line(line: str) -> None:
+        nonlocal outcome
+        try:
+            outcome = UpdateOutcome(line.strip())
+        except ValueError:
+            machine.report(line)
+
+    _run_detached(machine, role, [bundle.build, role, str(fence_s), method, "update"], read_line)
+    return outcome
+
+
+def _run_detached(machine: Machine, role: str, arguments: list[str], report: Callable[[str], None]) -> None:
+    code = machine.ssh.follow(machine.as_root(["sh", "-c", SWITCH_SCRIPT, "sh", *arguments]), b"", report)
     if code == _SSH_FAILED:
         raise Unavailable(
             f"the connection to {machine.ssh.target} broke during the upgrade of its {role}",

@@ -73,6 +73,9 @@ _LOG = {
     "encoder": {"format": "filter", "wrap": {"format": "json"}, "fields": {"request": {"filter": "delete"}}},
     "sampling": {"first": 10, "thereafter": 1000},
 }
+_ADMIN = {"listen": f"unix/{HOME}/{caddy_config_snippets.ADMIN_SOCKET}", "config": {"persist": False}}
+DRAINING_CONFIG: Json = {"admin": _ADMIN, "logging": {"logs": {"default": {"writer": {"output": "discard"}}}}}
+"""The configuration of a process that accepts no more connections, and only finishes its requests and streams."""
 
 
 def build_apps(plan: Sequence[Item], ports: ProxyPorts) -> Json:
@@ -125,7 +128,7 @@ def build_config(apps: Json, descriptors: Sequence[int], note: Json) -> Json:
     servers["http"]["named_routes"] = {**servers["http"]["named_routes"], "note": noted}
     request_log = {"requests": REQUEST_LOG_CONFIG} if "logs" in servers["http"] else {}
     return {
-        "admin": {"listen": f"unix/{HOME}/{caddy_config_snippets.ADMIN_SOCKET}", "config": {"persist": False}},
+        "admin": _ADMIN,
         "logging": {"logs": {"default": _LOG, **request_log}},
         "apps": apps | {"http": apps["http"] | {"servers": servers}},
     }

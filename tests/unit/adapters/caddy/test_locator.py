@@ -64,7 +64,7 @@ def test_every_release_has_a_whole_checksum():
 
 
 def test_the_tested_version_is_preferred_to_a_newer_one_on_the_path(tmp_path, environ):
-    newer, tested = program(tmp_path / "bin", "2.11.4"), release(tmp_path, TESTED_VERSION)
+    newer, tested = program(tmp_path / "bin", "2.12.0"), release(tmp_path, TESTED_VERSION)
     assert find_caddy(environ, releases=[replace(tested, url=(tmp_path / "offline").as_uri())]) == newer
     cached = tmp_path / f"cache/cloudless/caddy/{TESTED_VERSION}/caddy"
     assert find_caddy(environ, releases=[tested]) == cached == find_caddy(environ, releases=())
@@ -78,8 +78,16 @@ def test_the_tested_version_on_the_path_needs_no_download(tmp_path, environ):
 
 
 def test_only_an_untested_version_is_reported_and_only_as_a_warning():
-    assert check_version(TESTED_VERSION, 42, 7) == check_version("", 42, 7) == []
-    (condition,) = check_version("2.11.4", 42, 7)
+    assert check_version(TESTED_VERSION, 42, 7) == check_version("", 42, 7) == check_version("2.11.99", 42, 7) == []
+    (condition,) = check_version("2.12.0", 42, 7)
     assert (condition.kind, condition.warning) == ("proxy-version-untested", True)
-    assert f"Caddy 2.11.4 instead of the tested version {TESTED_VERSION}" in condition.message
+    assert f"Caddy 2.12.0 instead of the tested version {TESTED_VERSION}" in condition.message
     assert "`kill 42`" in condition.fix
+    assert check_version("2.11.1", 42, 7)[0].fix == "Run `cloudless upgrade`."
+
+
+def test_a_newer_patch_release_is_preferred_unless_it_has_failed(tmp_path, environ):
+    cached = find_caddy(environ, releases=[release(tmp_path, TESTED_VERSION)])
+    patched = program(tmp_path / "bin", "2.11.99")
+    assert find_caddy(environ, releases=()) == patched
+    assert find_caddy(environ, releases=(), failed_version="2.11.99") == cached

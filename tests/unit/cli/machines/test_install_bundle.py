@@ -96,9 +96,9 @@ def test_what_an_interrupted_installation_left_half_done_is_installed_again(host
     assert (host.root / "seen").read_text().splitlines()[-1] == "whole-1.dist-info"
 
 
-def test_restic_is_installed_only_if_it_runs_on_the_host(host):
+def test_restic_is_installed_only_if_it_runs_on_the_host_and_is_not_older(host):
     working = b"#!/bin/sh\necho restic 0.18.1\n"
-    for binary in (working, b"\x7fELF for another CPU"):
+    for binary in (working, b"\x7fELF for another CPU", b"#!/bin/sh\necho restic 0.9.6\n"):
         (host.root / "sent/restic.gz").write_bytes(gzip.compress(binary))
         assert host.install() == 0
         assert {path.name: path.read_bytes() for path in (host.root / "cache").iterdir()} == {"restic": working}

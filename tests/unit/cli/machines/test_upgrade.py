@@ -10,6 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from cloudless import __version__
+from cloudless.adapters.caddy.update_request import UpdateMethod, UpdateOutcome
 from cloudless.cli.commands.hosts import upgrade as command
 from cloudless.cli.machines import cluster_hosts, remote_install
 from cloudless.cli.machines.cluster_hosts import ClusterHost
@@ -36,6 +37,7 @@ class Cluster:
 
     def __init__(self):
         self.tasks, self.connected, self.rollbacks = [], set(), []
+        self.outdated = {}
         self.nodes = {name: Node(id=name, phase="READY") for name in "abc"}
         self.damage = lambda: setattr(self.members["c"], "health", "dead")
         self.members = {name: Member(name=name, health="healthy", raft_leader=name == "b") for name in "abc"}
@@ -92,6 +94,17 @@ class Cluster:
         if fence_s < math.inf:
             self.fences[event] = fence_s
 
+    def list_outdated_roles(self, machine):
+        return [service.role for service in self.outdated if service.host == machine.id]
+
+    def update_program(self, machine, bundle, role, fence_s, method):
+        service = Service(machine.id, role)
+        if method is UpdateMethod.HANDOVER and self.outdated[service] is not UpdateOutcome.UPDATED:
+            return self.outdated[service]
+        self.record(f"{service.program} {service.host}")
+        del self.outdated[service]
+        return UpdateOutcome.UPDATED
+
     def store_backup(self, client):
         self.record("backup")
         return StoreBackupResponse(backup={"name": "before"})
@@ -105,7 +118,8 @@ class Cluster:
 @pytest.fixture
 def cluster(monkeypatch):
     cluster = Cluster()
-    for name in ("observe_cluster", "list_current_roles", "stage_bundle", "switch_service"):
+    queries = ("observe_cluster", "list_current_roles", "list_outdated_roles")
+    for name in (*queries, "stage_bundle", "switch_service", "update_program"):
         monkeypatch.setattr(rolling_upgrade, name, getattr(cluster, name))
     monkeypatch.setattr(backups, "store_backup", cluster.store_backup)
     monkeypatch.setattr(upgrade, "finish_upgrade", cluster.finish_upgrade)
@@ -233,3 +247,25 @@ def test_finishing_requires_the_host_of_a_spare(cluster):
     assert not cluster.events
     assert "These spares were not checked: c" in run("-y", "a", "b").stdout
     assert (run("-y", "--finish").exit_code, cluster.events[-2:]) == (0, ["coordinator c", "finish"])
+
+
+def test_etcd_and_caddy_follow_the_services_and_a_repeated_upgrade_continues_after_a_failure(cluster):
+    cluster.outdated = dict.fromkeys(cluster.versions, UpdateOutcome.UPDATED)
+    cluster.outdated[Service("b", "coordinator")] = UpdateOutcome.FAILED
+    assert "stopped at etcd on b" in str(run("-y", "--finish").exception)
+    assert cluster.events[4:] == [*ORDER, "etcd c"]
+    cluster.events.clear()
+    cluster.outdated[Service("b", "coordinator")] = UpdateOutcome.UPDATED
+    assert "Update etcd on b" in run("--dry-run").stderr
+    assert "still outdated: etcd on b" in run().stdout
+    run("-y")
+    assert cluster.events == ["backup", "etcd b", "etcd a", "Caddy a", "Caddy c", "Caddy b"]
+
+
+def test_caddy_is_interrupted_only_after_a_confirmation_on_a_terminal(cluster, monkeypatch):
+    cluster.outdated = {Service("a", "agent"): UpdateOutcome.NEEDS_RESTART}
+    assert json.loads(run("-y", "-o", "json").stdout)["outdatedPrograms"] == [{"host": "a", "program": "Caddy"}]
+    monkeypatch.setattr(confirmation, "is_interactive", lambda: True)
+    assert "still outdated" in run("-y", answers="n\n").stdout
+    run("-y", answers="y\n")
+    assert cluster.events[-1] == "Caddy a"
