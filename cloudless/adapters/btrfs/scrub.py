@@ -24,7 +24,10 @@ class ScrubResult(NamedTuple):
 
 
 async def scrub(path: Path) -> ScrubResult:
-    """Read the whole file system that contains `path`. Cancellation stops the scrub."""
+    """Read the whole file system that contains `path`. Cancellation stops the scrub.
+
+    Raises BlockingIOError if another scrub is running.
+    """
     process = await asyncio.create_subprocess_exec(
         *(find_program("btrfs") or "btrfs", "scrub", "start", "-B", "-R", "-c", _IDLE_CLASS, path),
         stdin=DEVNULL,
@@ -39,7 +42,8 @@ async def scrub(path: Path) -> ScrubResult:
     counts = dict(re.findall(r"(\w+_errors): (\d+)", output.decode(errors="replace")))
     if process.returncode not in (0, _UNCORRECTABLE_EXIT_CODE) or not counts.keys() >= set(ScrubResult._fields):
         reason = errors.decode(errors="replace").strip().partition("\n")[0]
-        raise OSError(errno.EIO, reason or f"btrfs exited with code {process.returncode}")
+        code = errno.EINPROGRESS if b"already running" in errors else errno.EIO
+        raise OSError(code, reason or f"btrfs exited with code {process.returncode}")
     return ScrubResult(*(int(counts[name]) for name in ScrubResult._fields))
 
 

@@ -51,10 +51,24 @@ async def hand_over(old: Caddy, binary: Path, home: ProxyDirectory, apps: Json) 
             new = await Caddy.start(binary, home, apps, note)
             await require_stable(new, home)
         except (HostNotReady, OSError):
-            previous.replace(current)
-            await old.reload(apps)  # This switches to the side on which connections may be waiting.
+            await _take_back(old, home, apps)
             raise
     return new
+
+
+async def _take_back(old: Caddy, home: ProxyDirectory, apps: Json) -> None:
+    try:
+        (home.path / _PREVIOUS_SOCKET).replace(home.path / home.admin_socket)
+        await old.reload(apps)  # This switches to the side on which connections may be waiting.
+    except (HostNotReady, OSError):
+        old.process.abort()  # The supervisor starts another process.
+
+
+async def list_draining_addresses(home: ProxyDirectory) -> set[str]:
+    """Return the upstream addresses to which the replaced process has requests in flight."""
+    with suppress(HostNotReady):
+        return await admin_client.list_busy_addresses(replace(home, admin_socket=_PREVIOUS_SOCKET))
+    return set()
 
 
 async def require_stable(caddy: Caddy, home: ProxyDirectory) -> None:

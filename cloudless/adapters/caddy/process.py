@@ -101,6 +101,10 @@ class CaddyProcess:
             return parse_version_output(result.stdout)
         return ""
 
+    def abort(self) -> None:
+        """Kill Caddy, but keep this handle usable."""
+        self._send(signal.SIGKILL)
+
     def kill(self) -> None:
         """Kill Caddy immediately and block until it has exited."""
         self._send(signal.SIGKILL)

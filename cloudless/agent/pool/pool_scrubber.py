@@ -53,7 +53,10 @@ class PoolScrubber:
     async def scrub_if_due(self) -> None:
         if abs(self._clock.wall_ms() - self._scrubbed_at_ms) < (RECHECK_INTERVAL_MS if self.condition else INTERVAL_MS):
             return
-        finding = await self._scrub()
+        try:
+            finding = await self._scrub()
+        except BlockingIOError:  # The scrub of a crashed agent is still running.
+            return
         logger.log("ERROR" if finding else "INFO", "{}", finding or "a scrub found no errors in the volume pool")
         self._report(finding, self._clock.wall_ms())
         with suppress(OSError):  # The next agent repeats the scrub.
@@ -64,6 +67,8 @@ class PoolScrubber:
             await asyncio.to_thread(limit_scrub_speed, self._data_dir / POOL_FILE)
         try:
             corrected, uncorrectable = await scrub(self._data_dir / POOL)
+        except BlockingIOError:
+            raise
         except OSError as error:
             return f"the volume pool could not be scrubbed: {error.strerror}"
         if not corrected and not uncorrectable:

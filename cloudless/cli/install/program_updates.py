@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import platform
 import shutil
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -14,13 +15,14 @@ from cloudless.adapters.caddy.process import find_process
 from cloudless.adapters.caddy.proxy_directory import DIRECTORY_NAME, ProxyDirectory
 from cloudless.adapters.caddy.update_request import UpdateMethod, UpdateOutcome, request_update
 from cloudless.adapters.caddy.versions import TESTED_VERSION
-from cloudless.adapters.etcd_process.pidfile import find_orphan
+from cloudless.adapters.etcd_process.pidfile import ProcessIdentity, find_orphan
+from cloudless.adapters.host.programs.download import install_binary
 from cloudless.adapters.host.programs.lookup import is_newer
 from cloudless.cli.install.proxy_settings import find_proxy_settings
 from cloudless.cli.install.service_paths import AGENT, COORDINATOR, Layout
 from cloudless.cli.install.settings_file import SettingsFile
 from cloudless.cli.install.systemd_unit import PATH
-from cloudless.errors import CloudlessError, HostNotReady
+from cloudless.errors import CloudlessError, HostNotReady, StartupError
 from cloudless.etcd import cache
 from cloudless.etcd.apt_fetch import FetchFailed
 from cloudless.etcd.binary_lookup import SearchOptions, find
@@ -29,6 +31,8 @@ from cloudless.etcd.known_releases import NoRelease, choose_release
 from cloudless.etcd.release_install import fetch_best_release
 from cloudless.etcd.version_policy import Version
 from cloudless.settings import read_agent_settings, read_coordinator_settings
+
+STABLE_S = 5.0
 
 
 class EtcdUpdate:
@@ -51,6 +55,7 @@ class EtcdUpdate:
         running = self._read_running_version()
         if running is None or not self.is_pending():
             return UpdateOutcome.UPDATED, "etcd needs no update"
+        _, earlier_path = self._find_cached(running)
         download_error = self._download(running)
         version, path = self._find_cached(running)
         if version <= running:
@@ -58,16 +63,30 @@ class EtcdUpdate:
             reason = download_error or "the mirror has no newer patch release"
             message = f"etcd {running} keeps running, because etcd {_choose_patch(running)} is unavailable: {reason}"
             return UpdateOutcome.KEPT, f"{message}. {fix}"
-        check()
+        try:
+            check()
+        except CloudlessError:
+            if path != earlier_path:  # The next start would use the download without a rollback.
+                shutil.rmtree(path.parents[1])
+            raise
         try:
             restart()
+            self._require_stable(version)
         except CloudlessError as error:
             shutil.rmtree(path.parents[1])
             restart()
             return UpdateOutcome.FAILED, f"etcd {version} failed and was rolled back: {error.message}"
-        if self._read_running_version() != version:
-            return UpdateOutcome.FAILED, f"the coordinator did not select etcd {version}; see its log"
         return UpdateOutcome.UPDATED, f"etcd {version} has replaced etcd {running}"
+
+    def _require_stable(self, version: Version) -> None:
+        """A coordinator restarts a crashed etcd by itself, so the state of its service proves nothing."""
+        process = self._find_process()
+        time.sleep(STABLE_S)
+        if self._find_process() != process or self._read_running_version() != version:
+            raise StartupError("it did not keep running; see the coordinator's log")
+
+    def _find_process(self) -> ProcessIdentity | None:
+        return find_orphan(self.settings.data_dir / "etcd.pid", str(self.settings.data_dir / "etcd"))
 
     def _download(self, running: Version) -> str:
         """Return the reason for a failure, or ""."""
@@ -95,8 +114,7 @@ class EtcdUpdate:
 
     def _read_running_version(self) -> Version | None:
         """Return None unless etcd runs from the cache."""
-        data_dir = self.settings.data_dir
-        process = find_orphan(data_dir / "etcd.pid", str(data_dir / "etcd"))
+        process = self._find_process()
         if process is None or not self._is_cached(Path(process.argv[0])):
             return None
         with suppress(NotEtcd):
@@ -126,9 +144,21 @@ class CaddyUpdate:
         with suppress(HostNotReady):
             version = read_binary_version(find_caddy(self._environ))
         if is_newer(version, running):
+            self._keep_running_binary(running)
             return request_update(self._home, method)
         message = f"Caddy {running} keeps running, because Caddy {TESTED_VERSION} cannot be downloaded"
         return UpdateOutcome.KEPT, f"{message}. Install it on the host as /usr/local/bin/caddy, and upgrade again"
+
+    def _keep_running_binary(self, version: str) -> None:
+        """Copy the binary to the cache for a rollback, because the administrator may have overwritten its file."""
+        target = cache.get_writable_root(self._environ).with_name("caddy") / version / "caddy"
+        if target.exists() or (process := find_process(self._home)) is None:
+            return
+        process.release()
+        with open(f"/proc/{process.pid}/exe", "rb") as binary:
+            if os.fstat(binary.fileno()).st_uid == os.geteuid():  # Root must not run a file of Caddy's user.
+                target.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+                install_binary(binary, target)
 
     def _read_running_version(self) -> str:
         if (process := find_process(self._home)) is None:

@@ -108,7 +108,6 @@ def _update_etcd(fence_s: float) -> tuple[UpdateOutcome, str]:
 
     def restart() -> None:
         Installer(layout, failures_max=1).restart(COORDINATOR, unit_changed=False)
-        readiness.require_stable(readiness.Service(Systemd(layout.booted), unit_name(COORDINATOR)), STABLE_S)
 
     return update.run(check, restart)
 

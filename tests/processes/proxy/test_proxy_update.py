@@ -74,6 +74,18 @@ async def test_requests_and_streams_survive_a_handover_and_an_agent_restart(node
     assert (node.pid, node.proxy.list_conditions()) == (new_pid, [])
 
 
+async def test_a_request_in_the_old_process_keeps_its_task_busy(node, newer):
+    (port,) = node.tasks
+    slow = asyncio.create_task(node.ask("https://app.test/slow"))
+    await until(lambda: node.bodies["/slow"])
+    assert await update(node) is UpdateOutcome.UPDATED
+    await node.apply(service("web", [await node.start_task()], APP))
+    assert node.proxy.requests.busy_task_ids == {f"web-{port}"}
+    node.finish_slow.set()
+    assert (await slow).status == 200
+    await until(lambda: not node.proxy.requests.busy_task_ids)
+
+
 async def test_a_crash_after_the_handover_is_not_blocked_by_the_old_process(node, newer):
     async with aiohttp.ClientSession() as client, client.ws_connect(**node.aim("https://app.test/ws")):
         assert await update(node) is UpdateOutcome.UPDATED

@@ -75,17 +75,17 @@ def _unpack(archive: Path, program: Path) -> None:
             raise DownloadFailed(f"cannot unpack {program.name} because this Python lacks the bz2 module") from error
 
         with bz2.open(archive) as binary:
-            _install(binary, program)
+            install_binary(binary, program)
         return
     with tarfile.open(archive, "r|gz") as files:
         for member in files:
             if member.name == program.name and (packed := files.extractfile(member)):
-                _install(packed, program)
+                install_binary(packed, program)
                 return
     raise DownloadFailed(f"{archive.name} does not contain a {program.name} binary")
 
 
-def _install(binary: IO[bytes], program: Path) -> None:
+def install_binary(binary: IO[bytes], program: Path) -> None:
     with atomic_writer(program) as file:
         shutil.copyfileobj(binary, file)
         os.fchmod(file.fileno(), 0o755)

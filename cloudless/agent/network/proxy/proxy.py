@@ -17,12 +17,10 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from itertools import chain
 
 from loguru import logger
 
-from cloudless.adapters.caddy.admin_client import list_busy_addresses
 from cloudless.adapters.caddy.proxy_directory import DIRECTORY_NAME, ProxyDirectory
 from cloudless.adapters.process.dynamic_users import ID_MAP_PATHS, find_dynamic_uid_range
 from cloudless.agent.network.dns.server import NameServer
@@ -77,7 +75,7 @@ class Proxy:
         self._supervisor = Supervisor(self._home, choose_address(settings, kernel_mode=kernel_mode), hang_timeout_s)
         self._request_log = RequestLogSwitch(self._home, is_enabled=settings.proxy_request_log)
         self.health = self._supervisor.health
-        self.requests = RequestTracker(partial(list_busy_addresses, self._home))
+        self.requests = RequestTracker(self._supervisor.list_busy_addresses)
         self._conditions: list[NodeCondition] = []
         self._close_limit_s: float | None = None
         self._is_shutting_down = False

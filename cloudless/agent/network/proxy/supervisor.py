@@ -15,7 +15,13 @@ from loguru import logger
 
 from cloudless.adapters.caddy.admin_client import list_busy_addresses
 from cloudless.adapters.caddy.binary_lookup import find_caddy, read_binary_version
-from cloudless.adapters.caddy.handover import Predecessor, SocketsUnavailable, hand_over, require_stable
+from cloudless.adapters.caddy.handover import (
+    Predecessor,
+    SocketsUnavailable,
+    hand_over,
+    list_draining_addresses,
+    require_stable,
+)
 from cloudless.adapters.caddy.process import CaddyProcess, find_process, list_processes
 from cloudless.adapters.caddy.proxy_directory import ProxyDirectory
 from cloudless.adapters.caddy.server import Caddy, CaddyMetadata
@@ -107,9 +113,16 @@ class Supervisor:
                         await asyncio.sleep(_POLL_S)
         await self.stop(_LAST_RESPONSES_S)
 
+    async def list_busy_addresses(self) -> set[str]:
+        """Return the upstream addresses that have requests in flight. This may run beside the other methods."""
+        addresses = await list_busy_addresses(self._home)
+        if self._predecessors:
+            addresses |= await list_draining_addresses(self._home)
+        return addresses
+
     async def _may_be_busy(self) -> bool:
         try:
-            return bool(await list_busy_addresses(self._home))
+            return bool(await self.list_busy_addresses())
         except HostNotReady:
             return True
 
@@ -118,6 +131,8 @@ class Supervisor:
             self._checked_process = process
             version = await asyncio.to_thread(process.read_version, self._home.user)
             self.conditions = check_version(version, process.pid, int(time.time() * 1000))
+            if version and version == self._home.load_failed_version():  # An agent restart interrupted the update.
+                await asyncio.to_thread(self._home.save_failed_version, "")
 
     async def _check_process(self) -> None:
         if self._caddy is None:

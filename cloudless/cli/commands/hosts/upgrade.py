@@ -77,6 +77,7 @@ def upgrade(**params: Any) -> None:
     with _open_upgrade(args) as rolling:
         if broken := rolling.list_broken_hosts():
             _confirm_repair(broken, args)
+            _back_up(rolling.client, args)
             for machine in broken:
                 repair_hosts([machine], rolling.bundle)
         plan = rolling.plan()

@@ -37,11 +37,15 @@ class UpgradePlan:
 
 def require_no_downgrade(state: ClusterState) -> None:
     for service, version in state.versions.items():
-        if (parse_version(version) or ()) > (parse_version(__version__) or ()):
-            raise Conflict(
-                f"{service} runs cloudless {version}, which is newer than this CLI ({__version__})",
-                hint="install the new version on this machine first. To downgrade, see docs/guides/upgrade.md",
-            )
+        require_not_newer(str(service), version)
+
+
+def require_not_newer(subject: str, version: str) -> None:
+    if (parse_version(version) or ()) > (parse_version(__version__) or ()):
+        raise Conflict(
+            f"{subject} runs cloudless {version}, which is newer than this CLI ({__version__})",
+            hint="install the new version on this machine first. To downgrade, see docs/guides/upgrade.md",
+        )
 
 
 def plan_upgrade(state: ClusterState, pending: Collection[Service], selected: Collection[str]) -> UpgradePlan:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -9,12 +10,13 @@ from contextlib import ExitStack, contextmanager
 
 from cloudless.cli.install.service_paths import AGENT, COORDINATOR
 from cloudless.cli.machines.cluster_hosts import read_cluster_id
-from cloudless.cli.machines.install_bundle import Bundle
+from cloudless.cli.machines.install_bundle import ACTIVE_DIR, Bundle
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.machines.remote_install import install, upload_bundle
 from cloudless.cli.machines.ssh import Ssh, create_socket_dir, require_ssh
 from cloudless.cli.machines.ssh_targets import list_known_targets
 from cloudless.cli.machines.upgrade.cluster_state import ClusterState
+from cloudless.cli.machines.upgrade.plan import require_not_newer
 from cloudless.cli.options.ssh_access import SshAccess
 from cloudless.client.identity.contexts import Context
 from cloudless.errors import CloudlessError
@@ -59,5 +61,12 @@ def repair_hosts(machines: Sequence[Machine], bundle: Bundle) -> None:
 
     for machine in machines:
         machine.ssh.open()
+        require_not_newer(machine.ssh.target, _read_installed_version(machine))
     with ThreadPoolExecutor(len(machines)) as pool:
         list(pool.map(repair, machines))
+
+
+def _read_installed_version(machine: Machine) -> str:
+    script = f"echo {ACTIVE_DIR}/lib/python*/site-packages/cloudless-*.dist-info"
+    match = re.search(r"/cloudless-([\d.]+)\.dist-info", machine.run_script(script, "read the installed version"))
+    return match[1] if match else ""

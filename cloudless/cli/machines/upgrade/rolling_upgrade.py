@@ -27,7 +27,7 @@ from cloudless.cli.machines.upgrade.remote_switch import (
 from cloudless.cli.machines.upgrade.repair import list_stopped_hosts
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.transport.sync_client import Client
-from cloudless.errors import CloudlessError, StartupError, WaitTimeout
+from cloudless.errors import CloudlessError, Conflict, StartupError, WaitTimeout
 
 CONCURRENT_HOSTS_MAX = 8
 
@@ -48,7 +48,14 @@ class RollingUpgrade:
             return []
         state = observe_cluster(self.client)
         require_no_downgrade(state)
-        return list_stopped_hosts(state, self.machines)
+        stopped = list_stopped_hosts(state, self.machines)
+        skipped_voters = (voter for voter in state.voters if voter.host not in self.machines)
+        if stopped and any(state.versions.get(voter, __version__) != __version__ for voter in skipped_voters):
+            raise Conflict(
+                "a repair would leave the selected hosts newer than the other coordinators",
+                hint="run `cloudless upgrade` without host names, or use the CLI of the cluster's version",
+            )
+        return stopped
 
     def plan(self) -> UpgradePlan:
         current = {name: list_current_roles(machine, self.bundle) for name, machine in self.machines.items()}

@@ -47,6 +47,7 @@ def host(tmp_path, monkeypatch):
     monkeypatch.setattr(cache, "SYSTEM_ROOT", tmp_path / "system")
     monkeypatch.setattr(program_updates, "_read_environment", lambda *_: host.environ)
     monkeypatch.setattr(program_updates, "find_orphan", lambda *_: SimpleNamespace(argv=[str(host.binary.path)]))
+    monkeypatch.setattr(program_updates, "STABLE_S", 0)
     host.install("3.5.30")
     host.start()
     host.install("3.6.14")
@@ -73,11 +74,18 @@ def test_a_rollback_does_not_select_the_next_minor_version(host):
     assert host.starts == ["3.5.30", "3.5.99", "3.5.30"]
 
 
-def test_a_failed_check_prevents_the_restart(host):
+def test_an_etcd_that_the_coordinator_keeps_restarting_is_rolled_back(host, monkeypatch):
     host.install("3.5.99")
+    monkeypatch.setattr(program_updates, "find_orphan", lambda *_: Mock(argv=[str(host.binary.path)]))
+    assert (host.update()[0], host.starts[-1]) == (UpdateOutcome.FAILED, "3.5.30")
+
+
+def test_a_failed_check_prevents_the_restart_and_discards_the_download(host, monkeypatch):
+    monkeypatch.setattr(program_updates, "fetch_best_release", lambda *_, last_run: host.install("3.5.33"))
     with pytest.raises(Unavailable):
         host.update(Mock(side_effect=Unavailable("no quorum")))
-    assert host.starts == ["3.5.30"]
+    host.start()
+    assert host.starts == ["3.5.30", "3.5.30"]
 
 
 @pytest.mark.parametrize("choice", ["setting", "3.5.31", "3.6.14"])
