@@ -151,7 +151,7 @@ def test_the_newest_intact_backup_is_requested_once():
 def test_the_backup_of_an_earlier_volume_is_used_only_if_the_volume_was_restored_from_it():
     stage = recover(DataStage.holding())
     add_backups(stage, build_snapshot(1), build_snapshot(2), volume_id="earlier")
-    with pytest.raises(Conflict, match=r"no backup.*earlier volume"):
+    with pytest.raises(Conflict, match=r"no backup.*another backup of a volume with this name"):
         select_backup(stage.cluster.machine, stage.volume())
     source = model.RestoreSource(repository_id="r1", snapshot_id="s1", volume="web.data.0")
     restore = model.VolumeRestore(order="o", id="x", source=source, phase=model.RestorePhase.COMPLETED)
