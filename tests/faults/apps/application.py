@@ -57,6 +57,10 @@ class Application(ABC):
     def read(self) -> set[str]:
         """Return the records that are complete, with their attachments."""
 
+    def read_stored(self) -> set[str]:
+        """Return the records that have everything that `write` has acknowledged. Background jobs may be unfinished."""
+        return self.read()
+
     def add_record(self) -> str:
         """Write a new record, and wait until it can be read."""
         record = retry(self._write_next)

@@ -53,14 +53,17 @@ class RandomFaults:
             commands.result()
         retry(lambda: _require_standbys(application.project))
         losses_s = [*self._unflushed_periods_s, *_list_reported_losses_s(application.project)]
-        for record, (started_s, ended_s) in written_s.items():
-            if not any(since_s <= ended_s and started_s <= until_s for since_s, until_s in losses_s):
-                application.unflushed.discard(record)
-                application.required.add(record)
-        lost = written_s.keys() - retry(application.read)
-        required = application.required & written_s.keys()
+        required = {
+            record
+            for record, (started_s, ended_s) in written_s.items()
+            if not any(since_s <= ended_s and started_s <= until_s for since_s, until_s in losses_s)
+        }
+        application.unflushed -= required
+        lost = written_s.keys() - retry(application.read_stored)
         print(f"    {application.project.name}: {len(written_s)} records, {len(required)} required, {len(lost)} lost")
         assert required, "the application accepted no record during the faults"
+        missing = {record: time.ctime(written_s[record][0]) for record in sorted(lost & required)}
+        assert not missing, f"no failover accounts for these records: {missing}"
 
     def _inject(self, name: str, host: Host, duration_s: float) -> None:
         print(f"    {time.strftime('%X')} {name} on {host.name} for {duration_s} s", flush=True)

@@ -119,6 +119,7 @@ class Steps:
         assert "lost" not in self._victim.run(f"cat {_UNFLUSHED_FILE}", check=False), "an unflushed write survived"
 
     def random(self) -> None:
+        self._for_each(lambda application: self._wait_for_replication(application.project))
         faults = RandomFaults(self._testbed, self._seed)
         with ThreadPoolExecutor(1) as pool:
             injection = pool.submit(faults.run)
@@ -150,7 +151,7 @@ class Steps:
         def require_current_standbys() -> None:
             for volume in project.list_volumes():
                 name, standby = volume["name"], volume["standby"]
-                assert volume["nodeId"] == self._victim.name, f"the power cut would not affect {name}"
+                assert volume["nodeId"] == self._victim.name, f"the loss of the host would not affect {name}"
                 assert standby["state"] == "READY", f"the standby of {name} is {standby['state']}"
                 assert int(standby["capturedAtMs"]) > written_at_ms, f"the standby of {name} is not updated"
 

@@ -170,3 +170,7 @@ class Django(Application):
 
     def read(self) -> set[str]:
         return {note["text"] for note in self.project.request("GET", "/").json()["notes"] if note["words"] == 1}
+
+    def read_stored(self) -> set[str]:
+        """Celery runs a job at most once by default, so a worker's failure can leave a note unprocessed."""
+        return {note["text"] for note in self.project.request("GET", "/").json()["notes"]}
