@@ -51,12 +51,12 @@ async def hand_over(old: Caddy, binary: Path, home: ProxyDirectory, apps: Json) 
             new = await Caddy.start(binary, home, apps, note)
             await require_stable(new, home)
         except (HostNotReady, OSError):
-            await _take_back(old, home, apps)
+            await _roll_back(old, home, apps)
             raise
     return new
 
 
-async def _take_back(old: Caddy, home: ProxyDirectory, apps: Json) -> None:
+async def _roll_back(old: Caddy, home: ProxyDirectory, apps: Json) -> None:
     try:
         (home.path / _PREVIOUS_SOCKET).replace(home.path / home.admin_socket)
         await old.reload(apps)  # This switches to the side on which connections may be waiting.

@@ -45,7 +45,7 @@ class Backup:
         self.id = (await self.repository.back_up(source)).id
         stage.set_backups(snapshot(self.id, **fields))
         repositories = SimpleNamespace(open=lambda _: nullcontext(self.repository))
-        state = SimpleNamespace(read_view=AsyncMock(return_value=stage.view))
+        state = SimpleNamespace(read_view=AsyncMock(return_value=stage.view), write=AsyncMock())
         self.handlers = BackupFileHandlers(SimpleNamespace(access=state, backup_repositories=repositories))
         return self
 
