@@ -14,6 +14,7 @@ from cloudless.etcd import apt_fetch, cache
 from tests.caddy_binary import copy_as_next_patch
 from tests.faults.hosts.cluster import SSH_OPTIONS
 from tests.faults.hosts.host import Host
+from tests.faults.hosts.root_image import CACHE
 from tests.faults.scorecard.shop import Shop
 from tests.faults.scorecard.testbed import POLL_S
 from tests.faults.scorecard.upgrade import Upgrade
@@ -34,8 +35,7 @@ class ProgramUpgrade(Upgrade):
 
     def prepare(self, shop: Shop) -> None:
         cluster = shop.testbed.cluster
-        with patch.object(apt_fetch, "SUITES", (_OLD_ETCD_SUITE,)):
-            old_etcd, _ = apt_fetch.fetch_by_apt(shop.directory.with_name("old-etcd"))
+        old_etcd = fetch_old_etcd()
         super().prepare(shop)
         for host in cluster.hosts.values():
             copy_as_next_patch(find_caddy(), host.get_path(_NEW_CADDY))
@@ -66,6 +66,16 @@ class PythonRemoval(Upgrade):
             yield f"`upgrade` exited with {result.returncode}."
         else:
             shop.wait_for_standbys()
+
+
+def fetch_old_etcd() -> Path:
+    """The first call must be outside the sandbox, which has no network."""
+    root = CACHE / "old-etcd"
+    if not cache.list_cached(root):
+        with patch.object(apt_fetch, "SUITES", (_OLD_ETCD_SUITE,)):
+            apt_fetch.fetch_by_apt(root)
+    _, path = cache.list_cached(root)[0]
+    return path
 
 
 def _downgrade_etcd(host: Host, old_directory: Path) -> None:

@@ -24,6 +24,7 @@ from tests.faults.scorecard.alerting.measurement import measure_faults
 from tests.faults.scorecard.alerting.row import AlertScore
 from tests.faults.scorecard.alerting.rows import FAULT_ROWS
 from tests.faults.scorecard.measurement import Measurement
+from tests.faults.scorecard.program_upgrade import ProgramUpgrade, fetch_old_etcd
 from tests.faults.scorecard.row import Row, Score
 from tests.faults.scorecard.rows import RELEASE_ROWS, ROWS
 from tests.faults.scorecard.testbed import Testbed
@@ -116,6 +117,8 @@ def _restart_in_sandbox(names: list[str]) -> None:
         if not any(map(shutil.which, alternatives)):
             sys.exit(f"The scorecard needs {alternatives[0]}. Run scripts/install-test-packages.")
     root_image.build()
+    if any(isinstance(row.incident, ProgramUpgrade) for row in select_rows(names)):
+        fetch_old_etcd()
     command = sandbox.wrap(sys.orig_argv)
     os.execvp(command[0], command)
 
