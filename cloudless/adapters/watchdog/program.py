@@ -114,6 +114,8 @@ class Watchdog:
         for task_id, kill_at_s in self.expired.items():
             if now_s() >= kill_at_s:
                 self.cgroups.kill(task_id)
+        if not self.orphaned:
+            self.busy_s = now_s()
         if not (self.expired or self.orphaned):
             return
         known = {*self.tasks, *self.expired}
@@ -129,7 +131,7 @@ class Watchdog:
         running |= {task_id for task_id in known - running if self.cgroups.has_members(task_id)}
         self.expired = {id: at_s for id, at_s in self.expired.items() if id in running or id in self.tasks}
         self.tentatively_expired &= self.expired.keys()
-        if running or not self.orphaned:
+        if running:
             self.busy_s = now_s()
 
     def is_done(self, linger_s: float) -> bool:
@@ -137,7 +139,8 @@ class Watchdog:
         if self.orphaned and self.shims.is_data_deleted and not any(map(self.cgroups.has_members, self.tasks)):
             return True
         last_s = max(self.expired.values(), default=0.0) if len(self.expired) == len(self.tasks) else float("inf")
-        return self.orphaned and (now_s() - self.busy_s > linger_s or now_s() - last_s > ORPHANED_MAX_S)
+        idle_s = self.checked_at_s - self.busy_s  # Only a check can show that no task is running.
+        return self.orphaned and (idle_s > linger_s or now_s() - last_s > ORPHANED_MAX_S)
 
 
 def become_resident() -> None:

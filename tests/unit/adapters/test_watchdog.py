@@ -9,6 +9,7 @@ import signal
 import threading
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -132,3 +133,21 @@ def test_a_hung_disk_delays_no_kill(watchdog, monkeypatch):
         assert killed == ["limited", "free"]
     finally:
         resumed.set()
+
+
+def test_an_old_watchdog_still_kills_a_task_after_the_agent_has_exited(tmp_path, monkeypatch):
+    clock = Mock(return_value=100.0)
+    monkeypatch.setattr(program, "now_s", clock)
+    watchdog = program.Watchdog(str(tmp_path / "tasks"), "", "agent")
+    watchdog.cgroups = Mock()
+    watchdog.apply_update(
+        {"deadlines": [{"task_id": "db", "executor": "process", "stop_at_s": 1015, "kill_at_s": 1020}]}
+    )
+    clock.return_value = 1000.0
+    watchdog.stop_expired()
+    watchdog.orphaned = True
+    while not watchdog.is_done(program.LINGER_S) and clock.return_value < 1020:
+        clock.return_value += 1
+        watchdog.mark_expired(clock.return_value)
+        watchdog.stop_expired()
+    watchdog.cgroups.kill.assert_called_once_with("db")
