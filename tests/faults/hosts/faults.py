@@ -25,6 +25,7 @@ def _from_commands(cause: str, repair: str) -> Fault:
 docker_down = _from_commands(
     "systemctl mask --now docker.socket docker", "systemctl unmask docker.socket docker; systemctl start docker"
 )
+agent_down = _from_commands("systemctl stop cloudless-agent", "systemctl start cloudless-agent")
 docker_hang = _from_commands(
     "systemctl kill --kill-who=main -s STOP docker", "systemctl kill --kill-who=main -s CONT docker"
 )

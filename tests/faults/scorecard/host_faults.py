@@ -44,6 +44,8 @@ class HostFault:
                     yield "The site did not recover during the fault."
                 if host.run(_LIST_CONNECTIONS):
                     yield "The old database still has a connection."
+                if self.fault is faults.agent_down and host.run("pgrep -x postgres", check=False):
+                    yield "The old database is still running."
             repaired_s = shop.visitor.writes[-1].ended_s
         time.sleep(_SETTLING_S)
         shop.testbed.wait_for_nodes()
@@ -64,3 +66,4 @@ DISK_STALL = HostFault(faults.disk_hang, 30, "stays")
 DISK_ERRORS = HostFault(faults.disk_errors, 90, "fails over", "disk.*rejects writes")
 DISK_HANG = HostFault(faults.disk_hang, 300, "fails over", "disk.*has not completed a write")
 SYSTEM_HANG = HostFault(faults.system_hang, 75, "fails over", "is offline")
+AGENT_DOWN = HostFault(faults.agent_down, 75, "fails over", "is offline")

@@ -8,6 +8,7 @@ from dataclasses import replace
 from tests.faults.scorecard.cpu_saturation import CONTAINERS_PER_HOST, CpuSaturation
 from tests.faults.scorecard.encryption import NOTIFICATION_LIMIT_S, BlockedTunnel, EncryptionSwitch
 from tests.faults.scorecard.host_faults import (
+    AGENT_DOWN,
     DISK_ERRORS,
     DISK_HANG,
     DISK_STALL,
@@ -126,6 +127,7 @@ ROWS = (
     Row("disk-stall", "Writes to the disk hang for 30 seconds; the database must stay", DISK_STALL, **_HOST_FAULT),
     Row("disk-errors", "The disk of the database's host returns errors", DISK_ERRORS, **_HOST_FAULT),
     Row("disk-hang", "Writes to the disk hang for five minutes", DISK_HANG, add_protected_volumes, outage_limit_s=120),
+    Row("agent-down", "The agent stops on the database's host", AGENT_DOWN, **_HOST_FAULT),
     Row("system-hang", "The disk, the agent, the coordinator and Docker hang", SYSTEM_HANG, **_HOST_FAULT),
     Row(
         "reboot-all",

@@ -57,6 +57,8 @@ def test_it_stays_with_the_agent_and_leaves_some_time_after_the_last_task_of_a_d
     assert not watchdog.is_done(15.0)
     watchdog.orphaned = True
     watchdog.shims.tasks_dir = str(tmp_path / "tasks")
+    assert not watchdog.is_done(15.0)
+    watchdog.busy_s, watchdog.checked_at_s = 1984.0, 2000.0
     assert watchdog.is_done(15.0)
     monkeypatch.setattr(program, "now_s", lambda: 1010.0)
     assert not watchdog.is_done(15.0)
