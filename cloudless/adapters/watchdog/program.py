@@ -136,11 +136,19 @@ class Watchdog:
 
     def is_done(self, linger_s: float) -> bool:
         """Return whether the watchdog can exit because the agent has exited and no work remains."""
-        if self.orphaned and self.shims.is_data_deleted and not any(map(self.cgroups.has_members, self.tasks)):
+        is_abandoned = self.orphaned and (self.shims.is_data_deleted or is_host_halting())
+        if is_abandoned and not any(map(self.cgroups.has_members, self.tasks)):
             return True
         last_s = max(self.expired.values(), default=0.0) if len(self.expired) == len(self.tasks) else float("inf")
         idle_s = self.checked_at_s - self.busy_s  # Only a check can show that no task is running.
         return self.orphaned and (idle_s > linger_s or now_s() - last_s > ORPHANED_MAX_S)
+
+
+def is_host_halting() -> bool:
+    """Return whether systemd has stopped all units, including Docker, and waits for the remaining processes."""
+    with suppress(OSError), open("/proc/1/comm", "rb") as file:
+        return file.read().startswith(b"systemd-shutdow")  # The kernel truncates the name.
+    return False
 
 
 def become_resident() -> None:

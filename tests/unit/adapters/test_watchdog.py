@@ -60,8 +60,10 @@ def test_it_stays_with_the_agent_and_leaves_some_time_after_the_last_task_of_a_d
     assert not watchdog.is_done(15.0)
     watchdog.busy_s, watchdog.checked_at_s = 1984.0, 2000.0
     assert watchdog.is_done(15.0)
-    monkeypatch.setattr(program, "now_s", lambda: 1010.0)
+    watchdog.busy_s = 1990.0
     assert not watchdog.is_done(15.0)
+    monkeypatch.setattr(program, "is_host_halting", lambda: True)
+    assert watchdog.is_done(15.0)
 
 
 def test_one_whose_pipe_may_not_be_larger_is_fed_all_the_same(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
