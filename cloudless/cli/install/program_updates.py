@@ -74,7 +74,11 @@ class EtcdUpdate:
             self._require_stable(version)
         except CloudlessError as error:
             shutil.rmtree(path.parents[1])
-            restart()
+            try:
+                restart()
+            except CloudlessError as rollback_error:
+                failure = f"etcd {version} failed: {error.message}"
+                return UpdateOutcome.FAILED, f"{failure}\nThe rollback also failed: {rollback_error}"
             return UpdateOutcome.FAILED, f"etcd {version} failed and was rolled back: {error.message}"
         return UpdateOutcome.UPDATED, f"etcd {version} has replaced etcd {running}"
 

@@ -97,3 +97,9 @@ def test_a_binary_of_the_administrator_prevents_the_update(host, choice):
     host.start()
     host.install("3.5.99")
     assert not program_updates.EtcdUpdate(Layout()).is_pending()
+
+
+def test_a_failed_rollback_reports_both_errors(host):
+    host.install("3.5.99")
+    host.start = Mock(side_effect=[StartupError("crash"), StartupError("full disk")])
+    assert host.update() == (UpdateOutcome.FAILED, "etcd 3.5.99 failed: crash\nThe rollback also failed: full disk")
