@@ -66,4 +66,5 @@ DISK_STALL = HostFault(faults.disk_hang, 30, "stays")
 DISK_ERRORS = HostFault(faults.disk_errors, 90, "fails over", "disk.*rejects writes")
 DISK_HANG = HostFault(faults.disk_hang, 300, "fails over", "disk.*has not completed a write")
 SYSTEM_HANG = HostFault(faults.system_hang, 75, "fails over", "is offline")
-AGENT_DOWN = HostFault(faults.agent_down, 75, "fails over", "is offline")
+AGENT_DOWN = HostFault(faults.agent_down, 120, "fails over", "is offline")
+"""The fence starts only after the minute that an agent has for a restart."""
