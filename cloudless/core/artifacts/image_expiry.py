@@ -15,7 +15,7 @@ from cloudless.core.artifacts.image_references import (
     list_directory_ids,
     list_unreferenced_images,
 )
-from cloudless.core.artifacts.names import normalize_image
+from cloudless.core.artifacts.names import get_image_tag
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volume_backups.catalog import is_paused, list_volumes_with_data
@@ -45,7 +45,7 @@ def _plan_writer_updates(view: View, built: list[StoredArtifact]) -> Iterator[Ch
     written: dict[tuple[str, str], set[str]] = {}
     for volume in list_volumes_with_data(view):
         for image in map_writer_images(view, volume.namespace, volume.name):
-            written.setdefault((volume.namespace, normalize_image(image)), set()).add(volume.id)
+            written.setdefault((volume.namespace, get_image_tag(image)), set()).add(volume.id)
     idle_ids = list_directory_ids(view).difference(*written.values())
     for stored in built:
         current_ids = written.get((stored.record.namespace, stored.record.name), set())

@@ -13,14 +13,13 @@ from collections.abc import Iterator
 
 from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, list_artifacts
-from cloudless.core.artifacts.names import normalize_image
-from cloudless.core.artifacts.references import has_unreadable_specs, list_specs
+from cloudless.core.artifacts.names import get_image_tag
+from cloudless.core.artifacts.references import has_unreadable_specs, list_database_images, list_specs
 from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind, WorkloadSpec
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.registry_digests import ImageUser, build_reference
-from cloudless.core.volume_backups.catalog import list_repositories, list_volumes_with_data
-from cloudless.core.volume_backups.presets import is_dump
+from cloudless.core.volume_backups.catalog import list_volumes_with_data
 from cloudless.errors import Conflict
 
 
@@ -39,8 +38,8 @@ def list_unreferenced_images(view: View, namespace: str, pushed_before_ms: int) 
     that the image has written. Raises Conflict.
     """
     _require_readable_references(view)
-    referenced = {(owner, normalize_image(user.image)) for owner, user in _list_images(view)}
-    referenced.update(_list_database_images(view))
+    referenced = {(owner, get_image_tag(user.image)) for owner, user in _list_images(view)}
+    referenced.update((owner, tag) for owner, tag, _ in list_database_images(view))
     directory_ids = list_directory_ids(view)
     return [
         stored
@@ -61,15 +60,6 @@ def list_directory_ids(view: View) -> set[str]:
     """Return the IDs of all volumes and of their copies."""
     on_nodes = {held.id for node in view.nodes.values() if node.info is not None for held in node.info.volumes}
     return on_nodes | {volume.id for volume in list_volumes_with_data(view)}
-
-
-def _list_database_images(view: View) -> Iterator[tuple[str, str]]:
-    """Yield the namespace and name of each image that has written a database's backup."""
-    for repository in list_repositories(view):
-        may_be_database = repository.profile is None or bool(repository.profile.database)
-        for snapshot in repository.snapshots:
-            if may_be_database or is_dump(snapshot.method):
-                yield from ((repository.namespace, normalize_image(image)) for image in snapshot.images)
 
 
 def _list_images(view: View) -> Iterator[tuple[str, ImageUser]]:

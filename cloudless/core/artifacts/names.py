@@ -24,6 +24,11 @@ def parse_artifact_name(kind: ArtifactKind, namespace: str, name: str) -> str:
     return normalize_image(name) if kind is ArtifactKind.IMAGE else name
 
 
+def get_image_tag(image: str) -> str:
+    """Return the name under which an image would have been pushed. A digest only selects one of its versions."""
+    return normalize_image(image.partition("@")[0])
+
+
 def shorten_digest(digest: str) -> str:
     """Shorten a digest for display."""
     return digest[:SHORT_DIGEST_LENGTH]

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from cloudless.core.artifacts.names import normalize_image
+from cloudless.core.artifacts.names import get_image_tag
 from cloudless.core.model import ArtifactKind, TaskDesired, TaskSpec, WorkloadSpec
 
 
@@ -20,13 +20,13 @@ class Pin(NamedTuple):
 
 
 def list_pins(spec: TaskSpec | WorkloadSpec) -> tuple[Pin, ...]:
-    image = (Pin(ArtifactKind.IMAGE, normalize_image(spec.image), spec.image_digest),) if spec.image_digest else ()
+    image = (Pin(ArtifactKind.IMAGE, get_image_tag(spec.image), spec.image_digest),) if spec.image_digest else ()
     folders = (
         Pin(ArtifactKind.FOLDER, volume.folder, volume.folder_digest) for volume in spec.volumes if volume.folder_digest
     )
     steps = spec.pre_deploy if isinstance(spec, WorkloadSpec) else ()
     step_images = (
-        Pin(ArtifactKind.IMAGE, normalize_image(step.image), step.image_digest) for step in steps if step.image_digest
+        Pin(ArtifactKind.IMAGE, get_image_tag(step.image), step.image_digest) for step in steps if step.image_digest
     )
     return (*image, *folders, *step_images)
 

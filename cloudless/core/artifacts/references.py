@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, find_artifact, list_artifacts, require_readable
-from cloudless.core.artifacts.names import normalize_image, shorten_digest
+from cloudless.core.artifacts.names import get_image_tag, shorten_digest
 from cloudless.core.artifacts.pinned_versions import list_pins, list_task_digests
 from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind, ExecutorKind, ImagePullPolicy, TaskSpec, WorkloadRecord, WorkloadSpec
@@ -21,20 +21,23 @@ from cloudless.core.plan import Change, Precondition
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import list_released_services
 from cloudless.core.tasks.registry_digests import read_digests
+from cloudless.core.volume_backups.catalog import list_repositories
+from cloudless.core.volume_backups.presets import is_dump
 from cloudless.errors import Conflict, InvalidSpec, Problem
 
 _KINDS_WITH_SPECS = frozenset({Kind.WORKLOAD, Kind.REVISION, Kind.RELEASE, Kind.TASK_DESIRED})
 
 
 class Use(NamedTuple):
-    """A workload's reference to an artifact version.
+    """A reference to an artifact version.
 
-    `live` means that the template or a task needs the version. Otherwise only a manual rollback could need it.
+    `live` means that the template or a task needs the version. Otherwise only a rollback or a restore could.
     """
 
     digest: str
     workload: str
     live: bool
+    by_backup: bool = False
 
 
 Uses = dict[tuple[str, ArtifactKind, str], list[Use]]
@@ -51,13 +54,21 @@ def describe_pins(spec: WorkloadSpec) -> tuple[str, ...]:
 def pin_newest(view: View, namespace: str, spec: WorkloadSpec) -> WorkloadSpec:
     """Return a copy of a workload spec that refers to the newest pushed version of each of its images and folders.
 
-    Raises InvalidSpec if a folder has not been pushed.
+    A digest in an image's name selects that version instead. Raises InvalidSpec if a folder has not been pushed.
     """
 
     def find_digest(kind: ArtifactKind, name: str) -> str:
         require_readable(view, namespace, kind, name)
         stored = find_artifact(view, namespace, kind, name)
         return stored.newest.digest if stored is not None else ""
+
+    def select_image(image: str) -> str:
+        newest = find_digest(ArtifactKind.IMAGE, get_image_tag(image))
+        if "@" not in image:
+            return newest
+        stored = find_artifact(view, namespace, ArtifactKind.IMAGE, get_image_tag(image))
+        digest = image.partition("@sha256:")[2]
+        return digest if stored is not None and stored.find(digest) else ""
 
     volumes = tuple(
         replace(volume, folder_digest=find_digest(ArtifactKind.FOLDER, volume.folder)) if volume.folder else volume
@@ -78,11 +89,9 @@ def pin_newest(view: View, namespace: str, spec: WorkloadSpec) -> WorkloadSpec:
     # registry.
     is_pulled = spec.image_pull_policy is ImagePullPolicy.ALWAYS
     has_image = spec.executor is ExecutorKind.DOCKER and spec.image and not is_pulled
-    image_digest = find_digest(ArtifactKind.IMAGE, normalize_image(spec.image)) if has_image else ""
+    image_digest = select_image(spec.image) if has_image else ""
     steps = tuple(
-        replace(step, image_digest=find_digest(ArtifactKind.IMAGE, normalize_image(step.image)))
-        if has_image and step.image
-        else step
+        replace(step, image_digest=select_image(step.image)) if has_image and step.image else step
         for step in spec.pre_deploy
     )
     if (image_digest, volumes, steps) == (spec.image_digest, spec.volumes, spec.pre_deploy):
@@ -125,15 +134,27 @@ def with_artifact_preconditions(
 
 
 def map_uses(view: View) -> Uses:
-    """Return all artifact references in workloads, their revision histories, releases and tasks."""
+    """Return all artifact references in workloads, their revision histories, releases, tasks and database backups."""
     uses: Uses = {}
     for namespace, workload, spec, live in list_specs(view):
         for pin in list_pins(spec):
             uses.setdefault((namespace, pin.kind, pin.name), []).append(Use(pin.digest, workload, live))
+    for namespace, tag, digest in list_database_images(view):
+        uses.setdefault((namespace, ArtifactKind.IMAGE, tag), []).append(Use(digest, "", live=False, by_backup=True))
     for stored in list_artifacts(view) if has_unreadable_specs(view) else ():  # these specs may refer to any version
         possible = (Use(version.digest, "", live=False) for version in stored.record.versions)
         uses.setdefault((stored.record.namespace, stored.record.kind, stored.record.name), []).extend(possible)
     return uses
+
+
+def list_database_images(view: View) -> Iterator[tuple[str, str, str]]:
+    """Yield the namespace, tag and digest of each image that has written a database's backup."""
+    for repository in list_repositories(view):
+        may_be_database = repository.profile is None or bool(repository.profile.database)
+        for snapshot in repository.snapshots:
+            if may_be_database or is_dump(snapshot.method):
+                for image, digest in snapshot.images.items():
+                    yield repository.namespace, get_image_tag(image), digest
 
 
 def has_unreadable_specs(view: View) -> bool:

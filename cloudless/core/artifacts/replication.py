@@ -1,8 +1,8 @@
 """Plan the replication and garbage collection of pushed images and folders.
 
 The leader keeps two copies of each version. The newest version is kept until a user or `image_expiry` deletes it. An
-older version is kept while a workload, its history, a release or a task refers to it, and for `GRACE_MS` after it was
-pushed. Agents delete their copies when a version has been removed from the record.
+older version is kept while a workload, its history, a release, a task or a database's backup refers to it, and for
+`GRACE_MS` after it was pushed. Agents delete their copies when a version has been removed from the record.
 """
 
 from __future__ import annotations

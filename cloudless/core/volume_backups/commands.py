@@ -40,10 +40,17 @@ def map_writer_images(view: View, namespace: str, volume_name: str) -> dict[str,
 
 def advise_original_image(spec: TaskSpec, snapshot: VolumeSnapshot) -> str:
     """Return a hint for a dump that the image of `spec` has failed to load, or "" if that image wrote the dump."""
-    if not snapshot.images or snapshot.images.get(spec.image) == (spec.image_digest or spec.registry_digest):
+    names = sorted(_build_reference(image, digest) for image, digest in snapshot.images.items())
+    if not names or _build_reference(spec.image, spec.image_digest or spec.registry_digest) in names:
         return ""
-    names = (f"{name}@{digest}" if digest else name for name, digest in sorted(snapshot.images.items()))
     return f"the backup was written with another image; deploy {', '.join(names)}, and try again"
+
+
+def _build_reference(image: str, digest: str) -> str:
+    """The digest of a pushed image is stored without its algorithm."""
+    if not digest or "@" in image:
+        return image
+    return f"{image}@{digest}" if ":" in digest else f"{image}@sha256:{digest}"
 
 
 def list_mounts(spec: TaskSpec, volume_name: str) -> list[Volume]:

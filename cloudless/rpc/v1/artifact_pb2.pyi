@@ -428,6 +428,7 @@ class Artifact(_message.Message):
     REVISION_FIELD_NUMBER: _builtins.int
     LOST_FIELD_NUMBER: _builtins.int
     REQUIRED_NODE_IDS_FIELD_NUMBER: _builtins.int
+    BUILT_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     kind: _objects_pb2.ArtifactKind.ValueType
     name: _builtins.str
@@ -444,6 +445,8 @@ class Artifact(_message.Message):
     revision: _builtins.int
     lost: _builtins.bool
     """Whether no node of the cluster stores the artifact, not even a node that is currently unreachable."""
+    built: _builtins.bool
+    """Whether `up` has built the image, so that it is deleted once it is unused. Since 0.13."""
     @_builtins.property
     def node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Up to 8 reachable nodes that store the artifact."""
@@ -475,10 +478,11 @@ class Artifact(_message.Message):
         revision: _builtins.int = ...,
         lost: _builtins.bool = ...,
         required_node_ids: _abc.Iterable[_builtins.str] | None = ...,
+        built: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "files", b"files", "image_id", b"image_id", "kind", b"kind", "lost", b"lost", "name", b"name", "namespace", b"namespace", "node_ids", b"node_ids", "pushed_at_ms", b"pushed_at_ms", "pushed_by", b"pushed_by", "replicated", b"replicated", "required_node_ids", b"required_node_ids", "revision", b"revision", "size_bytes", b"size_bytes", "used_by", b"used_by", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["built", b"built", "digest", b"digest", "files", b"files", "image_id", b"image_id", "kind", b"kind", "lost", b"lost", "name", b"name", "namespace", b"namespace", "node_ids", b"node_ids", "pushed_at_ms", b"pushed_at_ms", "pushed_by", b"pushed_by", "replicated", b"replicated", "required_node_ids", b"required_node_ids", "revision", b"revision", "size_bytes", b"size_bytes", "used_by", b"used_by", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

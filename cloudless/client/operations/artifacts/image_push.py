@@ -125,7 +125,7 @@ class ImagePusher:
         name = parse_artifact_name(ArtifactKind.IMAGE, self._namespace, image)
         local = self._inspect(name)
         existing = self._existing_images.get((name, local.id))
-        if existing is not None and existing.replicated:
+        if existing is not None and existing.replicated and (built or not existing.built):
             return to_pushed(existing)
         begin = pb.PushArtifactRequest.Begin(
             namespace=self._namespace, kind=ARTIFACT_KIND_IMAGE, name=name, built=built

@@ -166,20 +166,22 @@ class ArtifactPushHandler:
         require_pushable(view, push.namespace, push.kind, push.name)
         stored, holder = push.find(view), ArtifactHolder(node_id=node_id, agent_id=received.agent_id)
         version = stored.find(push.digest)
+        may_expire = version.built if version else has_reached(feature_level_of(view), feature_gates.IMAGE_EXPIRY)
+        expires = push.built and may_expire
         if version is not None and version is stored.newest:
             # A container engine may assign a new ID to the same content. The next push compares this ID.
-            updated = replace(with_holder(view, version, holder), image_id=push.image_id)
+            updated = replace(with_holder(view, version, holder), image_id=push.image_id, built=expires)
             versions, reason = (*stored.record.versions[:-1], updated), f"{stored.title} was pushed again"
             return WriteDecision(with_versions(stored, versions, reason) if updated != version else None, {})
-        expires = push.built and has_reached(feature_level_of(view), feature_gates.IMAGE_EXPIRY)
         version = replace(
-            version
-            or ArtifactVersion(digest=push.digest, size_bytes=received.size_bytes, files=received.files, built=expires),
+            version or ArtifactVersion(digest=push.digest, size_bytes=received.size_bytes, files=received.files),
+            built=expires,
             pushed_at_ms=self._access.clock.wall_ms(),
             pushed_by=current_actor(),
             image_id=push.image_id,
         )
-        needed = {use.digest for use in find_uses(map_uses(view), stored)}
+        # Old backups must not block a deployment.
+        needed = {use.digest for use in find_uses(map_uses(view), stored) if not use.by_backup}
         change = add_version(stored, with_holder(view, version, holder), needed)
         subject = f"{push.kind.value}/{push.namespace}/{push.name}"
         event = self._access.event(

@@ -213,6 +213,7 @@ def to_artifact(view: View, stored: StoredArtifact, uses: Uses) -> pb.Artifact:
         versions=len(record.versions),
         used_by=list_users(uses, stored),
         image_id=newest.image_id,
+        built=newest.built,
         revision=stored.mod_revision,
     )
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
-from cloudless.core.artifacts.names import normalize_image
+from cloudless.core.artifacts.names import get_image_tag, normalize_image
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion, Prerequisites, SecretOrConfig
 from cloudless.core.compose.plan.manifests import Manifest, copy_manifest
 from cloudless.core.keys import Kind
@@ -34,7 +34,7 @@ class Inventory:
     configs: frozenset[str] = frozenset()
 
     def has_image(self, image: str) -> bool:
-        return normalize_image(image) in self.images
+        return get_image_tag(image) in self.images
 
     def is_deployed_from_registry(self, image: str) -> bool:
         return normalize_image(image) in self.deployed_images - self.images

@@ -17,6 +17,7 @@ from cloudless.client.operations.artifacts.image_export import ExportedImage, Lo
 from cloudless.client.operations.artifacts.image_push import ImagePusher
 from cloudless.coordinator.api.storage import image_stages
 from cloudless.core import keys
+from cloudless.core.artifacts.artifact_catalog import list_artifacts
 from cloudless.core.artifacts.docker_save_archive import SavedImage
 from cloudless.errors import TemporaryError
 from tests.harness.builders import build_node
@@ -32,7 +33,7 @@ def push(monkeypatch):
     monkeypatch.setattr(image_stages, "QUEUED_CHUNKS_MAX", 1)
     monkeypatch.setattr(image_push, "_list_node_architectures", lambda client: {})
 
-    async def push(cluster, task_nodes=(), layers=(BASE, PACKAGES, CODE)):
+    async def push(cluster, task_nodes=(), layers=(BASE, PACKAGES, CODE), built=False):
         diff_ids = tuple(hashlib.sha256(layer).hexdigest() for layer in layers)
 
         def export(pusher, image, found, spool):
@@ -44,7 +45,7 @@ def push(monkeypatch):
         monkeypatch.setattr(image_push, "inspect_local_image", lambda name: LocalImage(diff_ids[-1], diff_ids))
         monkeypatch.setattr(ImagePusher, "_read_layers", export)
         with ImagePusher(cluster.client, "default", list_task_nodes=lambda name: task_nodes) as pusher:
-            return await asyncio.to_thread(pusher.push, "web")
+            return await asyncio.to_thread(pusher.push, "web", built=built)
 
     return push
 
@@ -74,6 +75,14 @@ async def test_layers_are_uploaded_once_and_reach_every_node_that_will_run_them(
             await store.collect_garbage((), stages, "store-1", time.time() + STAGE_RETENTION_S + 1)
             assert await store.list_digests() == {pushed.digest}
             assert read_layers(store, pushed.digest) == [BASE, PACKAGES, CODE]
+
+
+async def test_a_built_image_no_longer_expires_after_a_manual_push(tmp_path, push):
+    async with serving(tmp_path, "0.13", n1=0) as cluster:
+        for built, expires in ((True, True), (False, False), (True, False)):
+            await push(cluster, layers=[CODE], built=built)
+            (image,) = list_artifacts(cluster.cluster.replica.machine)
+            assert [version.built for version in image.record.versions] == [expires]
 
 
 async def test_a_node_without_the_base_layer_gets_it_from_another_node(tmp_path, push):

@@ -1,9 +1,13 @@
 """The images that `up` builds expire, unless something still needs them."""
 
+import re
+from dataclasses import replace
+
 import pytest
 
 from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import list_artifacts
+from cloudless.core.artifacts.references import pin_newest, require_pushed
 from cloudless.core.artifacts.replication import plan_replication
 from cloudless.core.model import (
     ArtifactKind,
@@ -16,6 +20,7 @@ from cloudless.core.model import (
     VolumeRecord,
     VolumeSnapshot,
 )
+from cloudless.core.volume_backups.commands import advise_original_image
 from tests.harness.builders import DOCKER, TestCluster, build_malformed, build_node, build_running_task, build_workload
 
 DAY_MS = 86_400_000
@@ -85,3 +90,26 @@ def test_nothing_expires_while_a_possible_reference_is_unreadable(key):
     cluster._fold(1, [build_malformed(key, 1)])
     push(cluster, "web:old")
     assert list_kept(cluster) == ["web:old"]
+
+
+def test_the_old_version_that_wrote_a_database_backup_is_kept_and_can_be_deployed_as_advised():
+    cluster = TestCluster()
+    unused, original, newest = digests = [letter * 64 for letter in "abc"]
+    versions = tuple(ArtifactVersion(digest=digest) for digest in digests)
+    image = ArtifactRecord(namespace="default", kind=ArtifactKind.IMAGE, name="db:latest", versions=versions)
+    cluster.put(keys.artifact("default", "image", image.name), image)
+    snapshot = VolumeSnapshot(id="s", images={"db": original})
+    repository = BackupRepository(namespace="default", id="r", target="t", snapshots=(snapshot,))
+    cluster.put(keys.backup_repository("default", "r"), repository)
+    list_kept(cluster)
+    workload = build_workload("db", executor=DOCKER)
+
+    def pin(name):
+        return pin_newest(cluster.machine, "default", replace(workload.spec, image=name))
+
+    assert pin("db").image_digest == newest
+    assert pin(f"db@sha256:{unused}").image_digest == ""
+    advised = pin(re.search(r"deploy (\S+),", advise_original_image(pin("db"), snapshot))[1])
+    assert advised.image_digest == original
+    assert advise_original_image(advised, snapshot) == ""
+    require_pushed(cluster.machine, replace(workload, spec=advised))
