@@ -316,6 +316,8 @@ class Components:
         self.stack.callback(self._standby_downloader.update, ())
         self._gate.on_standby_downloads = self._standby_downloader.update
         self.authorizer.find_enrolled = lambda: self._gate.head.enrolled
+        if self.credentials is not None:
+            self._gate.on_ca_pins = self.credentials.follow_authorities
 
     def build_contact_monitors(self) -> None:
         settings, agent_id, boot_id = self.settings, self.agent_id, read_boot_id()

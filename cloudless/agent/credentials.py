@@ -38,7 +38,7 @@ class NodeCredentials:
     ) -> None:
         self.directory = directory
         self._enrollment_endpoints = enrollment_endpoints
-        self._clock = clock
+        self._pins_revision = 0
         self._find_coordinators: Callable[[], Sequence[str]] = tuple
         self._renewed: Callable[[], None] = lambda: None
         self._rejected: Callable[[], None] = lambda: None
@@ -70,14 +70,16 @@ class NodeCredentials:
         self._rejected = rejected
         await self._keeper.run()
 
-    def _find_addresses(self) -> Sequence[str]:
-        """Return the coordinator addresses to use for certificate renewal.
+    def follow_authorities(self, pins: Sequence[str], revision: int) -> None:
+        """Apply a coordinator's list of trusted CAs, unless another coordinator has sent a newer list."""
+        if pins and revision >= self._pins_revision:
+            self._pins_revision = revision
+            self._keeper.follow_authorities(pins)
 
-        A node with a valid certificate uses the coordinators' API addresses. A node with an expired certificate uses
-        the enrollment addresses.
-        """
-        expired = self().freshness(self._clock.wall_ms()) is Freshness.EXPIRED
-        return self._enrollment_endpoints.current() if expired else self._find_coordinators()
+    def _find_addresses(self) -> Sequence[str]:
+        if self._keeper.needs_reenrollment():
+            return self._enrollment_endpoints.current()
+        return self._find_coordinators()
 
     def _on_change(self, credentials: Credentials) -> None:
         self._renewed()

@@ -9,10 +9,10 @@ from dataclasses import replace
 
 import pytest
 
+from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.cli.local_admin.state_restore import fetch_state, restore_state
 from cloudless.cli.machines.recovery_source import read_source
 from cloudless.client.operations.cluster.disaster_recovery import complete_recovery
-from cloudless.client.operations.volume_backups.recovery_keys import get_replacement
 from cloudless.client.operations.volume_backups.targets import set_target
 from cloudless.errors import Conflict
 from cloudless.offline.backup_restore import RestoreTarget
@@ -168,6 +168,18 @@ def recover_rows(root, binary, source):
         return run_in_db(recovered, "cat /mnt/rows /srv/page")
 
 
+def rotate_keys(cluster):
+    """The agent and the admin must keep their access, although neither certificate is due for renewal."""
+    identity = IdentityDir(cluster.processes[AGENT].data_dir / "identity")
+    old_pin = identity.load().read_issuer_pin()
+    must(run_cli(cluster, "ca", "rotate-key"))
+    must(run_cli(cluster, "ca", "rotate", "cluster"))
+    cluster.until(lambda: len(identity.load().read_root_pins()) == 2, "the agent trusts the new CA")
+    for _ in range(2):
+        must(run_cli(cluster, "ca", "rotate", "--hurry", "--yes"))
+    cluster.until(lambda: old_pin not in identity.load().read_root_pins(), "the agent no longer trusts the old CA")
+
+
 @pytest.mark.timeout(1800)
 def test_a_new_key_recovers_the_times_before_and_after_a_leak(tmp_path, binary):
     target, old_key, new_key = tmp_path / "target", tmp_path / "old.key", tmp_path / "new.key"
@@ -178,11 +190,15 @@ def test_a_new_key_recovers_the_times_before_and_after_a_leak(tmp_path, binary):
         assert "opens the cluster state" in must(run_cli(original, "backup", "key", "--check", old_key))
         before_ms = time.time_ns() // 1_000_000
         run_in_db(original, "echo second >> /mnt/rows")
+        rotate_keys(original)
         identity = ("--coordinator-identity", original.processes[COORDINATOR].data_dir / "identity")
         must(run_cli(original, "backup", "key", "--replace", "--leaked", "--save-key", new_key, *identity, "-y"))
         assert "has been replaced" in run_cli(original, "backup", "key", "--check", old_key).text
         must(run_cli(original, "backup", "key", "--check", new_key))
-        original.until(lambda: not get_replacement(original.client()).phase, "the old key has been removed")
+        original.until(
+            lambda: "RecoveryKeyRetired" in run_cli(original, "events", "--audit", "1h").text,
+            "the old key has been removed",
+        )
     old, new = (read_source(str(target), key, {}) for key in (old_key, new_key))
     for config in target.rglob("config"):
         repository = new.open_path(str(config.parent.relative_to(target)))

@@ -455,6 +455,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     Mutation(
         "an expired certificate is shown for its own renewal",
         (
+            Patch("cloudless.adapters.pki.enrollment:CertificateRenewer._renew", "self.needs_reenrollment()", "False"),
             Patch(
                 "cloudless.adapters.pki.enrollment:refresh",
                 "if current.freshness(now_ms) is Freshness.EXPIRED:",

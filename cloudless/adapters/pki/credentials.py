@@ -36,6 +36,13 @@ class Credentials:
     def freshness(self, now_ms: int) -> Freshness:
         return classify_freshness(self.validity, self.identity.uri, now_ms)
 
+    def read_issuer_pin(self) -> str:
+        issuer = find_issuer(read_certificates(self.chain_pem)[0], read_certificates(self.roots_pem))
+        return pin_of(issuer) if issuer else ""
+
+    def read_root_pins(self) -> set[str]:
+        return set(map(pin_of, read_certificates(self.roots_pem)))
+
     def days_left(self, now_ms: int) -> float:
         return days_left(self.validity, now_ms)
 

@@ -4,6 +4,7 @@ CLI or a joining coordinator.
     no identity, but a token    verify the CA pin, then enroll; this is the only time that a secret is sent
     fresh identity              do nothing
     identity due for renewal    renew with the current certificate, and retry until it succeeds
+    the CAs have changed        renew now, or re-enroll if the certificate's CA has been removed
     expired identity            re-enroll with the old certificate and its key
 
 The caller provides an `IdentityServiceCall` that makes the RPCs, so this module opens no gRPC channels. If a
@@ -12,7 +13,9 @@ coordinator is unreachable or cannot sign, the next coordinator is tried.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Protocol
 
 from google.protobuf.message import Message
@@ -45,6 +48,9 @@ ENROLL_RETRY_DELAY_S = 1.0
 WAITING_LOG_INTERVAL_S = 10.0
 RENEWAL_CHECK_INTERVAL_S = 30.0
 """The maximum interval between renewal checks. It is limited because the wall clock can change during a long wait."""
+CA_CHANGE_RETRY_S = 3.0
+CA_CHANGE_ATTEMPTS_MAX = 20
+"""Limits the successful renewals for one change of the CAs. The signer's state may lag, or be newer than the pins."""
 
 
 class IdentityServiceCall(Protocol):
@@ -252,25 +258,58 @@ class CertificateRenewer:
         self._clock = clock
         self._on_change = on_change
         self._on_rejected = on_rejected
+        self._ca_pins: tuple[str, ...] = ()
+        self._ca_attempts_left = 0
+        self._ca_changed = asyncio.Event()
         self.consecutive_failures = 0
         self.last_error = ""
 
     async def run(self) -> None:
         """Renew the certificate whenever it is due, until the task is canceled."""
         while True:
-            await self._clock.sleep(await self.step())
+            self._ca_changed.clear()
+            delay_s = await self.step()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(delay_s):
+                    await self._ca_changed.wait()
+
+    def follow_authorities(self, pins: Sequence[str]) -> None:
+        """Renew now unless the credentials trust exactly these CAs and were issued by the first of them."""
+        if tuple(pins) != self._ca_pins:
+            self._ca_pins = tuple(pins)
+            self._ca_attempts_left = CA_CHANGE_ATTEMPTS_MAX
+            self._ca_changed.set()
+
+    def needs_reenrollment(self) -> bool:
+        """Return whether the coordinators accept the certificate only at their enrollment endpoints."""
+        if self._has_outdated_authorities() and self.credentials.read_issuer_pin() not in self._ca_pins:
+            return True
+        return self.credentials.freshness(self._clock.wall_ms()) is Freshness.EXPIRED
+
+    def _has_outdated_authorities(self) -> bool:
+        if self._ca_attempts_left <= 0:
+            return False
+        credentials = self.credentials
+        return credentials.read_root_pins() != set(self._ca_pins) or credentials.read_issuer_pin() != self._ca_pins[0]
+
+    async def _renew(self, now_ms: int) -> Credentials:
+        if self.needs_reenrollment():
+            return await reenroll(self._directory, self.credentials, self._find_addresses(), self._call_service)
+        return await refresh(self._directory, self.credentials, self._find_addresses(), self._call_service, now_ms)
 
     async def step(self) -> float:
         """Renew the certificate if it is due, and return the seconds until the next check."""
         now_ms, current = self._clock.wall_ms(), self.credentials
-        if current.freshness(now_ms) is Freshness.FRESH:
+        is_outdated = self._has_outdated_authorities()
+        is_due = current.freshness(now_ms) is not Freshness.FRESH
+        if not is_due and not is_outdated:
             return min(RENEWAL_CHECK_INTERVAL_S, max(0.1, (current.renew_at_ms - now_ms) / 1000))
         try:
-            credentials = await refresh(self._directory, current, self._find_addresses(), self._call_service, now_ms)
+            credentials = await self._renew(now_ms)
         except (CloudlessError, OSError) as error:
             self.consecutive_failures = self.consecutive_failures + 1
             self.last_error = str(error)
-            if isinstance(error, Denied | Unauthenticated):
+            if is_due and isinstance(error, Denied | Unauthenticated):
                 self._on_rejected()
             days_left = current.days_left(now_ms)
             logger.warning(
@@ -279,7 +318,8 @@ class CertificateRenewer:
                 days_left,
                 error,
             )
-            return retry_after_ms(current.validity, now_ms) / 1000
+            delay_s = retry_after_ms(current.validity, now_ms) / 1000
+            return min(delay_s, CA_CHANGE_RETRY_S * self.consecutive_failures) if is_outdated else delay_s
         self.consecutive_failures = 0
         self.last_error = ""
         self.credentials = credentials
@@ -287,4 +327,5 @@ class CertificateRenewer:
             "renewed the certificate; it is valid for {:.2f} days", credentials.days_left(self._clock.wall_ms())
         )
         self._on_change(credentials)
-        return 0.1
+        self._ca_attempts_left -= 1
+        return CA_CHANGE_RETRY_S if is_outdated else 0.1

@@ -9,7 +9,7 @@ fails or hangs. A crash between the two steps is harmless, because each session 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol
 
@@ -78,6 +78,7 @@ class AssignmentGate:
         self.feature_level = ""
         self.on_feature_level: Callable[[str], None] = lambda level: None
         self.delete_volumes: Callable[..., None] = lambda volume_ids, purge: None
+        self.on_ca_pins: Callable[[Sequence[str], int], None] = lambda pins, revision: None
         self.on_standby_downloads: Callable[[Collection[StandbyDownload]], None] = lambda downloads: None
 
     def check_cluster(self, cluster_id: str) -> None:
@@ -174,6 +175,7 @@ class AssignmentGate:
         """Update the agent's list of authorized coordinators and their identities. A malformed list is logged and
         ignored.
         """
+        self.on_ca_pins(message.ca_pins, message.revision)
         try:
             enrolled = follow_enrolled(self.head.enrolled, decode_enrolled(message))
         except Malformed as error:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import click
@@ -13,6 +14,7 @@ from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.unsupported_options import no_names
 from cloudless.cli.options.write_options import request_id_option
+from cloudless.errors import Unavailable
 
 if TYPE_CHECKING:
     from cloudless.rpc.v1.identity_pb2 import Authority
@@ -64,12 +66,27 @@ def rotate(purposes: tuple[str, ...], hurry: bool, leaf_lifetime: int | None, ye
 
     if hurry and not yes:
         click.confirm(
-            "Nodes that have not renewed their certificate since the new CA was created will be locked out. Continue?",
+            "Nodes that are offline must enroll again, and all other users must sign in again. Continue?",
             abort=True,
             err=True,
         )
+    if hurry:
+        _renew_own_certificate()
     with current().client() as client:
         _show_authorities(rotate_authorities(client, purposes, hurry=hurry, leaf_lifetime_s=leaf_lifetime or 0))
+    if hurry:
+        with suppress(Unavailable):  # The step has succeeded, and repeating the command would take the next one.
+            _renew_own_certificate()
+
+
+def _renew_own_certificate() -> None:
+    """The caller must trust the new CA before it signs, and have its certificate before the old CA is removed."""
+    from cloudless.client.identity.contexts import ContextFile
+    from cloudless.client.identity.login import renew_credentials
+
+    options = current()
+    if options.ci_credential is None and (context := options.find_context()):
+        renew_credentials(ContextFile(), context, options.addresses())
 
 
 @ca.command("key", cls=Command)

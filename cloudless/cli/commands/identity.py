@@ -125,6 +125,5 @@ def _parse_identities(kind: str, names: tuple[str, ...]) -> tuple[str, tuple[str
 _NEXT_STEPS = """
 Next steps (docs/reference/security.md):
   1. Check `cloudless identity list` for identities that you do not recognize, and revoke them.
-  2. Run `cloudless ca rotate --hurry etcd-peers etcd-clients` twice, a minute apart. etcd then rejects the old CAs.
-  3. Once all agents have renewed their certificates, run `cloudless ca rotate --hurry cluster` twice.
-  4. Then replace all CI credentials (`cloudless credential list`), because they still trust the old CA."""
+  2. With all nodes online, run `cloudless ca rotate --hurry` twice. Wait a minute before each run.
+  3. Then replace all CI credentials (`cloudless credential list`), because they still trust the old CA."""

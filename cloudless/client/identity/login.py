@@ -237,3 +237,10 @@ def find_credentials(
                 f"ask an admin for a new token from `cloudless user invite {credentials.identity.name} --replace`"
             )
         raise
+
+
+def renew_credentials(file: ContextFile, context: Context, coordinators: Sequence[str]) -> None:
+    """Fetch the cluster's current CAs and a certificate from the issuing CA, even if the certificate is fresh."""
+    if credentials := find_credentials(file, context, find_known=lambda: coordinators):
+        directory = IdentityDir(file.identity_path(context.name))
+        run_coroutine(refresh(directory, credentials, coordinators, call_identity_service, int(time.time() * 1000)))

@@ -41,10 +41,11 @@ from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.core import feature_gates, keys
 from cloudless.core.heartbeat_period import heartbeat_period_s
+from cloudless.core.identity.ca_rotation import list_trusted_authorities
 from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.core.identity.trusted_coordinators import list_coordinators
 from cloudless.core.keys import Kind
-from cloudless.core.model import NodeInfo, NodeSpec, TaskDesired, TaskObserved
+from cloudless.core.model import AuthorityPurpose, NodeInfo, NodeSpec, TaskDesired, TaskObserved
 from cloudless.core.state import Applied
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.state.state_machine import Transition
@@ -206,7 +207,7 @@ class Sessions:
                 self._close_replaced_session(transition.after)
             elif transition.kind is Kind.COORDINATOR and self._uses_live_coordinators:
                 self.broadcast_coordinators()
-            elif transition.kind is Kind.IDENTITY and transition.key.startswith(_COORDINATOR_IDENTITIES):
+            elif transition.key.startswith((_COORDINATOR_IDENTITIES, keys.AUTHORITIES)):
                 self._broadcast_identities()
 
     def _send_feature_level(self) -> None:
@@ -266,7 +267,7 @@ class Sessions:
             session.wake.set()
 
     def _broadcast_identities(self) -> None:
-        """Send the updated identity records of the coordinators to every agent."""
+        """Send the coordinators' identity records and the CA pins to every agent."""
         self._enrolled = None
         for session in self._sessions.values():
             session.enrolled_due = True
@@ -512,7 +513,9 @@ class Sessions:
         if self._enrolled is None:  # cached for all agents, because there may be thousands of identities
             records = list_coordinators(machine.identities)
             self._enrolled = [codec.to_message(record, objects_pb2.IdentityRecord) for record in records]
-        return pb.EnrolledCoordinators(revision=machine.revision, records=self._enrolled)
+        authorities = (authority.record for authority in machine.authorities.values())
+        pins = [record.pin for record in list_trusted_authorities(authorities, AuthorityPurpose.CLUSTER)]
+        return pb.EnrolledCoordinators(revision=machine.revision, records=self._enrolled, ca_pins=pins)
 
     def _list_live_coordinators(self) -> dict[str, str]:
         return {record.id: record.api_address for record in self._replica.machine.coordinators.values()}

@@ -706,20 +706,28 @@ class EnrolledCoordinators(_message.Message):
 
     REVISION_FIELD_NUMBER: _builtins.int
     RECORDS_FIELD_NUMBER: _builtins.int
+    CA_PINS_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     @_builtins.property
     def records(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.IdentityRecord]:
         """Each record contains only the name, role, keys and revocation status."""
+
+    @_builtins.property
+    def ca_pins(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The pins of the trusted cluster CAs, starting with the issuing CA. An agent whose credentials differ renews its
+        certificate. Since 0.13.
+        """
 
     def __init__(
         self,
         *,
         revision: _builtins.int = ...,
         records: _abc.Iterable[_objects_pb2.IdentityRecord] | None = ...,
+        ca_pins: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["records", b"records", "revision", b"revision"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_pins", b"ca_pins", "records", b"records", "revision", b"revision"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -42,7 +42,7 @@ replicated record must be available while it is off. A single host boots again, 
 | `total-loss` | All hosts and the client's credentials are erased, and `cluster create --restore` runs on new hosts. |
 | `login` | The admin signs in over SSH, in the existing context and in a new one. |
 | `new-key` | The recovery key is replaced. With plain restic, only the new key must open the repositories. |
-| `leaked-key` | The same with `--leaked`. No master key that the old key revealed may encrypt a later backup. |
+| `leaked-key` | The same after the procedure for a leak. No exposed master key may encrypt a later backup. |
 | `checkouts` | Three commits are released, from two checkouts and a shallow clone, without a question or a rollback. |
 | `random` | For 30 minutes, one host after another loses its power, network, disk or Docker, during releases and \
 backups. Everything must then work without a command. A flushed record may be lost only in a reported failover. \

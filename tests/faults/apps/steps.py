@@ -21,6 +21,8 @@ from tests.waiting import wait_until
 ForEach = Callable[[Callable[[Application], object]], None]
 """Run an action concurrently for each application that has not failed."""
 _UNFLUSHED_FILE = "/var/lib/unflushed"
+_HASH_CLUSTER_KEY = "sha256sum /var/lib/cloudless/identity/cluster.key"
+_ROTATION_PAUSE_S = 60
 
 
 class Steps:
@@ -77,6 +79,9 @@ class Steps:
     def leaked_key(self) -> None:
         """The old key reveals the master keys, so none of them may encrypt a later backup."""
         exposed = {_read_master_key(repository, self._recovery_key) for repository in self._list_repositories()}
+        starts = self._cluster.list_container_starts()
+        self._rotate_credentials()
+        assert self._cluster.list_container_starts() == starts, "the rotations restarted a container"
         self.new_key("--leaked")
         earlier = set(self._target_dir.rglob("snapshots/*"))
         self._for_each(lambda application: application.project.run("backup", "run", "--wait"))
@@ -141,6 +146,19 @@ class Steps:
         source = ("--restore", self._backup_url, "--key-file", self._recovery_key)
         targets = (f"root@{address}" for address in self._testbed.addresses)
         self._run("cluster", "create", "-y", *source, *SSH_OPTIONS, *targets)
+
+    def _rotate_credentials(self) -> None:
+        """Follow the manual's procedure for a compromised coordinator."""
+        old_cluster_key = self._victim.run(_HASH_CLUSTER_KEY)
+        Path(self._sftp_key).unlink()
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", self._sftp_key], check=True)
+        self._run("ca", "rotate-key")
+        self._run("ca", "rotate")
+        for _ in range(2):
+            time.sleep(_ROTATION_PAUSE_S)
+            self._run("ca", "rotate", "--hurry", "--yes")
+        self._run("backup", "target", "add", "offsite", self._backup_url, "--ssh-key-file", self._sftp_key)
+        assert self._victim.run(_HASH_CLUSTER_KEY) != old_cluster_key, "the old disk has the current cluster key"
 
     def _list_repositories(self) -> list[Path]:
         return [config.parent for config in self._target_dir.rglob("config")]

@@ -16,7 +16,7 @@ from cloudless.adapters.pki.cluster_key_store import KeyMaterial, generate_key_m
 from cloudless.adapters.pki.coordinator_credentials import ensure_coordinator_credentials
 from cloudless.adapters.pki.credentials import Credentials
 from cloudless.adapters.pki.csr import read_csr
-from cloudless.adapters.pki.enrollment import CertificateRenewer, enroll, enroll_with_retries
+from cloudless.adapters.pki.enrollment import CA_CHANGE_ATTEMPTS_MAX, CertificateRenewer, enroll, enroll_with_retries
 from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.core.identity.identity_uri import Identity, IdentityKind
 from cloudless.core.identity.join_tokens import Token
@@ -253,3 +253,18 @@ def test_a_coordinator_signs_for_itself_when_it_is_due_or_the_ca_has_changed(tmp
     assert other.roots_pem != due.roots_pem
     (directory.path / "identity.pem").write_bytes(b"broken")
     assert ensure_coordinator_credentials(OURS, "c1", directory, NOW_MS).identity == first.identity
+
+
+@pytest.mark.parametrize(
+    ("pins", "methods"),
+    [("own", []), ("own new", ["Renew"]), ("new own", ["Renew"]), ("new", ["Reenrol"])],
+)
+async def test_a_change_of_the_cas_causes_a_limited_number_of_renewals(tmp_path, scripted, wall, pins, methods):
+    coordinators = scripted(c1=OURS)
+    directory = IdentityDir(tmp_path / "id")
+    credentials = await join(directory, coordinators)
+    renewer = CertificateRenewer(directory, credentials, lambda: ["c1"], coordinators.ask, wall, lambda _: None)
+    for _ in range(2 * CA_CHANGE_ATTEMPTS_MAX):
+        renewer.follow_authorities(pins.replace("own", credentials.read_issuer_pin()).split())
+        await renewer.step()
+    assert [method for _, method, _ in coordinators.calls[1:]] == methods * CA_CHANGE_ATTEMPTS_MAX
