@@ -77,7 +77,10 @@ class OutageHistory:
         return 0 < group.root.since_ms <= min(incident.notified_at_ms, outage.since_ms + DETECTION_MS)
 
     def summarize(self, group: ProblemGroup, incident: NotifiedProblem) -> str:
-        """Describe the outage of a new incident if it has already ended. Otherwise, return ""."""
+        """Describe the outage of a new incident if its current problems no longer show it. Otherwise, return ""."""
+        if incident.down_since_ms and incident.sites and not group.sites_down:  # A site may still need its database.
+            age_s = (incident.notified_at_ms - incident.down_since_ms) / 1000
+            return f"{join_names(incident.sites)} went down about {format_duration(age_s)} ago"
         if not incident.down_ms:
             return ""
         keys = (key for key, outage in self._outages.items() if _belongs_to(outage, group))

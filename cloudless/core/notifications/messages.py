@@ -28,7 +28,7 @@ class Report:
     """The contents of one notification.
 
     `residual` lists the failed attempts that remain after a resolved outage. `failing_since_ms` is set if the previous
-    delivery failed. `past_outages` describes, for the key of a new group, an outage that has already ended.
+    delivery failed. `past_outages` describes, for the key of a new group, an outage that it no longer shows.
     """
 
     new: tuple[ProblemGroup, ...] = ()

@@ -123,3 +123,9 @@ def test_a_reference_to_the_manual_can_be_copied():
     ops.run(100, replace(OFFLINE, fix="Follow docs/guides/nodes.md#replace, not #general."))
     assert "nodes.md#replace" in ops.messages[-1].body
     assert "#general" not in ops.messages[-1].body
+
+
+def test_the_site_is_named_if_only_its_database_is_still_starting():
+    ops = Destination()
+    titles = ops.run(35, *HOST, DATABASE, SITE) + ops.run(60, *HOST, DATABASE)
+    assert titles == ["Critical: shop.test went down about 1m00s ago: disk-failed h1"]
