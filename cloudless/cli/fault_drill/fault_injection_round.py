@@ -25,7 +25,12 @@ from cloudless.cli.dev.status import process_rows
 from cloudless.cli.fault_drill.health import HealthChecker
 from cloudless.cli.fault_drill.http_prober import Prober
 from cloudless.cli.fault_drill.leader_observer import LeaderObserver
-from cloudless.cli.fault_drill.recovery_checks import find_restarted_tasks, find_stale_reads, running_tasks
+from cloudless.cli.fault_drill.recovery_checks import (
+    find_restarted_tasks,
+    find_stale_reads,
+    running_tasks,
+    wait_for_surplus_tasks,
+)
 from cloudless.cli.fault_drill.report import (
     WRITES_BEFORE_FAULT_MIN,
     DrillFault,
@@ -72,6 +77,7 @@ async def run_round(stage: DrillHarness, number: int, kind: DrillFault) -> Drill
     """Inject one fault into the cluster and measure the recovery. Cluster failures are reported as findings, not as
     exceptions.
     """
+    await wait_for_surplus_tasks(stage.client, *stage.workload, stage.settle_s)
     before = await running_tasks(stage.client, *stage.workload)
     await stage.prober.set_targets({address for task in before.values() for address in task.addresses})
     first_ack, first_probe, first_sighting = (

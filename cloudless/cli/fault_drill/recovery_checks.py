@@ -5,6 +5,8 @@ No task may have restarted, and every coordinator must return all acknowledged w
 
 from __future__ import annotations
 
+import asyncio
+import time
 from dataclasses import dataclass
 
 from cloudless.cli.dev.processes import ticks
@@ -18,6 +20,7 @@ from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING, TASK_STATE_RUNNING
 from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest, ListTasksRequest
 
 _READ_TIMEOUT_S = 10.0
+_POLL_S = 0.1
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +32,22 @@ class TaskSnapshot:
     start_ticks: int | None
     node_id: str
     addresses: tuple[tuple[str, int], ...]
+
+
+async def wait_for_surplus_tasks(client: AsyncClient, namespace: str, workload: str, timeout_s: float) -> None:
+    """Wait until each replica has only one task, or until the timeout.
+
+    If a killed agent restarts slowly, its tasks get replacements. The leader stops these shortly after the agent has
+    returned, which must not count as a result of the next fault.
+    """
+    request = ListTasksRequest(namespace=namespace, workload=workload)
+    deadline_s = time.monotonic() + timeout_s
+    while time.monotonic() < deadline_s:
+        tasks = (await client.call(LIST_TASKS, request, timeout_s=_READ_TIMEOUT_S)).tasks
+        slots = [task.desired.slot for task in tasks if task.desired.desired == DESIRED_RUNNING]
+        if len(slots) == len(set(slots)):
+            return
+        await asyncio.sleep(_POLL_S)
 
 
 async def running_tasks(client: AsyncClient, namespace: str, workload: str) -> dict[str, TaskSnapshot]:
