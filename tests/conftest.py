@@ -13,6 +13,8 @@ from loguru import logger
 # A developer who has signed in somewhere runs the same tests as one who has not.
 os.environ["CLOUDLESS_CONFIG"] = "/nonexistent/cloudless"
 os.environ.pop("CLOUDLESS_CREDENTIAL", None)
+# Tests run agent components that fork during gRPC calls, so they need the same setting as the agent.
+os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
 # scripts/install-test-packages puts the programs there that it does not install system-wide.
 os.environ["PATH"] += ":/opt/cloudless-test-tools/bin"
 # A shell's background job ignores Ctrl-C, and so would every program that a test sends it to.
