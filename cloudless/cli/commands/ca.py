@@ -14,7 +14,7 @@ from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.unsupported_options import no_names
 from cloudless.cli.options.write_options import request_id_option
-from cloudless.errors import Unavailable
+from cloudless.errors import CloudlessError
 
 if TYPE_CHECKING:
     from cloudless.rpc.v1.identity_pb2 import Authority
@@ -66,7 +66,7 @@ def rotate(purposes: tuple[str, ...], hurry: bool, leaf_lifetime: int | None, ye
 
     if hurry and not yes:
         click.confirm(
-            "Nodes that are offline must enroll again, and all other users must sign in again. Continue?",
+            "Nodes that are offline or older than 0.13 must enroll again. Other users must sign in again. Continue?",
             abort=True,
             err=True,
         )
@@ -75,7 +75,7 @@ def rotate(purposes: tuple[str, ...], hurry: bool, leaf_lifetime: int | None, ye
     with current().client() as client:
         _show_authorities(rotate_authorities(client, purposes, hurry=hurry, leaf_lifetime_s=leaf_lifetime or 0))
     if hurry:
-        with suppress(Unavailable):  # The step has succeeded, and repeating the command would take the next one.
+        with suppress(CloudlessError):  # The step has succeeded, and repeating the command would take the next one.
             _renew_own_certificate()
 
 
