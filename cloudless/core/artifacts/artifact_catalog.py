@@ -80,15 +80,18 @@ def require_pushable(view: View, namespace: str, kind: ArtifactKind, name: str) 
         )
 
 
-def add_version(stored: StoredArtifact, version: ArtifactVersion, needed: Collection[str]) -> Change:
+def add_version(
+    stored: StoredArtifact, version: ArtifactVersion, needed: Collection[str], preferred: Collection[str] = ()
+) -> Change:
     """Plan the change that adds a new version to an artifact.
 
     At the version limit, the oldest version that is not in `needed` is dropped. Raises Conflict if all versions are
-    needed.
+    needed. A `preferred` version is dropped only if no other version can be.
     """
     others = [other for other in stored.record.versions if other.digest != version.digest]
     if len(others) >= VERSIONS_MAX:
-        unused = next((other for other in others if other.digest not in needed), None)
+        removable = [other for other in others if other.digest not in needed]
+        unused = min(removable, key=lambda other: other.digest in preferred, default=None)
         if unused is None:
             raise Conflict(
                 f"{stored.title} has reached the limit of {VERSIONS_MAX} versions, and all versions are in use",

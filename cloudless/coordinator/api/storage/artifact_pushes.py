@@ -180,9 +180,10 @@ class ArtifactPushHandler:
             pushed_by=current_actor(),
             image_id=push.image_id,
         )
+        uses = find_uses(map_uses(view), stored)
         # Old backups must not block a deployment.
-        needed = {use.digest for use in find_uses(map_uses(view), stored) if not use.by_backup}
-        change = add_version(stored, with_holder(view, version, holder), needed)
+        needed = {use.digest for use in uses if not use.by_backup}
+        change = add_version(stored, with_holder(view, version, holder), needed, preferred={use.digest for use in uses})
         subject = f"{push.kind.value}/{push.namespace}/{push.name}"
         event = self._access.event(
             f"{push.kind.value.title()}Pushed", subject, f"pushed as {shorten_digest(push.digest)}"

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from cloudless.core import keys
-from cloudless.core.artifacts.artifact_catalog import list_artifacts
+from cloudless.core.artifacts.artifact_catalog import VERSIONS_MAX, StoredArtifact, add_version, list_artifacts
 from cloudless.core.artifacts.references import pin_newest, require_pushed
 from cloudless.core.artifacts.replication import plan_replication
 from cloudless.core.model import (
@@ -113,3 +113,12 @@ def test_the_old_version_that_wrote_a_database_backup_is_kept_and_can_be_deploye
     assert advised.image_digest == original
     assert advise_original_image(advised, snapshot) == ""
     require_pushed(cluster.machine, replace(workload, spec=advised))
+
+
+@pytest.mark.parametrize(("backups", "dropped"), [(1, "1"), (VERSIONS_MAX, "0")])
+def test_a_push_at_the_version_limit_drops_the_version_of_a_backup_last(backups, dropped):
+    digests = [str(number) for number in range(VERSIONS_MAX)]
+    versions = tuple(ArtifactVersion(digest=digest) for digest in digests)
+    image = ArtifactRecord(namespace="default", kind=ArtifactKind.IMAGE, name="db:latest", versions=versions)
+    change = add_version(StoredArtifact(image, 1), ArtifactVersion(digest="new"), (), preferred=digests[:backups])
+    assert set(digests) - {version.digest for version in change.puts[0].record.versions} == {dropped}
