@@ -11,10 +11,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, list_artifacts
 from cloudless.core.artifacts.names import get_image_tag
-from cloudless.core.artifacts.references import has_unreadable_specs, list_database_images, list_specs
+from cloudless.core.artifacts.references import (
+    has_unreadable_specs,
+    list_database_images,
+    list_specs,
+    list_unreadable_kinds,
+)
 from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind, WorkloadSpec
 from cloudless.core.state.cluster_view import View
@@ -52,7 +56,7 @@ def list_unreferenced_images(view: View, namespace: str, pushed_before_ms: int) 
 
 
 def has_unreadable_references(view: View) -> bool:
-    kinds = {parsed.kind for parsed in map(keys.parse, sorted(view.quarantined)) if parsed is not None}
+    kinds = list_unreadable_kinds(view)
     return has_unreadable_specs(view) or not kinds.isdisjoint((Kind.BACKUP_REPOSITORY, Kind.VOLUME, Kind.NODE_INFO))
 
 

@@ -141,8 +141,10 @@ def map_uses(view: View) -> Uses:
             uses.setdefault((namespace, pin.kind, pin.name), []).append(Use(pin.digest, workload, live))
     for namespace, tag, digest in list_database_images(view):
         uses.setdefault((namespace, ArtifactKind.IMAGE, tag), []).append(Use(digest, "", live=False, by_backup=True))
-    for stored in list_artifacts(view) if has_unreadable_specs(view) else ():  # these specs may refer to any version
-        possible = (Use(version.digest, "", live=False) for version in stored.record.versions)
+    unreadable = list_unreadable_kinds(view) & {*_KINDS_WITH_SPECS, Kind.BACKUP_REPOSITORY}
+    by_backup = unreadable == {Kind.BACKUP_REPOSITORY}
+    for stored in list_artifacts(view) if unreadable else ():  # these records may refer to any version
+        possible = (Use(version.digest, "", live=False, by_backup=by_backup) for version in stored.record.versions)
         uses.setdefault((stored.record.namespace, stored.record.kind, stored.record.name), []).extend(possible)
     return uses
 
@@ -158,7 +160,11 @@ def list_database_images(view: View) -> Iterator[tuple[str, str, str]]:
 
 
 def has_unreadable_specs(view: View) -> bool:
-    return any(parsed and parsed.kind in _KINDS_WITH_SPECS for parsed in map(keys.parse, sorted(view.quarantined)))
+    return not _KINDS_WITH_SPECS.isdisjoint(list_unreadable_kinds(view))
+
+
+def list_unreadable_kinds(view: View) -> set[Kind]:
+    return {parsed.kind for parsed in map(keys.parse, sorted(view.quarantined)) if parsed is not None}
 
 
 def find_uses(uses: Uses, stored: StoredArtifact) -> list[Use]:

@@ -88,8 +88,11 @@ def test_the_image_of_a_database_backup_is_kept(database, kept):
 def test_nothing_expires_while_a_possible_reference_is_unreadable(key):
     cluster = TestCluster()
     cluster._fold(1, [build_malformed(key, 1)])
-    push(cluster, "web:old")
-    assert list_kept(cluster) == ["web:old"]
+    versions = tuple(ArtifactVersion(digest=digest, built=True) for digest in "ab")
+    image = ArtifactRecord(namespace="default", kind=ArtifactKind.IMAGE, name="web:old", versions=versions)
+    cluster.put(keys.artifact("default", "image", image.name), image)
+    list_kept(cluster)
+    assert [stored.record for stored in list_artifacts(cluster.machine)] == [image]
 
 
 def test_the_old_version_that_wrote_a_database_backup_is_kept_and_can_be_deployed_as_advised():
