@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from click.testing import CliRunner, Result
@@ -260,3 +261,11 @@ def test_in_a_hurry_one_is_asked_first(coordinator: FakeCoordinator) -> None:
     assert not coordinator.requests
     assert run(coordinator, "ca", "rotate", "--hurry", "--yes").exit_code == 0
     assert coordinator.requests[0].hurry
+
+
+@pytest.mark.parametrize(("renewals", "steps"), [([Conflict("no")], 0), ([None, Conflict("no")], 1)])
+def test_a_hurried_rotation_fails_only_if_it_took_no_step(coordinator, monkeypatch, renewals, steps):
+    monkeypatch.setattr("cloudless.cli.commands.ca._renew_own_certificate", Mock(side_effect=renewals))
+    coordinator.answer(rpc_catalog.ROTATE_CA, pb.RotateCaResponse())
+    assert (run(coordinator, "ca", "rotate", "--hurry", "--yes").exit_code == 0) == bool(steps)
+    assert len(coordinator.requests) == steps
