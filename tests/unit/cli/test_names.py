@@ -22,6 +22,7 @@ from cloudless.rpc.v1 import (
     workload_pb2,
 )
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
+from tests.waiting import DEADLINE_S
 
 TASKS = ["api-0-x1y2", "web-0-a1b2", "web-1-a1c3"]
 
@@ -34,6 +35,7 @@ def task(id, state="RUNNING"):
 @pytest.fixture
 def coordinator(tmp_path, monkeypatch):
     monkeypatch.setenv("CLOUDLESS_CONFIG", str(tmp_path))
+    monkeypatch.setattr("cloudless.cli.options.name_completion.LOOKUP_TIMEOUT_S", DEADLINE_S)
     made = FakeCoordinator()
     monkeypatch.setenv("CLOUDLESS_COORDINATORS", made.address)
     names = [("default", "web"), ("default", "worker"), ("shop", "web")]

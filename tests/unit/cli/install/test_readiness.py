@@ -14,10 +14,12 @@ from cloudless.errors import Unavailable
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from cloudless.settings import AgentSettings, read_coordinator_settings
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
+from tests.waiting import DEADLINE_S
 
 
 @pytest.fixture
-def coordinators():
+def coordinators(monkeypatch):
+    monkeypatch.setattr(readiness, "QUERY_TIMEOUT_S", DEADLINE_S)
     made = FakeCoordinator(), FakeCoordinator()
     yield made
     for one in made:
