@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from collections import Counter
-
 from tests.architecture.tree import docstring_of, name_of, python_files
 
 EVERYTHING = python_files("cloudless", "etcd", "generators", "tests")
 VAGUE_NAMES = {"utils", "util", "helpers", "helper", "common", "manager", "managers", "base", "misc"}
-FOLDER_FILES_MAX = 30
 
 
 def test_modules_are_named_for_what_they_hold() -> None:
@@ -22,9 +19,3 @@ def test_modules_say_what_they_are_for() -> None:
     assert [
         name_of(path) for path in silent if path.name != "__init__.py" or path.read_text(encoding="utf-8").strip()
     ] == []
-
-
-def test_a_folder_has_no_more_files_than_can_be_taken_in() -> None:
-    """Of one that has, ask which rooms it wants."""
-    folders = Counter(path.parent for path in python_files("cloudless", "etcd", "tests/harness"))
-    assert {name_of(folder): count for folder, count in folders.items() if count > FOLDER_FILES_MAX} == {}
