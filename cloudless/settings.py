@@ -15,9 +15,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from cloudless.core.discovery.addresses import ANY_HOSTS, join_address, split_address
-from cloudless.core.discovery.common_ports import ADDRESS_GROUPS, move_listeners
-from cloudless.core.discovery.seeds import SeedKind, parse_dns_servers, parse_seed
+from cloudless.core.cluster.seeds.addresses import ANY_HOSTS, join_address, split_address
+from cloudless.core.cluster.seeds.common_ports import ADDRESS_GROUPS, move_listeners
+from cloudless.core.cluster.seeds.seeds import SeedKind, parse_dns_servers, parse_seed
 from cloudless.core.model import Resources
 from cloudless.core.tasks.node_features import parse_capabilities, parse_labels
 from cloudless.core.text.encodings import decode_text
@@ -65,13 +65,13 @@ class CoordinatorSettings:
     - `advertise_address` is the address at which other hosts reach the API. It defaults to the bind address, with a
       wildcard replaced by the host name. In that case `advertises_host_name` is set, which means that the address
       observed by other hosts takes precedence.
-    - `join_addresses` are seed strings (`core.discovery.seeds`) that resolve to the API of other coordinators.
+    - `join_addresses` are seed strings (`core.cluster.seeds.seeds`) that resolve to the API of other coordinators.
     - `bootstrap_expect` is the number of coordinators to wait for if none is designated to bootstrap. 0 disables this.
     - `dns_servers` are (address, port) pairs to query instead of the host's resolvers.
     - `rejoin` allows a coordinator whose etcd member was removed to move its old data aside and join as a new member.
     - `node_timeout_s` is the time without a heartbeat after which a node is unreachable. It must be at least three
       heartbeat periods. With more than 333 nodes, both the timeout and the period are extended
-      (`core.heartbeat_period`).
+      (`core.cluster.heartbeat_period`).
     - `etcd_quota_mb` is the store size at which etcd rejects writes. User writes are rejected from 90% of this size.
     - `raise_priority` gives the coordinator and etcd priority over other processes on a busy host, if permitted.
     - `tls` enables mutual TLS on all connections. The coordinator's credentials are in `identity_dir`, which defaults

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.core.volume_backups.repository_access import RepositoryAccess
+from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from tests.free_ports import free_ports
 from tests.waiting import wait_until
 

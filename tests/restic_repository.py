@@ -12,7 +12,7 @@ from pathlib import Path
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.poly1305 import Poly1305
 
-from cloudless.core.volume_backups.repository_access import RepositoryAccess
+from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from tests.architecture.tree import ROOT
 
 MASTER_KEY = bytes(range(64))

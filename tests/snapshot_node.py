@@ -16,10 +16,10 @@ from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.grpc.server import GrpcServer
 from cloudless.agent.api.authorizer import CoordinatorAuthorizer
 from cloudless.agent.api.snapshots import SERVICE, AgentSnapshots
-from cloudless.agent.pool.loader import PoolLoader
-from cloudless.agent.snapshots.store import SnapshotStore
+from cloudless.agent.standbys.pool.loader import PoolLoader
+from cloudless.agent.standbys.snapshots.store import SnapshotStore
 from cloudless.agent.state.volumes import VolumeStore, volume_path
-from cloudless.coordinator.api.storage.standby_storage import AgentStandbyStorage
+from cloudless.coordinator.api.standbys.standby_storage import AgentStandbyStorage
 from cloudless.coordinator.standbys.storage_interface import Disk
 from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.core.identity.trusted_coordinators import EnrolledCoordinators, list_coordinators

@@ -14,9 +14,9 @@ from pathlib import Path
 
 from cloudless.adapters.host.durable_files import write_durably
 from cloudless.adapters.host.local_address import find_default_address, find_local_address, is_assigned
-from cloudless.core.discovery.addresses import is_ip, join_address
-from cloudless.core.discovery.host_address import AddressChange
-from cloudless.core.discovery.seeds import parse_seed
+from cloudless.core.cluster.seeds.addresses import is_ip, join_address
+from cloudless.core.cluster.seeds.host_address import AddressChange
+from cloudless.core.cluster.seeds.seeds import parse_seed
 from cloudless.settings import AgentSettings, CoordinatorSettings
 
 FILE_NAME = "host-addresses.json"

@@ -11,18 +11,19 @@ from cloudless.adapters.address_watch import AddressWatch
 from cloudless.adapters.caddy import proxy_directory
 from cloudless.adapters.caddy.request_log import RequestLog
 from cloudless.adapters.clock_and_ids import SystemClock
-from cloudless.adapters.discovery.dns_lookup import NetworkLookup
-from cloudless.adapters.discovery.seed_resolver import SeedResolver
 from cloudless.adapters.docker.images.pulled_image_ledger import PulledImageLedger
 from cloudless.adapters.docker.running_container.container_id_files import ContainerIdFiles
 from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.host.system_stats import raise_open_files_limit
 from cloudless.adapters.host.tmpfs_files import find_memory_dir
 from cloudless.adapters.process import ProcessExecutor
+from cloudless.adapters.seeds.dns_lookup import NetworkLookup
+from cloudless.adapters.seeds.seed_resolver import SeedResolver
 from cloudless.adapters.watchdog import FenceWatchdog, Watchdog
 from cloudless.agent.api import artifacts, node_storage, snapshots, usage_history, volume_backups, volumes
 from cloudless.agent.api.authorizer import CoordinatorAuthorizer
 from cloudless.agent.api.server import Service
+from cloudless.agent.backups.storage_relay import RenewableGrants, open_repository
 from cloudless.agent.config import AgentLimits, build_node_info, read_boot_id
 from cloudless.agent.coordinators.artifacts import ArtifactFetcher, ArtifactReporter
 from cloudless.agent.coordinators.assignments import AssignmentGate
@@ -45,10 +46,10 @@ from cloudless.agent.network.service_faults.monitor import ServiceFaultMonitor
 from cloudless.agent.network.service_map_disk_cache import MapFiles
 from cloudless.agent.network.service_network import ServiceNetwork
 from cloudless.agent.node_description import NodeDescription, detect_features
-from cloudless.agent.pool.loader import PoolLoader
 from cloudless.agent.preview_guard import PreviewGuard
-from cloudless.agent.snapshots.final_replication import wait_for_replication
-from cloudless.agent.snapshots.store import SnapshotStore
+from cloudless.agent.standbys.pool.loader import PoolLoader
+from cloudless.agent.standbys.snapshots.final_replication import wait_for_replication
+from cloudless.agent.standbys.snapshots.store import SnapshotStore
 from cloudless.agent.state.artifacts import ArtifactStore
 from cloudless.agent.state.database_file_detection import inspect_claim
 from cloudless.agent.state.devices import DeviceMonitor
@@ -87,9 +88,8 @@ from cloudless.agent.usage_history.disk_survey import DiskSurveyor
 from cloudless.agent.usage_history.recorder import UsageRecorder
 from cloudless.agent.usage_history.resource_sampler import ResourceSampler
 from cloudless.agent.usage_history.route_sampler import RouteSampler
-from cloudless.agent.volume_backups.storage_relay import RenewableGrants, open_repository
-from cloudless.core.discovery.addresses import split_address
-from cloudless.core.discovery.seeds import parse_seed
+from cloudless.core.cluster.seeds.addresses import split_address
+from cloudless.core.cluster.seeds.seeds import parse_seed
 from cloudless.settings import DETECT, AgentSettings
 
 

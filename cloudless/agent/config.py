@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass, replace
 import cloudless
 from cloudless.adapters.host import procfs
 from cloudless.adapters.host.hardware import detect_capacity, detect_labels
-from cloudless.core.discovery.addresses import reachable_at
+from cloudless.core.cluster.seeds.addresses import reachable_at
 from cloudless.core.model import NodeInfo, Resources
 from cloudless.settings import DETECT, AgentSettings
 

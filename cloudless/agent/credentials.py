@@ -13,12 +13,12 @@ from collections.abc import Callable, Sequence
 
 from loguru import logger
 
-from cloudless.adapters.discovery.dns_lookup import NetworkLookup
-from cloudless.adapters.discovery.enrollment_addresses import EnrollmentAddresses
 from cloudless.adapters.grpc.identity_client import call_identity_service
 from cloudless.adapters.pki.credentials import Credentials
 from cloudless.adapters.pki.enrollment import CertificateRenewer, enroll, enroll_with_retries, reenroll
 from cloudless.adapters.pki.identity_dir import IdentityDir
+from cloudless.adapters.seeds.dns_lookup import NetworkLookup
+from cloudless.adapters.seeds.enrollment_addresses import EnrollmentAddresses
 from cloudless.core.identity.certificate_renewal import Freshness
 from cloudless.core.model import Role
 from cloudless.core.text.setting_parsers import ENROL_PORT

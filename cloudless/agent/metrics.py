@@ -16,7 +16,7 @@ from prometheus_client import start_http_server
 
 from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.adapters.pki.server_tls_context import ServerContext
-from cloudless.core.discovery.addresses import split_address
+from cloudless.core.cluster.seeds.addresses import split_address
 from cloudless.errors import PortInUse
 from cloudless.observability.metrics import AGENT, AGENT_PREFIX
 from cloudless.observability.metrics_registry import ProcessMetrics, Value, placeholder_sample

@@ -14,8 +14,8 @@ from loguru import logger
 
 from cloudless.adapters.host.disk_stats import measure_space
 from cloudless.adapters.host.memory_stats import measure_memory
-from cloudless.agent.pool.pool_space import PoolSpace
-from cloudless.agent.pool.volume_pool import VolumePool
+from cloudless.agent.standbys.pool.pool_space import PoolSpace
+from cloudless.agent.standbys.pool.volume_pool import VolumePool
 from cloudless.agent.state.disk_shortages import get_warning_headroom_mb
 from cloudless.agent.state.disk_space import DiskMonitor
 from cloudless.agent.tasks.preview_usage import PreviewUsage

@@ -14,13 +14,13 @@ from typing import Any
 from loguru import logger
 
 from cloudless.agent.api.server import start_server
+from cloudless.agent.backups.crash_recovery import clean_up_capture
 from cloudless.agent.components import Components
 from cloudless.agent.config import read_boot_id, with_bound_port
 from cloudless.agent.coordinators.cluster_id_check import require_single_cluster
 from cloudless.agent.coordinators.task_start_guard import get_location_id
-from cloudless.agent.snapshots.space_guard import SpaceGuard
+from cloudless.agent.standbys.snapshots.space_guard import SpaceGuard
 from cloudless.agent.state.journal import AgentState, start_incarnation
-from cloudless.agent.volume_backups.crash_recovery import clean_up_capture
 from cloudless.core.tasks.state_machine_types import LocalTask
 
 SERVER_STOP_S = 0.2

@@ -13,48 +13,48 @@ from typing import Any
 from cloudless import __version__
 from cloudless.adapters.address_watch import AddressWatch
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
+from cloudless.coordinator.api.backups.volumes.restore_downloads import RestoreDownloads
+from cloudless.coordinator.api.backups.volumes.volume_profiles import fetch_profiles
 from cloudless.coordinator.api.registry_images.adopter import DigestAdopter
-from cloudless.coordinator.api.volume_backups.restore_downloads import RestoreDownloads
-from cloudless.coordinator.api.volume_backups.volume_profiles import fetch_profiles
+from cloudless.coordinator.backups.recovery.key_replacer import KeyReplacer
+from cloudless.coordinator.backups.volumes.agent_calls import BackupAgents
+from cloudless.coordinator.backups.volumes.job_context import BackupDependencies
+from cloudless.coordinator.backups.volumes.reconciler import VolumeBackupReconciler
+from cloudless.coordinator.cluster.etcd_maintenance.leaderless_compaction import maintain_without_leader
+from cloudless.coordinator.cluster.membership.feature_level import watch_feature_level
+from cloudless.coordinator.cluster.membership.local_member import keep_member_running, log_responsiveness
 from cloudless.coordinator.components import Components
 from cloudless.coordinator.controllers.artifact_replication import ArtifactKeeper
-from cloudless.coordinator.controllers.backups import BackupController
 from cloudless.coordinator.controllers.certificate_authorities import CertificateController
 from cloudless.coordinator.controllers.certificates.certificate_store import CertificateDependencies
 from cloudless.coordinator.controllers.certificates.controller import RouteCertificateController
 from cloudless.coordinator.controllers.cluster_initializer import ClusterRecordController
-from cloudless.coordinator.controllers.compaction import MaintenanceController
+from cloudless.coordinator.controllers.compose_projects import ComposeProjectController
 from cloudless.coordinator.controllers.console_hosts import ConsoleHostController
 from cloudless.coordinator.controllers.controller import Controller, run_controllers
-from cloudless.coordinator.controllers.dns_zones import DnsZoneController
+from cloudless.coordinator.controllers.etcd_maintenance import MaintenanceController
 from cloudless.coordinator.controllers.event_recorder import EventRecorder
 from cloudless.coordinator.controllers.garbage_collector import GarbageCollector
 from cloudless.coordinator.controllers.image_digests import ImageDigestController
 from cloudless.coordinator.controllers.network_encryption import EncryptionController
 from cloudless.coordinator.controllers.node_liveness import LivenessController
 from cloudless.coordinator.controllers.node_reliability import ReliabilityController
-from cloudless.coordinator.controllers.projects.compose_projects import ComposeProjectController
-from cloudless.coordinator.controllers.projects.previews import PreviewController
+from cloudless.coordinator.controllers.previews import PreviewController
+from cloudless.coordinator.controllers.public_dns import DnsZoneController
 from cloudless.coordinator.controllers.run_schedules import RunScheduleController
 from cloudless.coordinator.controllers.service_addresses import AddressController
+from cloudless.coordinator.controllers.state_backups import BackupController
 from cloudless.coordinator.controllers.volume_backups import VolumeBackupController
 from cloudless.coordinator.controllers.volume_mover import VolumeMover
 from cloudless.coordinator.controllers.volume_protection import ProtectionController
 from cloudless.coordinator.controllers.volume_restorer import VolumeRestorer
-from cloudless.coordinator.disaster_recovery.key_replacer import KeyReplacer
 from cloudless.coordinator.identity.credentials import renew_connection
-from cloudless.coordinator.maintenance.leaderless_compaction import maintain_without_leader
-from cloudless.coordinator.membership.feature_level import watch_feature_level
-from cloudless.coordinator.membership.local_member import keep_member_running, log_responsiveness
-from cloudless.coordinator.notifications.notifier import run_notifier
-from cloudless.coordinator.problems.self_check import SelfCheck
-from cloudless.coordinator.recovery.task_supervision import run_tasks
+from cloudless.coordinator.monitoring.notifications.notifier import run_notifier
+from cloudless.coordinator.monitoring.problems.self_check import SelfCheck
 from cloudless.coordinator.standbys.fence_updater import FenceUpdater
 from cloudless.coordinator.state.group_commit import Committer
-from cloudless.coordinator.volume_backups.agent_calls import BackupAgents
-from cloudless.coordinator.volume_backups.job_context import BackupDependencies
-from cloudless.coordinator.volume_backups.reconciler import VolumeBackupReconciler
-from cloudless.core.discovery.common_ports import UNCOMMON_PEER_PORT, port_of
+from cloudless.coordinator.watchdog.task_supervision import run_tasks
+from cloudless.core.cluster.seeds.common_ports import UNCOMMON_PEER_PORT, port_of
 from cloudless.core.versions import level_of
 
 CRITICAL_TASKS = frozenset({"replica", "committer", "leadership", "member-supervision"})

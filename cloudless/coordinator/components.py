@@ -20,24 +20,38 @@ from cloudless.coordinator.agents.resource_usage import UsageCollector
 from cloudless.coordinator.agents.secrets import DecryptSecret
 from cloudless.coordinator.agents.sessions import Sessions, SessionSettings
 from cloudless.coordinator.agents.volume_purge_events import PurgeEvents
+from cloudless.coordinator.api.artifacts.artifact_transfers import ArtifactTransfers
+from cloudless.coordinator.api.backups.volumes.node_storage import NodeStorage
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.handler_table import HandlerTable
 from cloudless.coordinator.api.logs.recent_output import read_recent_output
 from cloudless.coordinator.api.registry_images.node_images import NodeImages
 from cloudless.coordinator.api.registry_images.resolver import ImageResolver
+from cloudless.coordinator.api.standbys.standby_storage import AgentStandbyStorage
 from cloudless.coordinator.api.state_access import StateAccess
-from cloudless.coordinator.api.storage.artifact_transfers import ArtifactTransfers
-from cloudless.coordinator.api.storage.node_storage import NodeStorage
-from cloudless.coordinator.api.storage.standby_storage import AgentStandbyStorage
-from cloudless.coordinator.api.storage.volume_transfers import VolumeTransfers
-from cloudless.coordinator.bootstrap.startup_mode import Formation
+from cloudless.coordinator.api.volumes.volume_transfers import VolumeTransfers
+from cloudless.coordinator.backups.recovery.state_backups import StateBackups
+from cloudless.coordinator.backups.recovery.state_uploader import StateUploader
+from cloudless.coordinator.backups.state.backups import BackupCreator
+from cloudless.coordinator.backups.volumes.repositories import Repositories
+from cloudless.coordinator.cluster.bootstrap.startup_mode import Formation
+from cloudless.coordinator.cluster.election.failover_trace import FailoverTrace
+from cloudless.coordinator.cluster.election.leadership import Lead, Leadership, LeadershipSettings
+from cloudless.coordinator.cluster.etcd_maintenance.compaction import StoreMaintenance
+from cloudless.coordinator.cluster.etcd_maintenance.quota import QuotaMonitor
+from cloudless.coordinator.cluster.membership.address_book import AddressBook
+from cloudless.coordinator.cluster.membership.member_restart import MemberRestarter
+from cloudless.coordinator.cluster.membership.members import Members
+from cloudless.coordinator.cluster.membership.raft_progress_log import ProgressRecorder
+from cloudless.coordinator.cluster.membership.registration import build_coordinator_record, register
+from cloudless.coordinator.cluster.membership.self_removal import Departure
+from cloudless.coordinator.cluster.peers.heartbeat_connections import Peers
+from cloudless.coordinator.cluster.peers.heartbeat_stream import grpc_dial
+from cloudless.coordinator.cluster.peers.one_shot_rpc import query_bootstrap_status
+from cloudless.coordinator.cluster.peers.store_health import describe_health_problem
 from cloudless.coordinator.controllers.autopilot import Autopilot
 from cloudless.coordinator.controllers.standbys import StandbyController
 from cloudless.coordinator.controllers.workload_scheduler import WorkloadScheduler
-from cloudless.coordinator.disaster_recovery.state_backups import StateBackups
-from cloudless.coordinator.disaster_recovery.state_uploader import StateUploader
-from cloudless.coordinator.election.failover_trace import FailoverTrace
-from cloudless.coordinator.election.leadership import Lead, Leadership, LeadershipSettings
 from cloudless.coordinator.identity.audit import Auditor
 from cloudless.coordinator.identity.audit_trail import AuditTrail
 from cloudless.coordinator.identity.certificate_issuer import Issuer
@@ -45,35 +59,21 @@ from cloudless.coordinator.identity.cluster_keys import ClusterKeySync, fetch_ov
 from cloudless.coordinator.identity.credentials import CoordinatorCredentials
 from cloudless.coordinator.identity.last_use_recorder import LastUseRecorder
 from cloudless.coordinator.identity.secret_encryption import decrypt_value
-from cloudless.coordinator.maintenance.backups import BackupCreator
-from cloudless.coordinator.maintenance.compaction import StoreMaintenance
-from cloudless.coordinator.maintenance.quota import QuotaMonitor
-from cloudless.coordinator.membership.address_book import AddressBook
-from cloudless.coordinator.membership.member_restart import MemberRestarter
-from cloudless.coordinator.membership.members import Members
-from cloudless.coordinator.membership.raft_progress_log import ProgressRecorder
-from cloudless.coordinator.membership.registration import build_coordinator_record, register
-from cloudless.coordinator.membership.self_removal import Departure
-from cloudless.coordinator.notifications.dependencies import NotifierDependencies
-from cloudless.coordinator.peers.heartbeat_connections import Peers
-from cloudless.coordinator.peers.heartbeat_stream import grpc_dial
-from cloudless.coordinator.peers.one_shot_rpc import query_bootstrap_status
-from cloudless.coordinator.peers.store_health import describe_health_problem
-from cloudless.coordinator.problems.backup_presence import BackupPresence
-from cloudless.coordinator.problems.cause_check import CauseCheck
-from cloudless.coordinator.problems.monitor import ProblemMonitor
-from cloudless.coordinator.problems.observations import observe_cluster
-from cloudless.coordinator.problems.proxy_port_check import ProxyPortCheck
-from cloudless.coordinator.problems.route_dns_check import RouteDnsCheck
-from cloudless.coordinator.recovery.process_restart import SHUTDOWN_TIMEOUT_S, read_restarts, schedule_restart
-from cloudless.coordinator.recovery.replica_watchdog import ReplicaWatchdog
+from cloudless.coordinator.monitoring.notifications.dependencies import NotifierDependencies
+from cloudless.coordinator.monitoring.problems.backup_presence import BackupPresence
+from cloudless.coordinator.monitoring.problems.cause_check import CauseCheck
+from cloudless.coordinator.monitoring.problems.monitor import ProblemMonitor
+from cloudless.coordinator.monitoring.problems.observations import observe_cluster
+from cloudless.coordinator.monitoring.problems.proxy_port_check import ProxyPortCheck
+from cloudless.coordinator.monitoring.problems.route_dns_check import RouteDnsCheck
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.expiry_leases import RecordLeases
 from cloudless.coordinator.state.failure_backoff import FailureBackoff
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.idempotency_record_buffer import UnrecordedRequests
 from cloudless.coordinator.state.metric_counters import TaskCounters, build_commit_counters
-from cloudless.coordinator.volume_backups.repositories import Repositories
+from cloudless.coordinator.watchdog.process_restart import SHUTDOWN_TIMEOUT_S, read_restarts, schedule_restart
+from cloudless.coordinator.watchdog.replica_watchdog import ReplicaWatchdog
 from cloudless.coordinator.workers.manifest_cache import ReadManifests
 from cloudless.coordinator.workers.planner_thread import RequestPlanner, plan_in_background
 from cloudless.etcd.timing_profiles import PROFILES

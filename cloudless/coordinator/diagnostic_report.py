@@ -16,7 +16,7 @@ from cloudless import __version__
 from cloudless.adapters.etcd.admin_client import Member, MemberStatus
 from cloudless.adapters.host.disk_stats import FsyncTimes, measure_space
 from cloudless.adapters.host.system_stats import open_files_max
-from cloudless.coordinator.bootstrap.startup_mode import Formation
+from cloudless.coordinator.cluster.bootstrap.startup_mode import Formation
 from cloudless.coordinator.components import Components
 from cloudless.core.manifest.defaults import has_older_defaults
 from cloudless.core.redaction import redact_mapping

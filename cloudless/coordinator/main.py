@@ -18,17 +18,17 @@ from cloudless.adapters.etcd_process.membership_marker import last_run_version
 from cloudless.adapters.host.local_address import replace_host_name
 from cloudless.adapters.host.malloc_tuning import trim_heap_periodically
 from cloudless.adapters.host.system_stats import raise_open_files_limit
-from cloudless.coordinator.bootstrap.process_tuning import raise_coordinator_priority
+from cloudless.coordinator.cluster.bootstrap.process_tuning import raise_coordinator_priority
+from cloudless.coordinator.cluster.membership.port_move import PortsChanged
 from cloudless.coordinator.identity.caller import current_actor
-from cloudless.coordinator.membership.port_move import PortsChanged
-from cloudless.coordinator.recovery.loop_watchdog import LoopWatchdog
-from cloudless.coordinator.recovery.process_restart import (
+from cloudless.coordinator.runtime import Coordinator
+from cloudless.coordinator.watchdog.loop_watchdog import LoopWatchdog
+from cloudless.coordinator.watchdog.process_restart import (
     RestartHistory,
     RestartRequired,
     read_restarts,
     restart_process,
 )
-from cloudless.coordinator.runtime import Coordinator
 from cloudless.errors import CloudlessError, exit_code_of
 from cloudless.etcd.binary_lookup import EtcdBinary, SearchOptions, find
 from cloudless.etcd.progress import create_line_reporter

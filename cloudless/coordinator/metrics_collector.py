@@ -18,13 +18,13 @@ from itertools import islice, zip_longest
 from cloudless import __version__
 from cloudless.adapters.etcd_process.supervisor import Phase
 from cloudless.coordinator.components import Components
-from cloudless.core.backup import settings_of, status_of
-from cloudless.core.cluster_problem import ClusterProblem
-from cloudless.core.heartbeat_period import heartbeat_period_s
-from cloudless.core.membership.member_status import MemberView, describe_health
-from cloudless.core.membership.membership_queries import autopilot_of, autopilot_status_of, joins_of
-from cloudless.core.membership.quorum import fault_tolerance
+from cloudless.core.backups.state import settings_of, status_of
+from cloudless.core.cluster.heartbeat_period import heartbeat_period_s
+from cloudless.core.cluster.membership.member_status import MemberView, describe_health
+from cloudless.core.cluster.membership.membership_queries import autopilot_of, autopilot_status_of, joins_of
+from cloudless.core.cluster.membership.quorum import fault_tolerance
 from cloudless.core.model import AuthorityPhase, RolloutPhase, RolloutRecord, TaskState
+from cloudless.core.monitoring.cluster_problem import ClusterProblem
 from cloudless.core.network.certificates.status import CertificateState, list_certificate_statuses
 from cloudless.core.orchestration.status_summary import find_phase
 from cloudless.core.orchestration.task_statistics import RESTARTS_MIN

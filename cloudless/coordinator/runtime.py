@@ -26,23 +26,23 @@ from cloudless.adapters.etcd_process.wal_recovery import find_log_end
 from cloudless.adapters.grpc.server import GrpcServer
 from cloudless.adapters.http.server import HttpServer
 from cloudless.coordinator.api.grpc_services import SERVICES
-from cloudless.coordinator.api.sign_in.browser import BrowserSignIn
+from cloudless.coordinator.api.identity.sign_in.browser import BrowserSignIn
 from cloudless.coordinator.background_tasks import run_background_tasks, run_term
-from cloudless.coordinator.bootstrap.startup_mode import Formation
+from cloudless.coordinator.cluster.bootstrap.startup_mode import Formation
+from cloudless.coordinator.cluster.election.leadership import RESIGN_TIMEOUT_S
+from cloudless.coordinator.cluster.membership.port_move import LocalPorts, PortMover, PortsChanged
+from cloudless.coordinator.cluster.membership.self_removal import REMOVED_HINT
 from cloudless.coordinator.components import Components
 from cloudless.coordinator.diagnostic_report import Inspector
-from cloudless.coordinator.election.leadership import RESIGN_TIMEOUT_S
 from cloudless.coordinator.httpapi.api_builder import build_api
 from cloudless.coordinator.httpapi.health import build_pages
 from cloudless.coordinator.identity.authorizer import Authorizer
 from cloudless.coordinator.identity.credentials import CoordinatorCredentials, load_credentials
-from cloudless.coordinator.membership.port_move import LocalPorts, PortMover, PortsChanged
-from cloudless.coordinator.membership.self_removal import REMOVED_HINT
 from cloudless.coordinator.metrics_collector import collect_metrics
-from cloudless.coordinator.recovery.process_restart import RestartRequired
+from cloudless.coordinator.watchdog.process_restart import RestartRequired
 from cloudless.coordinator.workers.manifest_cache import ManifestReader
-from cloudless.core.membership.bootstrap import BootstrapStanding
-from cloudless.core.membership.membership_queries import autopilot_status_of, replacements_of
+from cloudless.core.cluster.membership.bootstrap import BootstrapStanding
+from cloudless.core.cluster.membership.membership_queries import autopilot_status_of, replacements_of
 from cloudless.core.network.console.publication import list_proxy_hosts
 from cloudless.core.state import View
 from cloudless.errors import CloudlessError, MemberRemoved, PortInUse, StoreTimeout, Unavailable
@@ -218,7 +218,7 @@ class Coordinator:
             return
         # Imported lazily, so that a coordinator without a DNS server saves the 3 MB that dnspython needs.
         from cloudless.adapters.dns.server import DnsServer
-        from cloudless.coordinator.api.dns import DnsResponder
+        from cloudless.coordinator.api.network.service_discovery.dns import DnsResponder
 
         responder = DnsResponder(
             lambda: self._components.replica if self._components else None,

@@ -12,15 +12,15 @@ from cloudless.core.artifacts.references import pin_newest
 from cloudless.core.compose.edited_settings import WorkloadEdit
 from cloudless.core.compose.names import STOPPED_ANNOTATION
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
-from cloudless.core.external_access.route_edits import (
+from cloudless.core.manifest import env_order, parse_manifests, to_manifest
+from cloudless.core.manifest.defaults import complete_spec
+from cloudless.core.model import WorkloadRecord, WorkloadSpec
+from cloudless.core.network.external_access.route_edits import (
     RouteAction,
     build_missing_port,
     edit_ingress,
     follow_routed_ports,
 )
-from cloudless.core.manifest import env_order, parse_manifests, to_manifest
-from cloudless.core.manifest.defaults import complete_spec
-from cloudless.core.model import WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration import SpecChange, change_spec
 from cloudless.core.registry_images.selection import pin_tags
 from cloudless.core.state.cluster_view import View, feature_level_of

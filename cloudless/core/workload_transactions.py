@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 
 from cloudless.core import keys
 from cloudless.core.artifacts.references import with_artifact_preconditions
-from cloudless.core.external_access.endpoint_reservations import guard_claims
 from cloudless.core.model import WorkloadRecord
+from cloudless.core.network.external_access.endpoint_reservations import guard_claims
 from cloudless.core.orchestration import SpecChange
 from cloudless.core.orchestration.start_order.cycles import guard_against_cycles
 from cloudless.core.plan import Change, Precondition, PutRecord

@@ -16,11 +16,11 @@ import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
-from cloudless.adapters.backup.file_format import extract, read_header
-from cloudless.adapters.backup.identity_files import install_part
 from cloudless.adapters.etcd_process.datadir import DataDir
 from cloudless.adapters.pki.cluster_key_store import Vault
-from cloudless.core.backup import STATE, Manifest
+from cloudless.adapters.state_backups.file_format import extract, read_header
+from cloudless.adapters.state_backups.identity_files import install_part
+from cloudless.core.backups.state import STATE, Manifest
 from cloudless.errors import DataDirInUse
 from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.etcd.etcdutl import find_etcdutl

@@ -18,10 +18,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from cloudless.adapters.backup.file_format import extract
 from cloudless.adapters.etcd.store import EtcdStore
+from cloudless.adapters.state_backups.file_format import extract
 from cloudless.core import keys
-from cloudless.core.backup import STATE, Manifest
+from cloudless.core.backups.state import STATE, Manifest
 from cloudless.core.state import fingerprint
 from cloudless.core.state.cluster_state_digest import MODULUS
 from cloudless.errors import BackupVerificationFailed, CorruptBackup, InsufficientDiskSpace

@@ -30,7 +30,7 @@ from cloudless.adapters.etcd_process.pidfile import find_orphan
 from cloudless.adapters.etcd_process.process import stop_orphan
 from cloudless.adapters.etcd_process.raft_progress import LogProgress
 from cloudless.adapters.etcd_process.wal_recovery import LogEnd, commit_all, find_log_end
-from cloudless.core.backup.quorum_recovery import Survivor
+from cloudless.core.backups.state.quorum_recovery import Survivor
 from cloudless.errors import DataDirInUse, RecoveryRefused
 from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.etcd.etcdutl import find_etcdutl

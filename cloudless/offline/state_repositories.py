@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from cloudless.adapters.restic.repository import Repository
-from cloudless.core.disaster_recovery.target_layout import format_state_repository
+from cloudless.core.backups.recovery.target_layout import format_state_repository
+from cloudless.core.backups.volumes.targets import TargetCredentials, build_access
 from cloudless.core.model import BackupTargetRecord
-from cloudless.core.volume_backups.targets import TargetCredentials, build_access
 from cloudless.errors import CorruptBackup, WrongKey
 
 MISSING_GENERATIONS_MAX = 2

@@ -12,18 +12,18 @@ from functools import partial
 from pathlib import Path
 
 from cloudless import __version__
-from cloudless.adapters.backup.file_format import check_file
 from cloudless.adapters.restic.repository import Repository
+from cloudless.adapters.state_backups.file_format import check_file
 from cloudless.core import keys
-from cloudless.core.backup import Manifest
-from cloudless.core.disaster_recovery import target_layout as layout
-from cloudless.core.disaster_recovery.outcomes import format_time
-from cloudless.core.disaster_recovery.state_rewrite import StateRewrite, rewrite_record
-from cloudless.core.disaster_recovery.state_selection import StoredState, rank_states
+from cloudless.core.backups.recovery import target_layout as layout
+from cloudless.core.backups.recovery.outcomes import format_time
+from cloudless.core.backups.recovery.state_rewrite import StateRewrite, rewrite_record
+from cloudless.core.backups.recovery.state_selection import StoredState, rank_states
+from cloudless.core.backups.state import Manifest
+from cloudless.core.backups.volumes.snapshot_list import merge_listing
+from cloudless.core.backups.volumes.snapshot_tags import Snapshot
 from cloudless.core.text.recovery_keys import explain_malformed_key
 from cloudless.core.versions import has_reached, level_of
-from cloudless.core.volume_backups.snapshot_list import merge_listing
-from cloudless.core.volume_backups.snapshot_tags import Snapshot
 from cloudless.errors import BackupError, CorruptBackup, NotFound, RepositoryMissing, WrongKey
 from cloudless.offline.record_rewrite import rewrite_records
 from cloudless.offline.state_repositories import RecoverySource, find_generations

@@ -7,7 +7,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from cloudless.core.loss_report import LossReport, NameOutcome, QuorumOutcome, TaskOutcome, VolumeOutcome
+from cloudless.core.monitoring.loss_report import LossReport, NameOutcome, QuorumOutcome, TaskOutcome, VolumeOutcome
 from cloudless.rpc.v1 import what_if_pb2 as pb
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from cloudless.core.diagnosis import GROUPS, FindingTemplate
+from cloudless.core.monitoring.doctor import GROUPS, FindingTemplate
 
 _INTRO = """\
 # Cluster doctor

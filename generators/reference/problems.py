@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cloudless.core.diagnosis.problem_rules import PROBED_FINDINGS, finding_code_of
-from cloudless.core.problems.catalog import CONDITION_KINDS, GROUPS, ProblemKind
+from cloudless.core.monitoring.doctor.problem_rules import PROBED_FINDINGS, finding_code_of
+from cloudless.core.monitoring.problems.catalog import CONDITION_KINDS, GROUPS, ProblemKind
 
 _INTRO = """\
 # Cluster problems

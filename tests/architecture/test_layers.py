@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import ast
 import configparser
+import re
 import subprocess
 import sys
 from pathlib import Path
 
-from tests.architecture.tree import ROOT
+import pytest
 
-CONTRACTS = set("layers cli thin client silent coordinator agent core adapters pure seams shipped".split())
+from tests.architecture.tree import ROOT, python_files
+
+CONTRACTS = set("layers cli thin client silent coordinator agent core backups adapters pure seams shipped".split())
 
 
 def test_all_import_contracts_hold() -> None:
@@ -27,3 +31,15 @@ def test_no_contract_has_gone_missing() -> None:
     config.read(ROOT / "setup.cfg", encoding="utf-8")
     prefix = "importlinter:contract:"
     assert {name.removeprefix(prefix) for name in config.sections() if name.startswith(prefix)} == CONTRACTS
+
+
+@pytest.mark.parametrize("package", ["agent", "coordinator", "core"])
+def test_every_module_with_code_belongs_to_a_layer(package):
+    config = configparser.ConfigParser(interpolation=None)
+    config.read(ROOT / "setup.cfg", encoding="utf-8")
+    names = re.findall(r"[\w.]+", config[f"importlinter:contract:{package}"]["layers"])
+    layers = {ROOT.joinpath("cloudless", package, *name.split(".")) for name in names}
+    for path in python_files(f"cloudless/{package}"):
+        if layers.isdisjoint((path.with_suffix(""), *path.parents)):
+            after_docstring = ast.parse(path.read_text(encoding="utf-8")).body[1:]
+            assert not after_docstring, f"add {path} to a layer in setup.cfg"

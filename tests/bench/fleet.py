@@ -14,7 +14,7 @@ from dataclasses import asdict
 from pathlib import Path
 
 from cloudless.client.transport.rpc_catalog import LIST_NODES
-from cloudless.coordinator.bootstrap.process_tuning import raise_coordinator_priority
+from cloudless.coordinator.cluster.bootstrap.process_tuning import raise_coordinator_priority
 from cloudless.etcd.binary_lookup import SearchOptions, find
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest, Node
 from tests.architecture.tree import ROOT

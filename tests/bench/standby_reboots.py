@@ -17,7 +17,7 @@ from random import Random
 
 from loguru import logger
 
-from cloudless.agent.snapshots.files import build_name
+from cloudless.agent.standbys.snapshots.files import build_name
 from cloudless.agent.state.pool_layout import CONTENT
 from cloudless.agent.state.volumes import volume_path
 from tests.bench.bench import Bench

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from cloudless.coordinator.notifications.delivery_loop import PERIOD_S
+from cloudless.coordinator.monitoring.notifications.delivery_loop import PERIOD_S
 from tests.faults.hosts.cluster import IMAGE, SSH_OPTIONS, HostCluster
 from tests.faults.hosts.host import GATEWAY, SMALL_HOST
 from tests.faults.hosts.incident import Incident

@@ -13,7 +13,7 @@ from cloudless.cli.fault_drill.recovery_checks import find_stale_reads
 from cloudless.cli.fault_drill.report import Ack
 from cloudless.client.transport.async_client import AsyncClient
 from cloudless.client.transport.rpc_catalog import GET_BACKUP_SCHEDULE, GET_DIGEST, SET_BACKUP_SCHEDULE
-from cloudless.core.backup import parse_name
+from cloudless.core.backups.state import parse_name
 from cloudless.errors import BackupError, outcome_of
 from cloudless.offline.etcdutl import REVISION_BUMP
 from cloudless.rpc.v1.backup_pb2 import GetBackupScheduleRequest, SetBackupScheduleRequest

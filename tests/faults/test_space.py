@@ -14,7 +14,7 @@ from functools import partial
 
 from cloudless.cli.doctor.coordinator_facts import gather_cluster
 from cloudless.client.transport.rpc_catalog import DELETE_WORKLOAD, LIST_TASKS, LIST_WORKLOADS
-from cloudless.core.diagnosis import Facts, Finding, diagnose
+from cloudless.core.monitoring.doctor import Facts, Finding, diagnose
 from cloudless.errors import CommitUncertain, NoSpace, Unavailable
 from cloudless.ports import Delete, Put
 from cloudless.rpc.v1.workload_pb2 import DeleteWorkloadRequest, ListTasksRequest, ListWorkloadsRequest

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Mapping
 
-from cloudless.core.discovery.endpoint_order import Endpoint
+from cloudless.core.cluster.seeds.endpoint_order import Endpoint
 
 
 class FixedSeeds:

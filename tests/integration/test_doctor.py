@@ -29,7 +29,8 @@
     name-unresolved          a name that nobody knows
 
 `nospace` and `writes-refused` have their own fault scenario (tests/faults/test_space.py); clocks, versions, digests,
-disks and the rest, which one host cannot have for real, are planted in tests/unit/core/test_diagnosis.py.
+disks and the rest, which one host cannot have for real, are planted in
+tests/unit/core/monitoring/doctor/test_diagnosis.py.
 """
 
 from __future__ import annotations
@@ -57,7 +58,7 @@ from cloudless.cli.doctor.coordinator_facts import gather_cluster
 from cloudless.cli.doctor.fact_collection import collect_facts
 from cloudless.client.transport.rpc_catalog import INSPECT_COORDINATOR, MAKE_ROOM
 from cloudless.core import keys
-from cloudless.core.diagnosis import Facts, Finding, diagnose
+from cloudless.core.monitoring.doctor import Facts, Finding, diagnose
 from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.ports import Delete, Put
 from cloudless.rpc.v1.maintenance_pb2 import InspectCoordinatorRequest, MakeRoomRequest

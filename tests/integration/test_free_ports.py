@@ -10,7 +10,7 @@ from contextlib import closing
 import pytest
 
 from cloudless.client.transport.rpc_catalog import LIST_MEMBERS, PROMOTE_MEMBER
-from cloudless.core.discovery.common_ports import UNCOMMON_PORTS, port_of
+from cloudless.core.cluster.seeds.common_ports import UNCOMMON_PORTS, port_of
 from cloudless.rpc.v1.cluster_pb2 import ListMembersRequest, PromoteMemberRequest
 from cloudless.settings import PORT_MARKER
 from tests.integration.cloudless_cli import must, run_cli

@@ -45,7 +45,7 @@ NOT_RUN = {
     r"notify (add|test|delete)": "names outside services, which tests must not contact",
     r"--encryption on|--rotate-keys": "needs hosts with WireGuard: the site scorecard",
     r"dns (add|adopt)": "needs a DNS provider: tests/processes/dns_zones",
-    r"problem (un)?silence": "needs a current problem: tests/unit/coordinator/problems/test_silences.py",
+    r"problem (un)?silence": "needs a current problem: tests/unit/coordinator/monitoring/problems/test_silences.py",
     r"image (update|notify)": "needs a registry and a notification destination: console/test_image_update",
     r"workload runs? ": "needs the user's job: test_runs",
     r"secret set": "prompts the user: tests/unit/coordinator/api/test_secrets.py",

@@ -22,7 +22,6 @@ import grpc.aio
 import pytest
 from google.protobuf import message_factory
 
-from cloudless.adapters.backup.file_format import extract
 from cloudless.adapters.grpc.channel import server_name_options, to_channel_credentials
 from cloudless.adapters.grpc.identity_client import call_identity_service
 from cloudless.adapters.pki.cluster_key_store import KeyMaterial, Vault
@@ -30,6 +29,7 @@ from cloudless.adapters.pki.coordinator_credentials import ensure_coordinator_cr
 from cloudless.adapters.pki.enrollment import enroll
 from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.adapters.pki.server_certificates import build_root, new_key_pem, sign_host
+from cloudless.adapters.state_backups.file_format import extract
 from cloudless.cli.install.service_paths import COORDINATOR, Layout
 from cloudless.cli.install.uninstall import InstalledService, use_cluster_context
 from cloudless.client.connection import ConnectionSettings

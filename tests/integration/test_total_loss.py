@@ -12,8 +12,8 @@ import pytest
 from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.cli.local_admin.state_restore import fetch_state, restore_state
 from cloudless.cli.machines.recovery_source import read_source
-from cloudless.client.operations.cluster.disaster_recovery import complete_recovery
-from cloudless.client.operations.volume_backups.targets import set_target
+from cloudless.client.operations.backups.recovery import complete_recovery
+from cloudless.client.operations.backups.volumes.targets import set_target
 from cloudless.errors import Conflict
 from cloudless.offline.backup_restore import RestoreTarget
 from tests.integration.cloudless_cli import must, run_cli

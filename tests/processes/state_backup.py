@@ -4,12 +4,12 @@ import asyncio
 import hashlib
 from unittest.mock import AsyncMock
 
-from cloudless.adapters.backup.file_format import write_backup
-from cloudless.adapters.backup.identity_files import collect_parts
 from cloudless.adapters.etcd_process.supervisor import MemberSupervisor
 from cloudless.adapters.pki.cluster_key_store import Vault
+from cloudless.adapters.state_backups.file_format import write_backup
+from cloudless.adapters.state_backups.identity_files import collect_parts
 from cloudless.cli.local_admin.state_restore import restore_state
-from cloudless.core.backup import STATE, Manifest, Part
+from cloudless.core.backups.state import STATE, Manifest, Part
 from cloudless.offline.backup_restore import RestoreTarget
 from cloudless.offline.target_restore import DownloadedState
 from cloudless.offline.temporary_etcd import NO_PEER_URL

@@ -18,7 +18,7 @@ from cloudless.adapters.pki.server_certificates import build_root, new_key_pem, 
 from cloudless.cli.doctor.coordinator_facts import can_connect
 from tests.acme_authority import AcmeAuthority
 from tests.free_ports import free_ports
-from tests.unit.coordinator.certificates.rig import rigged
+from tests.unit.coordinator.network.certificates.rig import rigged
 from tests.waiting import until
 
 pytestmark = pytest.mark.integration

@@ -8,16 +8,16 @@ from collections.abc import Iterator
 import pytest
 
 from cloudless.adapters.clock_and_ids import SystemClock
-from cloudless.adapters.discovery.dns_lookup import (
+from cloudless.adapters.seeds.dns_lookup import (
     LookupFailed,
     LookupKind,
     LookupRecord,
     LookupResult,
     NetworkLookup,
 )
-from cloudless.adapters.discovery.seed_resolver import SeedResolver
-from cloudless.core.discovery.endpoint_order import Endpoint
-from cloudless.core.discovery.seeds import parse_seeds
+from cloudless.adapters.seeds.seed_resolver import SeedResolver
+from cloudless.core.cluster.seeds.endpoint_order import Endpoint
+from cloudless.core.cluster.seeds.seeds import parse_seeds
 from tests.integration.dns_server import HOST, DnsServer
 from tests.waiting import DEADLINE_S, NEVER_S
 
@@ -82,8 +82,8 @@ async def test_a_server_that_errs_is_said_so(server: DnsServer) -> None:
 
 
 async def test_silence_is_given_up_in_time(server: DnsServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("cloudless.adapters.discovery.dns_lookup.SERVER_TIMEOUT_S", NEVER_S)
-    monkeypatch.setattr("cloudless.adapters.discovery.dns_lookup.LOOKUP_TIMEOUT_S", 0.5)
+    monkeypatch.setattr("cloudless.adapters.seeds.dns_lookup.SERVER_TIMEOUT_S", NEVER_S)
+    monkeypatch.setattr("cloudless.adapters.seeds.dns_lookup.LOOKUP_TIMEOUT_S", 0.5)
     server.silent = True
     with pytest.raises(LookupFailed, match="the DNS servers did not respond"):
         await asyncio.wait_for(lookup_of(server).resolve(NAME, LookupKind.A), DEADLINE_S)

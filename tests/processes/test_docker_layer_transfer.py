@@ -19,7 +19,7 @@ from cloudless.client.operations.artifacts.artifact_push import list_pushed
 from cloudless.client.operations.artifacts.docker_socket import DockerSocket
 from cloudless.client.operations.artifacts.image_push import ImagePusher, push_image
 from cloudless.client.operations.artifacts.loopback_registry import LoopbackRegistry
-from cloudless.coordinator.api.storage import artifact_pushes
+from cloudless.coordinator.api.artifacts import artifact_pushes
 from cloudless.rpc.v1 import artifact_pb2 as pb
 from tests.docker_engine import image_layer
 from tests.processes.image_registry import ImageRegistry

@@ -26,7 +26,7 @@ from cloudless.adapters.etcd_process.pidfile import find_orphan, identify, write
 from cloudless.adapters.etcd_process.restart_backoff import MemberRestartPolicy, count_failures, restart_delay_s
 from cloudless.adapters.etcd_process.supervisor import MemberSupervisor, Phase
 from cloudless.adapters.host import procfs
-from cloudless.coordinator.bootstrap.process_tuning import ETCD_NICENESS, raise_etcd_priority
+from cloudless.coordinator.cluster.bootstrap.process_tuning import ETCD_NICENESS, raise_etcd_priority
 from cloudless.errors import DataDirLocked, DataLost, EtcdRefused, MemberFailed, PortInUse
 from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.etcd.flags import MemberConfig

@@ -7,17 +7,17 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.adapters.backup.file_format import write_backup
 from cloudless.adapters.restic.repository import Repository
+from cloudless.adapters.state_backups.file_format import write_backup
 from cloudless.cli.local_admin.state_restore import fetch_state
 from cloudless.cli.machines.recovery_source import check_source, read_source
-from cloudless.coordinator.disaster_recovery.state_maintenance import maintain_target
-from cloudless.core.backup import Part, RetentionPolicy
-from cloudless.core.disaster_recovery import state_backups
-from cloudless.core.disaster_recovery import target_layout as layout
+from cloudless.coordinator.backups.recovery.state_maintenance import maintain_target
+from cloudless.core.backups.recovery import state_backups
+from cloudless.core.backups.recovery import target_layout as layout
+from cloudless.core.backups.state import Part, RetentionPolicy
+from cloudless.core.backups.volumes.snapshot_tags import SnapshotTags, format_tags
+from cloudless.core.backups.volumes.targets import MARKER_FILE, build_access
 from cloudless.core.model import SkippedPeriod
-from cloudless.core.volume_backups.snapshot_tags import SnapshotTags, format_tags
-from cloudless.core.volume_backups.targets import MARKER_FILE, build_access
 from cloudless.errors import BackupError, CorruptBackup, NotFound, WrongKey
 from tests.restic_binary import needs_restic
 from tests.restic_repository import add_snapshot, create_repository

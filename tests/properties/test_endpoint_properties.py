@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cloudless.core.model import Desired, TaskState
-from cloudless.core.service_discovery import (
+from cloudless.core.network.service_discovery import (
     DnsOutcome,
     Endpoint,
     Question,
@@ -22,7 +22,7 @@ from cloudless.core.service_discovery import (
 )
 from cloudless.core.state import Task
 from tests.harness.builders import TestCluster
-from tests.unit.core.naming.cluster import NODES, PORTS, add_task, build_cluster, stop
+from tests.unit.core.network.service_discovery.cluster import NODES, PORTS, add_task, build_cluster, stop
 
 
 @dataclass(frozen=True)

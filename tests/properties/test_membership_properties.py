@@ -11,10 +11,10 @@ from dataclasses import dataclass, field, replace
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cloudless.core.membership.autopilot_planner import MembershipDecision, MembershipStep, plan_membership
-from cloudless.core.membership.member_history import MembershipHistory, start_history, update_history
-from cloudless.core.membership.member_status import JoinView, MembershipObservation, MemberView, ReplacementView
-from cloudless.core.membership.quorum import quorum_of
+from cloudless.core.cluster.membership.autopilot_planner import MembershipDecision, MembershipStep, plan_membership
+from cloudless.core.cluster.membership.member_history import MembershipHistory, start_history, update_history
+from cloudless.core.cluster.membership.member_status import JoinView, MembershipObservation, MemberView, ReplacementView
+from cloudless.core.cluster.membership.quorum import quorum_of
 from cloudless.core.model import AutopilotRecord
 
 LOOK_S = 1.0

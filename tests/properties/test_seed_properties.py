@@ -7,9 +7,9 @@ from ipaddress import ip_address
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cloudless.core.discovery.address_cache import KNOWN_MAX, KnownCoordinator, update_cache
-from cloudless.core.discovery.addresses import join_address, split_address
-from cloudless.core.discovery.seeds import InvalidSeed, Seed, SeedKind, parse_seed, parse_seeds
+from cloudless.core.cluster.seeds.address_cache import KNOWN_MAX, KnownCoordinator, update_cache
+from cloudless.core.cluster.seeds.addresses import join_address, split_address
+from cloudless.core.cluster.seeds.seeds import InvalidSeed, Seed, SeedKind, parse_seed, parse_seeds
 from tests.name_strategies import names
 
 label = names("-", 12)

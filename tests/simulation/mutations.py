@@ -51,10 +51,10 @@ class Outcome:
 
 
 COMMIT = "cloudless.coordinator.state.group_commit"
-LEADERSHIP = "cloudless.coordinator.election.leadership:Leadership"
+LEADERSHIP = "cloudless.coordinator.cluster.election.leadership:Leadership"
 REPLICA = "cloudless.coordinator.state.cluster_state_replica"
 GATE = "cloudless.agent.coordinators.assignments:AssignmentGate.check"
-MEMBERS = "cloudless.core.membership.autopilot_planner"
+MEMBERS = "cloudless.core.cluster.membership.autopilot_planner"
 MUTATIONS: tuple[Mutation, ...] = (
     Mutation(
         "a leader's writes are not fenced",
@@ -113,11 +113,11 @@ MUTATIONS: tuple[Mutation, ...] = (
         "an unrenewed lease is trusted to its end",
         (
             Patch(
-                "cloudless.core.election:HeldLease.is_safely_valid",
+                "cloudless.core.cluster.election:HeldLease.is_safely_valid",
                 "self.ttl_s * LEASE_SAFETY_FRACTION",
                 "self.ttl_s * 1.5",
             ),
-            Patch("cloudless.core.election:HeldLease.is_expired", "self.ttl_s", "self.ttl_s * 1.5"),
+            Patch("cloudless.core.cluster.election:HeldLease.is_expired", "self.ttl_s", "self.ttl_s * 1.5"),
         ),
         by=("SureLeader",),
         kinds=("cut", "pause-coordinator", "slow-way"),

@@ -9,7 +9,7 @@ _FENCING = "cloudless.core.volumes.volume_fencing"
 _MONITOR = "cloudless.agent.coordinators.fence_monitor:FenceMonitor"
 _STANDBYS = "cloudless.core.standbys"
 _LEADER = "cloudless.coordinator.standbys"
-_WHAT_IF = "cloudless.core.what_if"
+_WHAT_IF = "cloudless.core.monitoring.what_if"
 
 
 def _bug(name: str, checker: str, outage: str, *patches: Patch, commands: tuple[str, ...] = ()) -> Mutation:

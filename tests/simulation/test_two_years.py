@@ -13,29 +13,29 @@ from functools import partial
 import pytest
 from loguru import logger
 
-from cloudless.coordinator.api.storage.artifact_pushes import ArtifactPushHandler, _Push
+from cloudless.coordinator.api.artifacts.artifact_pushes import ArtifactPushHandler, _Push
 from cloudless.coordinator.controllers.artifact_replication import ArtifactKeeper
+from cloudless.coordinator.controllers.compose_projects import ComposeProjectController
 from cloudless.coordinator.controllers.garbage_collector import GarbageCollector
-from cloudless.coordinator.controllers.projects.compose_projects import ComposeProjectController
 from cloudless.coordinator.controllers.workload_scheduler import WorkloadScheduler
 from cloudless.coordinator.identity.audit_trail import AuditTrail
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
 from cloudless.core import keys
+from cloudless.core.backups.volumes.catalog import list_repositories, list_volumes_with_data
 from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.identity.authorization import Caller
 from cloudless.core.identity.ci_credentials import TTL_DEFAULT_S
 from cloudless.core.model import ArtifactKind, IdentityRecord, NotificationStatus, Resources, Role, VolumeProfile
-from cloudless.core.notifications.planner import NotificationPlanner
-from cloudless.core.problems.credential_problems import find_expiring_credentials
+from cloudless.core.monitoring.notifications.planner import NotificationPlanner
+from cloudless.core.monitoring.problems.credential_problems import find_expiring_credentials
 from cloudless.core.state.releases import find_project
-from cloudless.core.volume_backups.catalog import list_repositories, list_volumes_with_data
 from cloudless.rpc.v1.artifact_pb2 import ReceiveArtifactResponse
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from tests.harness.builders import build_node
 from tests.harness.virtual_time import eventually, freeze, running, virtually
+from tests.unit.coordinator.backups.volumes.backup_rig import DAY_S, backup_rig
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.releases.shop import Shop, build_manifest, mount
-from tests.unit.coordinator.volume_backups.backup_rig import DAY_S, backup_rig
 
 PROJECTS = [f"project-{number}" for number in range(20)]
 DAYS = 730

@@ -9,8 +9,8 @@ from contextlib import suppress
 from dataclasses import asdict
 
 from cloudless.adapters.worker_process import start_worker
+from cloudless.core.backups.volumes.targets import TargetCredentials
 from cloudless.core.model import BackupTargetRecord
-from cloudless.core.volume_backups.targets import TargetCredentials
 
 TIMEOUT_S = 45.0
 _TARGET_FIELDS = ("name", "url", "s3_endpoint", "s3_region", "ca_pem")

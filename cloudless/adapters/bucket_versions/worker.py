@@ -13,8 +13,8 @@ import botocore.config
 import botocore.session
 from botocore.exceptions import ClientError
 
+from cloudless.core.backups.volumes.targets import TargetCredentials, VersionAccess
 from cloudless.core.model import BackupTargetRecord
-from cloudless.core.volume_backups.targets import TargetCredentials, VersionAccess
 
 REQUEST_TIMEOUT_S = 10
 _FILE = "probe/version-test"

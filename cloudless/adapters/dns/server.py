@@ -21,7 +21,7 @@ from loguru import logger
 
 from cloudless.adapters.dns.rate_limiter import DnsLimits, QueryRateLimiter
 from cloudless.adapters.host.server_sockets import Ancillary, bind_udp, listen_tcp, receive, reply
-from cloudless.core.discovery.addresses import split_address
+from cloudless.core.cluster.seeds.addresses import split_address
 from cloudless.errors import PortInUse
 from cloudless.ports import Clock
 

@@ -29,7 +29,7 @@ import dns.rdtypes.IN.AAAA
 import dns.rdtypes.IN.SRV
 import dns.rrset
 
-from cloudless.core.service_discovery import DnsOutcome, DnsRecord, Question, RecordType, Reply, ServiceAddress
+from cloudless.core.network.service_discovery import DnsOutcome, DnsRecord, Question, RecordType, Reply, ServiceAddress
 from cloudless.errors import Unavailable
 
 HEADER_BYTES = 12

@@ -14,7 +14,7 @@ from libcloud.common.types import LibcloudError
 from libcloud.dns.drivers.cloudflare import CloudFlareDNSDriver
 
 from cloudless.adapters.dns_providers.provider import REQUEST_TIMEOUT_S, TYPES, Login, ZoneFullError
-from cloudless.core.network.zones.record_sets import RecordSet, Replacement
+from cloudless.core.network.public_dns.record_sets import RecordSet, Replacement
 
 PAGE_SIZE = 5000
 _QUOTA_EXCEEDED_CODE = 81045

@@ -10,7 +10,7 @@ from typing import Any
 
 from cloudless.adapters.worker_process import start_worker
 from cloudless.core.model import DnsZone
-from cloudless.core.network.zones.record_sets import RecordSet, Replacement
+from cloudless.core.network.public_dns.record_sets import RecordSet, Replacement
 from cloudless.errors import Unavailable
 
 TIMEOUT_S = 60.0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple, Protocol
 
-from cloudless.core.network.zones.record_sets import RecordSet, Replacement
+from cloudless.core.network.public_dns.record_sets import RecordSet, Replacement
 
 REQUEST_TIMEOUT_S = 10
 TYPES = ("A", "AAAA", "CNAME", "NS", "TXT")

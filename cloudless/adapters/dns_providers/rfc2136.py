@@ -19,7 +19,7 @@ import dns.xfr
 import dns.zone
 
 from cloudless.adapters.dns_providers.provider import REQUEST_TIMEOUT_S, TYPES, Login
-from cloudless.core.network.zones.record_sets import RecordSet, Replacement
+from cloudless.core.network.public_dns.record_sets import RecordSet, Replacement
 
 
 class Rfc2136:

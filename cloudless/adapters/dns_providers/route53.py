@@ -9,7 +9,7 @@ import botocore.config
 import botocore.session
 
 from cloudless.adapters.dns_providers.provider import REQUEST_TIMEOUT_S, TYPES, Login
-from cloudless.core.network.zones.record_sets import RecordSet, Replacement
+from cloudless.core.network.public_dns.record_sets import RecordSet, Replacement
 
 _PLAIN_FIELDS = {"Name", "Type", "TTL", "ResourceRecords"}
 

@@ -9,7 +9,7 @@ import sys
 from typing import Any
 
 from cloudless.adapters.dns_providers.provider import Login, Provider, ZoneFullError
-from cloudless.core.network.zones.record_sets import ZONE_FULL, RecordSet, Replacement
+from cloudless.core.network.public_dns.record_sets import ZONE_FULL, RecordSet, Replacement
 
 LIFETIME_S = 70
 """Ends the worker of a coordinator that was killed."""

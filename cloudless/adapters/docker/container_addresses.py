@@ -8,7 +8,7 @@ from typing import Any
 from cloudless.adapters.docker.container_config import LABEL_AGENT, LABEL_ATTEMPT, LABEL_TASK
 from cloudless.adapters.docker.container_state import read_attempt
 from cloudless.adapters.docker.engine import Engine
-from cloudless.core.discovery.addresses import is_ip
+from cloudless.core.cluster.seeds.addresses import is_ip
 from cloudless.core.network.kernel.local_task_ports import attempt_key
 
 _BRIDGE_NAME = "com.docker.network.bridge.name"

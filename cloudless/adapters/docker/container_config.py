@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from cloudless.core.model import Device, Limits, ProbeKind, SecurityContext, TaskSpec, Volume
-from cloudless.core.network.dns.resolver import merge_resolvers
+from cloudless.core.network.internal_dns.resolver import merge_resolvers
 from cloudless.core.tasks.environment import (
     build_variables,
     fill_directories,

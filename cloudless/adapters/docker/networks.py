@@ -18,7 +18,7 @@ from cloudless.adapters.docker.container_config import LABEL_SETTINGS
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_errors import EngineApiError
 from cloudless.adapters.host.routing_table import read_routes
-from cloudless.core.network.dns.docker_networks import bridge_name, choose_subnet
+from cloudless.core.network.internal_dns.docker_networks import bridge_name, choose_subnet
 
 LABEL_OWNER = "cloudless.network_of"
 RETRY_DELAYS_S = (0.1, 0.2, 0.5, 1.0, 2.0)

@@ -3,8 +3,8 @@
     cluster_id     the hexadecimal etcd cluster ID of the cluster that reported the addresses
     coordinators   the ID, API address and last confirmation time of each coordinator that has not been removed
 
-These addresses are the fallback when no seed is reachable (see `core.discovery.address_cache`). Like `progress.json`,
-the file may be missing or corrupt, in which case it is treated as empty.
+These addresses are the fallback when no seed is reachable (see `core.cluster.seeds.address_cache`). Like
+`progress.json`, the file may be missing or corrupt, in which case it is treated as empty.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from cloudless.adapters.host.durable_files import write_durably
-from cloudless.core.discovery.address_cache import KnownCoordinator
+from cloudless.core.cluster.seeds.address_cache import KnownCoordinator
 
 _FORMAT = 1
 

@@ -21,7 +21,7 @@ from cloudless.adapters.etcd_process.datadir import DataDir
 from cloudless.adapters.etcd_process.membership_marker import DataState, Marker, classify_data
 from cloudless.adapters.etcd_process.pidfile import find_orphan
 from cloudless.adapters.etcd_process.raft_progress import LogProgress, detect_truncated_log
-from cloudless.core.diagnosis import DataDirFacts
+from cloudless.core.monitoring.doctor import DataDirFacts
 from cloudless.errors import DataLost
 
 _ARCHIVED_DATA = re.compile(r"etcd\.[a-z-]+-[0-9a-f]+")

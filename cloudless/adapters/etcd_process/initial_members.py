@@ -2,7 +2,7 @@
 
 The list is written to disk before the agreement is sent to any peer. A coordinator that lost the list in a restart
 could otherwise bootstrap a second cluster with different peers. The list is read only if the coordinator has never
-belonged to a cluster. See `core.membership.dns_bootstrap`.
+belonged to a cluster. See `core.cluster.membership.dns_bootstrap`.
 """
 
 from __future__ import annotations

@@ -22,8 +22,8 @@ from cloudless.adapters.etcd_process.datadir import DataDir
 from cloudless.adapters.etcd_process.membership_marker import Marker
 from cloudless.adapters.etcd_process.wal import last_index
 from cloudless.adapters.host.durable_files import write_durably
-from cloudless.core.membership.address_change import MemberAddress
-from cloudless.core.membership.stale_member_detection import MemberProgress, find_outdated
+from cloudless.core.cluster.membership.address_change import MemberAddress
+from cloudless.core.cluster.membership.stale_member_detection import MemberProgress, find_outdated
 
 _FORMAT = 1
 

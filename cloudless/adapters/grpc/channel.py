@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 import grpc
 import grpc.aio
 
-from cloudless.core.discovery.addresses import is_ip, split_address
+from cloudless.core.cluster.seeds.addresses import is_ip, split_address
 from cloudless.core.identity.identity_uri import ANY_COORDINATOR
 
 if TYPE_CHECKING:

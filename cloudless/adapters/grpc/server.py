@@ -27,7 +27,7 @@ from loguru import logger
 from cloudless.adapters.grpc.channel import MESSAGE_BYTES_MAX
 from cloudless.adapters.grpc.error_status import to_status
 from cloudless.adapters.grpc.stream_reauthorization import OpenStreams
-from cloudless.core.discovery.grpc_address_metadata import COORDINATORS_KEY, build_address_update
+from cloudless.core.cluster.seeds.grpc_address_metadata import COORDINATORS_KEY, build_address_update
 from cloudless.errors import CloudlessError, InvalidSpec, PortInUse, Problem
 from cloudless.observability import tracing
 from cloudless.observability.log_fields import bind
@@ -162,7 +162,7 @@ class GrpcServer:
     connect to `open_address`, which does not request one. The authorizer decides what they may do there.
 
     `coordinators` returns the API addresses of all coordinators by ID, for clients that cache them
-    (`core.discovery.grpc_address_metadata`).
+    (`core.cluster.seeds.grpc_address_metadata`).
     """
 
     def __init__(

@@ -18,8 +18,8 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from cloudless.core.discovery.addresses import is_ip, join_address, split_address
-from cloudless.core.discovery.seeds import SeedKind, parse_seed
+from cloudless.core.cluster.seeds.addresses import is_ip, join_address, split_address
+from cloudless.core.cluster.seeds.seeds import SeedKind, parse_seed
 
 DETECTION_TIMEOUT_S = 5.0
 """The timeout for address detection, which may involve DNS lookups."""

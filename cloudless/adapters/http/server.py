@@ -30,7 +30,7 @@ from cloudless.adapters.http.messages import (
     WebSocketResponse,
 )
 from cloudless.adapters.http.websocket import HEARTBEAT_S, MESSAGE_BYTES_MAX, TextSocket
-from cloudless.core.discovery.addresses import join_address, split_address
+from cloudless.core.cluster.seeds.addresses import join_address, split_address
 from cloudless.errors import InvalidSpec, PortInUse, Problem, TooLarge
 
 BODY_BYTES_MAX = 2 << 20

@@ -24,8 +24,8 @@ from cloudless.adapters.name_server.control_connection import (
     stop_server,
 )
 from cloudless.adapters.name_server.sockets import bind_sockets, derive_port
-from cloudless.core.network.dns.docker_networks import BRIDGE_PREFIX
-from cloudless.core.network.dns.record_table import NameTable
+from cloudless.core.network.internal_dns.docker_networks import BRIDGE_PREFIX
+from cloudless.core.network.internal_dns.record_table import NameTable
 
 RESOLV_CONF = Path("/etc/resolv.conf")
 

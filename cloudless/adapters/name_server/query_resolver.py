@@ -1,5 +1,5 @@
 """Answer DNS queries for cluster names. The records come from the name table that the agent sends (see
-`core.network.dns.record_table`).
+`core.network.internal_dns.record_table`).
 
 Negative responses must not be cached, because the workload may be created at any moment. For the same reason, a
 negative response is delayed briefly in a namespace where a task has just started. Workloads that are applied together
@@ -37,7 +37,7 @@ class DnsClient:
 
 
 class ClientRules:
-    """The lookup rules for one client. The fields are documented in `core.network.dns.clients`."""
+    """The lookup rules for one client. The fields are documented in `core.network.internal_dns.clients`."""
 
     def __init__(
         self,

@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import asdict
 
 from cloudless.adapters.worker_process import start_worker
-from cloudless.core.notifications.messages import Message
+from cloudless.core.monitoring.notifications.messages import Message
 from cloudless.errors import InvalidSpec, Problem, Unavailable
 
 TIMEOUT_S = 30.0

@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 
 from cloudless.core.model import Dns
-from cloudless.core.network.dns.resolver import format_resolv_conf, put_dns_first
+from cloudless.core.network.internal_dns.resolver import format_resolv_conf, put_dns_first
 
 RESOLV_CONF = Path("/etc/resolv.conf")
 NSSWITCH_CONF = Path("/etc/nsswitch.conf")

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from cloudless.adapters.host.descriptors import create_memfd
 from cloudless.adapters.restic.ssh import build_ssh_arguments
-from cloudless.core.volume_backups.repository_access import RepositoryAccess
+from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from cloudless.errors import TargetFailed
 
 _INHERITED_VARIABLES = ("PATH", "TMPDIR", "SSL_CERT_FILE", "SSL_CERT_DIR")

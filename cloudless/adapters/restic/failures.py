@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from cloudless.adapters.restic.evidence import NOT_FOUND, TOO_SHORT, find_unavailable_pack, is_failed_read
 from cloudless.adapters.restic.supervisor import MARKER_MISSING_EXIT_CODE
-from cloudless.core.volume_backups.repository_access import RepositoryAccess
+from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from cloudless.errors import (
     BackupError,
     CorruptBackup,

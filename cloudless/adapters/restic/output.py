@@ -10,7 +10,7 @@ from datetime import datetime
 from typing import Any
 
 from cloudless.adapters.restic.array_parser import ArrayParser
-from cloudless.core.volume_backups.snapshot_tags import Snapshot
+from cloudless.core.backups.volumes.snapshot_tags import Snapshot
 
 OnProgress = Callable[[int], None]
 """Receives the number of bytes that have been processed so far."""

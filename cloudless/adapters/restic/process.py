@@ -18,7 +18,7 @@ from cloudless.adapters.restic.binary_lookup import find_restic
 from cloudless.adapters.restic.environment import build_environment, open_memory_file, open_options
 from cloudless.adapters.restic.failures import UNREACHABLE, find_cause, find_expiry, parse_error_line
 from cloudless.adapters.restic.stall_detector import StallDetector
-from cloudless.core.volume_backups.repository_access import RepositoryAccess
+from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from cloudless.errors import BackupError
 
 LINE_BYTES_MAX = 32 << 20

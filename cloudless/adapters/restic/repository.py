@@ -29,8 +29,8 @@ from cloudless.adapters.restic.failures import (
 from cloudless.adapters.restic.output import JsonOutput, OnProgress, SnapshotListing, build_snapshot
 from cloudless.adapters.restic.process import Command, Outcome, run_restic
 from cloudless.adapters.restic.source_races import SourceRaces
-from cloudless.core.volume_backups.repository_access import RepositoryAccess
-from cloudless.core.volume_backups.snapshot_tags import Snapshot
+from cloudless.core.backups.volumes.repository_access import RepositoryAccess
+from cloudless.core.backups.volumes.snapshot_tags import Snapshot
 from cloudless.errors import BackupError, NotFound, RepositoryMissing, TargetFull, WrongKey
 
 SNAPSHOT_HOST = "cloudless"

@@ -19,7 +19,7 @@ from contextlib import aclosing, asynccontextmanager, closing, suppress
 from dataclasses import replace
 from http import HTTPStatus
 
-from cloudless.core.volume_backups.repository_access import RepositoryAccess
+from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from cloudless.errors import CloudlessError, NotFound, TargetFull
 from cloudless.rpc.v1.node_storage_pb2 import RepositoryData
 from cloudless.rpc.v1.node_storage_pb2 import RepositoryOperation as Operation

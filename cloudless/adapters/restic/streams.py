@@ -15,7 +15,7 @@ from pathlib import Path
 from cloudless.adapters.restic.environment import open_memory_file
 from cloudless.adapters.restic.pipes import PipeWriter, Write, run_together
 from cloudless.adapters.restic.repository import Repository
-from cloudless.core.volume_backups.snapshot_tags import Snapshot
+from cloudless.core.backups.volumes.snapshot_tags import Snapshot
 
 _COPY_IF_CONFIRMED = 'cat "$1" && read -r token <"$2" && [ "$token" = "$3" ]'
 

@@ -18,9 +18,9 @@ from pathlib import Path
 from typing import Any
 
 from cloudless.adapters.host.disk_stats import measure_space
+from cloudless.agent.backups.repository_files import RepositoryFiles
 from cloudless.agent.state.disk_shortages import MARGIN_MAX_MB, find_inode_shortage, find_space_shortage
-from cloudless.agent.volume_backups.repository_files import RepositoryFiles
-from cloudless.core.volume_backups.storage_nodes import DIRECTORY_NAME
+from cloudless.core.backups.volumes.storage_nodes import DIRECTORY_NAME
 from cloudless.errors import InvalidSpec, NotFound, Problem, TargetFailed, TargetFull, TargetUnreachable
 from cloudless.rpc.v1 import node_storage_pb2 as pb
 

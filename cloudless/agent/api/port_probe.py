@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from cloudless.adapters.discovery.port_trial import probe_trial_listeners
+from cloudless.adapters.seeds.port_trial import probe_trial_listeners
 from cloudless.agent.api.missing_task import build_missing_task_error
 from cloudless.agent.tasks.port_checks import check_port
 from cloudless.agent.tasks.runner import TaskRunner

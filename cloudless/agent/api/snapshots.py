@@ -13,14 +13,19 @@ from typing import Any
 from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.grpc.operations import Operation, Operations
-from cloudless.agent.pool.pooled_volumes import ORIGIN, OTHER_ORIGIN, PooledVolumes
-from cloudless.agent.snapshots.capture import GroupCapture
-from cloudless.agent.snapshots.change_detection import select_current
-from cloudless.agent.snapshots.files import StoredSnapshot, build_name
-from cloudless.agent.snapshots.receiver import download_chunks, read_relayed_chunks, read_request, receive_snapshot
-from cloudless.agent.snapshots.sender import SnapshotSender
-from cloudless.agent.snapshots.socket_sender import SocketSender
-from cloudless.agent.snapshots.store import SnapshotStore
+from cloudless.agent.standbys.pool.pooled_volumes import ORIGIN, OTHER_ORIGIN, PooledVolumes
+from cloudless.agent.standbys.snapshots.capture import GroupCapture
+from cloudless.agent.standbys.snapshots.change_detection import select_current
+from cloudless.agent.standbys.snapshots.files import StoredSnapshot, build_name
+from cloudless.agent.standbys.snapshots.receiver import (
+    download_chunks,
+    read_relayed_chunks,
+    read_request,
+    receive_snapshot,
+)
+from cloudless.agent.standbys.snapshots.sender import SnapshotSender
+from cloudless.agent.standbys.snapshots.socket_sender import SocketSender
+from cloudless.agent.standbys.snapshots.store import SnapshotStore
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import HeldVolume

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from cloudless.agent.usage_history.disk_survey import DiskSurveyor
-from cloudless.core.usage_history.history import UsageHistory
-from cloudless.core.usage_history.series import ABSENT, DAY, HOUR, RESPONSE_SERIES_MAX
+from cloudless.core.monitoring.usage_history.history import UsageHistory
+from cloudless.core.monitoring.usage_history.series import ABSENT, DAY, HOUR, RESPONSE_SERIES_MAX
 from cloudless.rpc.v1 import agent_usage_pb2 as pb
 
 SERVICE = pb.DESCRIPTOR.services_by_name["AgentUsageService"]

@@ -9,18 +9,18 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from cloudless.agent.backups.capture import VolumeCapture
+from cloudless.agent.backups.command_runner import CommandRunner
+from cloudless.agent.backups.download import SnapshotDownloader
+from cloudless.agent.backups.export import stream_archive
+from cloudless.agent.backups.operations import BackupOperations, Connect
+from cloudless.agent.backups.storage_relay import RenewableGrants
+from cloudless.agent.backups.upload import VolumeUploader
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.agent.volume_backups.capture import VolumeCapture
-from cloudless.agent.volume_backups.command_runner import CommandRunner
-from cloudless.agent.volume_backups.download import SnapshotDownloader
-from cloudless.agent.volume_backups.export import stream_archive
-from cloudless.agent.volume_backups.operations import BackupOperations, Connect
-from cloudless.agent.volume_backups.storage_relay import RenewableGrants
-from cloudless.agent.volume_backups.upload import VolumeUploader
+from cloudless.core.backups.volumes.presets import PRESETS
 from cloudless.core.name_patterns import NAME_PATTERN
-from cloudless.core.volume_backups.presets import PRESETS
 from cloudless.core.volumes.names import is_valid_name
 from cloudless.errors import InvalidSpec, Problem, Unavailable
 from cloudless.rpc.v1 import agent_backup_pb2 as pb

@@ -13,7 +13,7 @@ from cloudless.adapters.host.disk_stats import measure_space
 from cloudless.adapters.volume_backups.content_profile import profile_contents
 from cloudless.adapters.volume_backups.copy_on_write import supports_reflinks
 from cloudless.adapters.volume_backups.staging_space import StagingSpace
-from cloudless.agent.pool.pool_space import PoolSpace
+from cloudless.agent.standbys.pool.pool_space import PoolSpace
 from cloudless.agent.state.pool_layout import POOL
 from cloudless.agent.state.volumes import CLAIM_DATA, VOLUMES, volume_path
 from cloudless.core.model import HeldVolume, VolumeProfile

@@ -16,9 +16,9 @@ from typing import Protocol
 from loguru import logger
 
 from cloudless.agent.coordinators.assignments import AssignmentGate
-from cloudless.core.discovery.address_cache import prune_cache, update_cache
-from cloudless.core.discovery.common_ports import is_obsolete, list_fallback_addresses
-from cloudless.core.discovery.endpoint_order import Endpoint, merge_endpoints
+from cloudless.core.cluster.seeds.address_cache import prune_cache, update_cache
+from cloudless.core.cluster.seeds.common_ports import is_obsolete, list_fallback_addresses
+from cloudless.core.cluster.seeds.endpoint_order import Endpoint, merge_endpoints
 from cloudless.ports import Clock
 from cloudless.rpc.v1 import agent_pb2
 
@@ -27,7 +27,7 @@ OWNERS_MAX = 256
 
 
 class Seeds(Protocol):
-    """Resolves the configured seeds to coordinator endpoints. See `adapters.discovery.seed_resolver`."""
+    """Resolves the configured seeds to coordinator endpoints. See `adapters.seeds.seed_resolver`."""
 
     def current(self) -> tuple[Endpoint, ...]: ...
 

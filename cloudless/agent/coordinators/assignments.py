@@ -17,7 +17,7 @@ from loguru import logger
 
 from cloudless.agent.state.bounded_writes import CacheWriter
 from cloudless.agent.state.journal import AgentState, Journal, decode_enrolled
-from cloudless.core.discovery.address_cache import KnownCoordinator
+from cloudless.core.cluster.seeds.address_cache import KnownCoordinator
 from cloudless.core.identity.trusted_coordinators import choose_newer_list as follow_enrolled
 from cloudless.core.model import TaskDesired
 from cloudless.core.model.storage.standby_download import StandbyDownload

@@ -18,7 +18,7 @@ import grpc.aio
 
 from cloudless.adapters.grpc.channel import INSECURE
 from cloudless.agent.coordinators.addresses import Seeds
-from cloudless.core.discovery.seed_responses import Responder, classify_responses
+from cloudless.core.cluster.seeds.seed_responses import Responder, classify_responses
 from cloudless.errors import BootstrapRefused
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from cloudless.rpc.v1.cluster_pb2_grpc import ClusterServiceStub

@@ -30,7 +30,7 @@ from cloudless.agent.coordinators.session_dependencies import SessionDependencie
 from cloudless.agent.coordinators.session_stream import SessionStream, StreamBroken
 from cloudless.agent.state.secrets import SecretRef
 from cloudless.agent.tasks.report_buffer import Outbox
-from cloudless.core.heartbeat_period import periods_between_heartbeats
+from cloudless.core.cluster.heartbeat_period import periods_between_heartbeats
 from cloudless.core.model import NodeInfo, TaskObserved
 from cloudless.errors import BootstrapRefused, NodeIdInUse, Unauthenticated
 from cloudless.rpc.codec import to_message

@@ -36,7 +36,7 @@ from cloudless.agent.coordinators.session import EndKind, Session, SessionEnd, S
 from cloudless.agent.coordinators.session_dependencies import SessionDependencies
 from cloudless.agent.coordinators.session_stream import StreamBroken
 from cloudless.core.backoff import compute_backoff
-from cloudless.core.discovery.endpoint_order import Endpoint, order_endpoints
+from cloudless.core.cluster.seeds.endpoint_order import Endpoint, order_endpoints
 from cloudless.rpc.v1 import agent_pb2
 
 SESSION_COUNT = 2

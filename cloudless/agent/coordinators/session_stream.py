@@ -16,7 +16,7 @@ from cloudless.adapters.grpc.channel import ChannelOptions, Dialer
 from cloudless.adapters.grpc.error_status import from_rpc_error
 from cloudless.adapters.http.probes import probe_tcp
 from cloudless.agent.config import AgentLimits
-from cloudless.core.discovery.addresses import split_address
+from cloudless.core.cluster.seeds.addresses import split_address
 from cloudless.core.identity.identity_uri import ANY_COORDINATOR
 from cloudless.errors import CloudlessError
 from cloudless.rpc.call_cancellation import BidirectionalCall, CallEnded

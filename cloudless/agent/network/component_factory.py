@@ -7,15 +7,15 @@ from collections.abc import Callable, Mapping
 from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.adapters.name_server.process import NameServerProcess
 from cloudless.agent.network.component_interface import NetworkParts
-from cloudless.agent.network.dns.docker_networks import ContainerNetworks
-from cloudless.agent.network.dns.server import NameServer
-from cloudless.agent.network.dns.task_dns import TaskDns
 from cloudless.agent.network.docker_network_monitor import DockerNetworkMonitor
+from cloudless.agent.network.encryption.tunnel import Tunnel
+from cloudless.agent.network.internal_dns.docker_networks import ContainerNetworks
+from cloudless.agent.network.internal_dns.server import NameServer
+from cloudless.agent.network.internal_dns.task_dns import TaskDns
 from cloudless.agent.network.kernel.network_mode import PlainModeRules, find_plain_mode_reason
 from cloudless.agent.network.kernel.rules import KernelRules
 from cloudless.agent.network.proxy.proxy import Proxy
 from cloudless.agent.network.server_outages import OutageMonitor
-from cloudless.agent.network.tunnel.tunnel import Tunnel
 from cloudless.core.model.node_condition import NAME_SERVER_DOWN, PROXY_DOWN
 from cloudless.core.network.kernel.host_network import is_loopback
 from cloudless.core.tasks.state_machine_types import LocalTask

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from cloudless.agent.network.encryption.tunnel import Tunnel
 from cloudless.agent.network.proxy.request_tracker import RequestTracker
-from cloudless.agent.network.tunnel.tunnel import Tunnel
 from cloudless.agent.tasks.lifecycle_hooks import StartHook
 from cloudless.core.model import NodeCondition, NodeNetwork, Port
 from cloudless.core.network.proxy.served_routes import ServedRoute

@@ -27,7 +27,7 @@ from google.protobuf.message import DecodeError, Message
 from loguru import logger
 
 from cloudless.agent.state.bounded_writes import WriteTimeout
-from cloudless.core.discovery.address_cache import KnownCoordinator
+from cloudless.core.cluster.seeds.address_cache import KnownCoordinator
 from cloudless.core.identity.trusted_coordinators import EnrolledCoordinators
 from cloudless.core.model import IdentityRecord, TaskDesired, TaskObserved
 from cloudless.core.tasks.disconnect_timeout import LastContact

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from cloudless.adapters.address_watch import AddressWatch
-from cloudless.core.clock_comparison import CLOCK_FIX, ClockComparison
+from cloudless.core.cluster.clock_comparison import CLOCK_FIX, ClockComparison
 from cloudless.core.identity.certificate_renewal import Validity, overdue_at_ms
 from cloudless.core.model.node_condition import (
     ADDRESS_CHANGED,

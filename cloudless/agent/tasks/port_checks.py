@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 from cloudless.adapters.host.procfs import is_namespace_init
 from cloudless.adapters.nftables.listening_ports import find_listeners
-from cloudless.core.external_access.connection_failures import explain_connection_failure, list_server_ports
 from cloudless.core.model import ExecutorKind, Port
+from cloudless.core.network.external_access.connection_failures import explain_connection_failure, list_server_ports
 from cloudless.core.tasks.state_machine_types import LocalTask
 
 CONNECT_TIMEOUT_S = 1.0

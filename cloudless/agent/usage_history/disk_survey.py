@@ -20,8 +20,14 @@ from cloudless.agent.state.pool_layout import POOL, POOL_FILE, SUBVOLUMES, has_p
 from cloudless.agent.state.volumes import VOLUMES
 from cloudless.agent.tasks.folder_downloads import FOLDERS
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core.disk_usage.measurements import SURVEY_TIMEOUT_S, UNKNOWN_SIZE, Measurement, Usage, describe_largest
-from cloudless.core.volume_backups.storage_nodes import DIRECTORY_NAME
+from cloudless.core.backups.volumes.storage_nodes import DIRECTORY_NAME
+from cloudless.core.monitoring.disk_usage.measurements import (
+    SURVEY_TIMEOUT_S,
+    UNKNOWN_SIZE,
+    Measurement,
+    Usage,
+    describe_largest,
+)
 from cloudless.errors import CloudlessError
 from cloudless.ports import Clock
 

@@ -8,8 +8,8 @@ from google.protobuf.message import DecodeError
 from loguru import logger
 
 from cloudless.adapters.host.durable_files import atomic_writer
-from cloudless.core.usage_history.history import SERIES_MAX, UsageHistory
-from cloudless.core.usage_history.series import Series, SeriesKey
+from cloudless.core.monitoring.usage_history.history import SERIES_MAX, UsageHistory
+from cloudless.core.monitoring.usage_history.series import Series, SeriesKey
 from cloudless.rpc.v1.agent_usage_pb2 import SavedUsageHistory
 
 FILE_NAME = "usage-history"

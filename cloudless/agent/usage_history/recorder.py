@@ -11,8 +11,8 @@ from cloudless.agent.usage_history.history_file import load_history, save_histor
 from cloudless.agent.usage_history.resource_sampler import ResourceSampler
 from cloudless.agent.usage_history.route_sampler import RouteSampler
 from cloudless.core import feature_gates
-from cloudless.core.usage_history.history import UsageHistory
-from cloudless.core.usage_history.series import MINUTE_MS
+from cloudless.core.monitoring.usage_history.history import UsageHistory
+from cloudless.core.monitoring.usage_history.series import MINUTE_MS
 from cloudless.core.versions import has_reached
 from cloudless.ports import Clock
 

@@ -12,9 +12,9 @@ from cloudless.adapters.host.system_stats import read_machine_usage
 from cloudless.agent.tasks.resource_usage import measure_tasks
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import ExecutorKind
+from cloudless.core.monitoring.usage_history.series import CPU, MEMORY, NODE, SeriesKey
 from cloudless.core.tasks.resource_usage import UNKNOWN, Usage, cpu_millicores
 from cloudless.core.tasks.state_machine_types import LocalTask
-from cloudless.core.usage_history.series import CPU, MEMORY, NODE, SeriesKey
 from cloudless.ports import Clock
 
 BATCH_SIZE = 6

@@ -10,11 +10,11 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 
 from cloudless.adapters.caddy.request_log import RequestLog
+from cloudless.core.monitoring.usage_history.series import ERRORS, REQUESTS, SeriesKey
 from cloudless.core.network.proxy.request_log import get_route_id, get_route_name
 from cloudless.core.network.proxy.served_routes import ServedRoute
 from cloudless.core.network.route_health.traffic import Responses
 from cloudless.core.tasks.resource_usage import UNKNOWN
-from cloudless.core.usage_history.series import ERRORS, REQUESTS, SeriesKey
 
 
 class RouteSampler:

@@ -33,7 +33,7 @@ def ca() -> None:
 @ca.command("status", cls=Command)
 def status() -> None:
     """Show the CAs, their fingerprints (pins) and any rotation in progress."""
-    from cloudless.client.operations.cluster.authorities import list_authorities
+    from cloudless.client.operations.identity.authorities import list_authorities
 
     with current().client() as client:
         _show_authorities(list_authorities(client))
@@ -62,7 +62,7 @@ def rotate(purposes: tuple[str, ...], hurry: bool, leaf_lifetime: int | None, ye
     two certificate lifetimes in total. Existing tokens contain the old CA and stop working when the new CA starts
     signing.
     """
-    from cloudless.client.operations.cluster.authorities import rotate_authorities
+    from cloudless.client.operations.identity.authorities import rotate_authorities
 
     if hurry and not yes:
         click.confirm(
@@ -98,7 +98,7 @@ def key() -> None:
     """
     from cloudless.cli.output.formats import show_fields, show_plain
     from cloudless.cli.output.serialization import to_plain
-    from cloudless.client.operations.cluster.cluster_key import describe_key_rotation, get_cluster_key
+    from cloudless.client.operations.identity.cluster_key import describe_key_rotation, get_cluster_key
 
     options = current()
     with options.client() as client:
@@ -126,7 +126,7 @@ def rotate_key(no_wait: bool, wait_timeout: float, request_id: str) -> None:
     """
     from cloudless.cli.output.formats import show_result
     from cloudless.cli.output.serialization import to_plain
-    from cloudless.client.operations.cluster.cluster_key import describe_key_rotation, rotate_cluster_key
+    from cloudless.client.operations.identity.cluster_key import describe_key_rotation, rotate_cluster_key
 
     with current().client() as client:
         response = rotate_cluster_key(client, 0.0 if no_wait else wait_timeout, request_id)

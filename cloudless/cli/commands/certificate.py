@@ -34,7 +34,7 @@ def list_() -> None:
     """
     from cloudless.cli.output.certificate_view import CERTIFICATES
     from cloudless.cli.output.formats import show_list
-    from cloudless.client.operations.certificates import list_certificates
+    from cloudless.client.operations.network.certificates import list_certificates
 
     options = current()
     with options.client() as client:
@@ -69,7 +69,7 @@ def set_(name: str, files: tuple[str, ...], password_file: str | None, if_revisi
     from cloudless.cli.output.certificate_view import describe_set
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.object_views import qualified
-    from cloudless.client.operations.certificates import set_certificate
+    from cloudless.client.operations.network.certificates import set_certificate
 
     if name.endswith((".pem", ".crt", ".cer", ".key", ".pfx", ".p12")):
         raise click.UsageError(
@@ -106,7 +106,7 @@ def delete(names: tuple[str, ...], force: bool) -> None:
     """Delete custom certificates. A certificate cannot be deleted while a route uses it."""
     from cloudless.cli.interaction.batch_errors import defer_errors
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.operations.certificates import delete_certificate
+    from cloudless.client.operations.network.certificates import delete_certificate
 
     options = current()
     with options.client() as client, defer_errors() as attempt:
@@ -127,7 +127,7 @@ def renew(hosts: tuple[str, ...]) -> None:
     """
     from cloudless.cli.interaction.batch_errors import defer_errors
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.operations.certificates import renew_certificate
+    from cloudless.client.operations.network.certificates import renew_certificate
 
     options = current()
     with options.client() as client, defer_errors() as attempt:
@@ -149,7 +149,7 @@ def root() -> None:
     """Print the root certificate of the internal CA. Add it to the trust store of your browsers and programs."""
     from cloudless.cli.output.formats import show_plain
     from cloudless.cli.output.terminal import echo_lines
-    from cloudless.client.operations.certificates import get_root_certificate
+    from cloudless.client.operations.network.certificates import get_root_certificate
 
     options = current()
     with options.client() as client:

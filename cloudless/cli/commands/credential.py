@@ -90,7 +90,7 @@ def create(
     """
     from cloudless.cli.options.addresses import parse_api_addresses, parse_join_addresses
     from cloudless.cli.output.formats import show_plain
-    from cloudless.client.operations.ci_credentials import choose_runner_addresses, create_credential
+    from cloudless.client.operations.identity.ci_credentials import choose_runner_addresses, create_credential
     from cloudless.core.model.preview import build_preview_namespace
 
     options = current()
@@ -134,7 +134,7 @@ def list_command() -> None:
     """List CI credentials with their state and last use, without their secrets."""
     from cloudless.cli.output.formats import show_list
     from cloudless.cli.output.identity_views import CI_CREDENTIALS
-    from cloudless.client.operations.ci_credentials import list_credentials
+    from cloudless.client.operations.identity.ci_credentials import list_credentials
 
     options = current()
     with options.client() as client:
@@ -153,7 +153,7 @@ def revoke(names: tuple[str, ...], reason: str) -> None:
     from cloudless.cli.interaction.batch_errors import defer_errors
     from cloudless.cli.output.formats import show_done
     from cloudless.client.identity.ci_session import read_credential
-    from cloudless.client.operations.ci_credentials import revoke_credential
+    from cloudless.client.operations.identity.ci_credentials import revoke_credential
     from cloudless.core.identity.ci_credential_format import SCHEME
 
     with current().client() as client, defer_errors() as attempt:

@@ -68,7 +68,7 @@ def add(
     """
     from cloudless.cli.interaction.dropped_settings import confirm_dropped_options, list_dropped_zone_options
     from cloudless.cli.output.dns_zones import show_zones
-    from cloudless.client.operations.dns_zones import find_zone, list_updated_zones, require_updated, set_zone
+    from cloudless.client.operations.network.public_dns import find_zone, list_updated_zones, require_updated, set_zone
     from cloudless.core.text.encodings import decode_text
     from cloudless.rpc.v1.objects_pb2 import DnsZoneSettings
 
@@ -100,7 +100,7 @@ def add(
 def list_all() -> None:
     """List the zones, and the addresses that the cluster has published for each host name."""
     from cloudless.cli.output.dns_zones import show_zones
-    from cloudless.client.operations.dns_zones import list_zones
+    from cloudless.client.operations.network.public_dns import list_zones
 
     options = current()
     with options.client() as client:
@@ -114,7 +114,7 @@ def list_all() -> None:
 def adopt(host: str) -> None:
     """Replace the existing A, AAAA or CNAME records of the route HOST with the addresses of the cluster."""
     from cloudless.cli.output.dns_zones import show_zones
-    from cloudless.client.operations.dns_zones import adopt_name, list_updated_zones, require_updated
+    from cloudless.client.operations.network.public_dns import adopt_name, list_updated_zones, require_updated
 
     options = current()
     with options.client() as client:
@@ -130,7 +130,7 @@ def adopt(host: str) -> None:
 def delete(zone: str) -> None:
     """Stop managing ZONE, and delete its credentials. The DNS records remain."""
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.operations.dns_zones import delete_zone
+    from cloudless.client.operations.network.public_dns import delete_zone
 
     options = current()
     with options.client() as client:

@@ -46,7 +46,7 @@ def events(follow: bool, subject: str, limit: int, audit_s: int | None) -> None:
     from cloudless.cli.output.broken_pipe import require_reader
     from cloudless.cli.output.formats import show_list
     from cloudless.cli.output.object_views import EVENTS
-    from cloudless.client.operations.events import EventFeed
+    from cloudless.client.operations.monitoring.events import EventFeed
 
     options = current()
     subject = _qualify_subject(options, subject)
@@ -70,7 +70,7 @@ def _show_audit_trail(options: Options, subject: str, age_s: int) -> None:
 
     from cloudless.cli.output.formats import show_list
     from cloudless.cli.output.identity_views import AUDIT_EVENTS
-    from cloudless.client.operations.events import list_audit_events
+    from cloudless.client.operations.monitoring.events import list_audit_events
 
     since_ms = max(0, 1000 * (int(time.time()) - age_s))
     with options.client() as client:
@@ -82,7 +82,7 @@ def _qualify_subject(options: Options, subject: str) -> str:
     """Add the namespace to an event subject if the subject is a namespaced object. Events are stored with subjects in
     this form.
     """
-    from cloudless.client.operations.events import NAMESPACED_KINDS
+    from cloudless.client.operations.monitoring.events import NAMESPACED_KINDS
 
     kind, slash, name = subject.partition("/")
     return f"{kind}/{'/'.join(options.target(name))}" if slash and kind in NAMESPACED_KINDS else subject

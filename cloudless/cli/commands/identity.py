@@ -26,7 +26,7 @@ def list_identities(kind: str | None) -> None:
     """List identities with their roles and join tokens."""
     from cloudless.cli.output.formats import show_list
     from cloudless.cli.output.identity_views import IDENTITIES
-    from cloudless.client.operations import identities
+    from cloudless.client.operations.identity import identities
 
     options = current()
     with options.client() as client:
@@ -71,12 +71,12 @@ def revoke(kind: str, names: tuple[str, ...], reason: str, rotate: bool, force: 
     """
     from cloudless.cli.interaction.batch_errors import defer_errors
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.operations.ci_credentials import warn_about_credentials_of
-    from cloudless.client.operations.cluster.coordinator_revocation import (
+    from cloudless.client.operations.identity.ci_credentials import warn_about_credentials_of
+    from cloudless.client.operations.identity.coordinator_revocation import (
         connect_to_other_coordinators,
         rotate_exposed_keys,
     )
-    from cloudless.client.operations.identities import revoke_identity
+    from cloudless.client.operations.identity.identities import revoke_identity
 
     kind, names = _parse_identities(kind, names)
     if rotate and kind != "coordinator":

@@ -21,7 +21,7 @@ def list_() -> None:
     """List HTTP routes. All namespaces are included unless you pass --namespace."""
     from cloudless.cli.output.formats import show_list
     from cloudless.cli.output.network_views import ROUTES
-    from cloudless.client.operations.routes import list_routes
+    from cloudless.client.operations.network.routes import list_routes
 
     options = current()
     with options.client() as client:
@@ -51,7 +51,7 @@ def explain(url: str, no_probe: bool) -> None:
     from cloudless.cli.output.formats import show_plain
     from cloudless.cli.output.network_views import show_checks
     from cloudless.cli.output.serialization import to_plain
-    from cloudless.client.operations.routes import explain_route
+    from cloudless.client.operations.network.routes import explain_route
 
     options = current()
     with options.client() as client:

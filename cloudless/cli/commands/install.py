@@ -172,7 +172,7 @@ def uninstall_agent(ctx: click.Context, force: bool, wait_timeout: float) -> Non
     from cloudless.cli.commands.node import drain, remove
     from cloudless.cli.install.service_paths import AGENT, Layout
     from cloudless.cli.install.uninstall import InstalledService
-    from cloudless.core.volume_backups.storage_nodes import DIRECTORY_NAME
+    from cloudless.core.backups.volumes.storage_nodes import DIRECTORY_NAME
     from cloudless.settings import AgentSettings
 
     _require_root()
@@ -233,7 +233,7 @@ def _clean_up_host(settings: AgentSettings) -> None:
     from cloudless.adapters.caddy.process import kill_proxy
     from cloudless.agent.main import clear_host
     from cloudless.cli.install.host_network import remove_agent_rules, remove_name_server_and_networks
-    from cloudless.core.external_access.node_network_status import format_name_list
+    from cloudless.core.network.external_access.node_network_status import format_name_list
 
     kill_proxy(settings.data_dir)
     leftovers = clear_host(settings)

@@ -202,7 +202,7 @@ def whoami() -> None:
     from cloudless.cli.output.formats import show_fields, show_plain
     from cloudless.cli.output.identity_views import format_remaining
     from cloudless.cli.output.serialization import format_enum, to_plain
-    from cloudless.client.operations.identities import get_own_identity
+    from cloudless.client.operations.identity.identities import get_own_identity
     from cloudless.rpc.v1.objects_pb2 import Role
 
     options = current()

@@ -15,7 +15,7 @@ from cloudless.cli.options.unsupported_options import cluster_wide, no_names
 from cloudless.cli.options.write_options import if_revision_option, request_id_option
 
 if TYPE_CHECKING:
-    from cloudless.client.operations.network import NetworkChanges
+    from cloudless.client.operations.network.settings import NetworkChanges
     from cloudless.rpc.v1.network_pb2 import GetNetworkResponse, SetNetworkResponse
 
 _READ_BYTES_MAX = 1 << 20
@@ -31,7 +31,7 @@ def network() -> None:
 @no_names
 def get() -> None:
     """Show the network settings of the cluster."""
-    from cloudless.client.operations.network import get_network
+    from cloudless.client.operations.network.settings import get_network
 
     options = current()
     with options.client() as client:
@@ -96,8 +96,8 @@ def set_(yes: bool, if_revision: int, request_id: str, **params: Any) -> None:
 
     Settings that you do not specify keep their current value. A list that you specify replaces the existing list.
     """
-    from cloudless.client.operations.network import NetworkChanges, configure_network, requires_readdressing
-    from cloudless.client.operations.network_encryption import wait_for_encryption
+    from cloudless.client.operations.network.encryption import wait_for_encryption
+    from cloudless.client.operations.network.settings import NetworkChanges, configure_network, requires_readdressing
 
     changes = _parse_changes(**params)
     if changes == NetworkChanges():
@@ -125,7 +125,7 @@ def _parse_changes(
     acme_roots: str | None,
     **texts: Any,
 ) -> NetworkChanges:
-    from cloudless.client.operations.network import NetworkChanges
+    from cloudless.client.operations.network.settings import NetworkChanges
 
     return NetworkChanges(
         trusted_ranges=_split_ranges(trusted_ranges),

@@ -312,7 +312,7 @@ def drain(
 
 def _preview_drain(node_ids: tuple[str, ...], *, has_deadline: bool) -> None:
     from cloudless.cli.output.loss_reports import show_drain
-    from cloudless.client.operations.cluster.what_if import predict_drain
+    from cloudless.client.operations.monitoring.what_if import predict_drain
 
     if len(node_ids) > 1:  # Separate predictions would move the tasks to each other's nodes.
         raise click.UsageError(
@@ -348,7 +348,7 @@ def remove(node_ids: tuple[str, ...], yes: bool, if_revision: int, request_id: s
     A node is added again when its agent starts. To prevent this, run `cloudless identity revoke agent NODE_ID`.
     """
     from cloudless.cli.interaction.batch_errors import defer_errors
-    from cloudless.cli.interaction.removal_previews import preview_node_removal
+    from cloudless.cli.interaction.removal_effects import preview_node_removal
     from cloudless.cli.interaction.stranded_volumes import confirm_removal, warn_removed
     from cloudless.cli.output.formats import show_done
     from cloudless.client.operations.nodes import remove_node

@@ -37,7 +37,7 @@ def add(name: str, url: str | None, file: str | None, heartbeat: bool) -> None:
     it at a hidden prompt.
     """
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.operations.notifications import set_destination
+    from cloudless.client.operations.monitoring.notifications import set_destination
 
     if url is not None and file is not None:
         raise click.UsageError("URL cannot be combined with --file; specify only one of them")
@@ -66,7 +66,7 @@ def list_all() -> None:
     """List the destinations and the results of their last deliveries. URLs are never shown."""
     from cloudless.cli.output.formats import show_list
     from cloudless.cli.output.notification_view import DESTINATIONS
-    from cloudless.client.operations.notifications import list_destinations
+    from cloudless.client.operations.monitoring.notifications import list_destinations
 
     options = current()
     with options.client() as client:
@@ -81,7 +81,7 @@ def list_all() -> None:
 def send_test(name: str) -> None:
     """Send a test message or a heartbeat from a coordinator to the destination NAME."""
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.operations.notifications import send_test_notification
+    from cloudless.client.operations.monitoring.notifications import send_test_notification
 
     options = current()
     with options.client() as client:
@@ -96,7 +96,7 @@ def send_test(name: str) -> None:
 def delete(name: str) -> None:
     """Delete the destination NAME and its undelivered notifications."""
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.operations.notifications import delete_destination
+    from cloudless.client.operations.monitoring.notifications import delete_destination
 
     options = current()
     with options.client() as client:

@@ -28,7 +28,7 @@ def silence(problem_id: str, duration_s: int, reason: str) -> None:
     The problem stays visible as silenced. You are still notified if its severity rises or it causes another outage.
     """
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.operations.cluster.silences import silence_problem
+    from cloudless.client.operations.monitoring.silences import silence_problem
 
     options = current()
     with options.client() as client:
@@ -42,7 +42,7 @@ def silence(problem_id: str, duration_s: int, reason: str) -> None:
 def unsilence(problem_id: str) -> None:
     """End the silence of the problem ID."""
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.operations.cluster.silences import unsilence_problem
+    from cloudless.client.operations.monitoring.silences import unsilence_problem
 
     options = current()
     with options.client() as client:

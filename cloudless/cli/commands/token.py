@@ -81,7 +81,7 @@ def create(
 
     For a CI pipeline, use `cloudless credential create` instead.
     """
-    from cloudless.client.operations.join_tokens import create_token
+    from cloudless.client.operations.identity.join_tokens import create_token
 
     options = current()
     namespaces = _choose_namespaces(options, role, namespaces)
@@ -135,8 +135,8 @@ def build_join_command(client: Client, options: Options, role: str, names: tuple
 
 def _find_coordinators(client: Client, options: Options, role: str) -> str:
     """Return the coordinator addresses for a new host or user as a comma-separated list, omitting the default port."""
-    from cloudless.client.operations.ci_credentials import choose_login_addresses
-    from cloudless.client.operations.join_tokens import list_advertised_addresses
+    from cloudless.client.operations.identity.ci_credentials import choose_login_addresses
+    from cloudless.client.operations.identity.join_tokens import list_advertised_addresses
 
     if role in ("agent", "coordinator"):
         addresses = list_advertised_addresses(client) or options.addresses()
@@ -152,7 +152,7 @@ def list_tokens(everything: bool) -> None:
     """List join tokens without their secrets."""
     from cloudless.cli.output.formats import show_list
     from cloudless.cli.output.identity_views import TOKENS
-    from cloudless.client.operations import join_tokens
+    from cloudless.client.operations.identity import join_tokens
 
     options = current()
     with options.client() as client:
@@ -172,7 +172,7 @@ def revoke(ids: tuple[str, ...]) -> None:
     """
     from cloudless.cli.interaction.batch_errors import defer_errors
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.operations.join_tokens import revoke_token
+    from cloudless.client.operations.identity.join_tokens import revoke_token
 
     with current().client() as client, defer_errors() as attempt:
         for text in ids:

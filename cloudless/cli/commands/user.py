@@ -54,7 +54,7 @@ def invite(name: str, role: str | None, namespaces: tuple[str, ...], ttl: int, r
     """
     from cloudless.cli.commands.token import build_join_command
     from cloudless.cli.output.formats import show_result
-    from cloudless.client.operations.users import invite_user
+    from cloudless.client.operations.identity.users import invite_user
 
     if ttl <= 0:
         raise click.BadParameter("must be at least 1s", param_hint="--ttl")
@@ -85,7 +85,7 @@ def list_command(everything: bool) -> None:
     """List users and open invitations."""
     from cloudless.cli.output.formats import show_list
     from cloudless.cli.output.identity_views import USERS
-    from cloudless.client.operations.users import REMOVED, list_users
+    from cloudless.client.operations.identity.users import REMOVED, list_users
 
     options = current()
     with options.client() as client:
@@ -109,8 +109,8 @@ def remove(names: tuple[str, ...], reason: str, dry_run: bool, yes: bool) -> Non
     """
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.identity_views import describe_user_removal
-    from cloudless.client.operations.ci_credentials import warn_about_credentials_of
-    from cloudless.client.operations.users import get_users, remove_user
+    from cloudless.client.operations.identity.ci_credentials import warn_about_credentials_of
+    from cloudless.client.operations.identity.users import get_users, remove_user
 
     with current().client() as client:
         users = get_users(client, [name.removeprefix("user/") for name in names])

@@ -385,7 +385,7 @@ def delete(
     --id.
     """
     from cloudless.cli.interaction.batch_errors import defer_errors
-    from cloudless.cli.interaction.removal_previews import preview_volume_deletion
+    from cloudless.cli.interaction.removal_effects import preview_volume_deletion
     from cloudless.cli.interaction.volume_prompts import build_deletion_prompt, confirm
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.object_views import qualified

@@ -17,7 +17,7 @@ import json
 import secrets
 
 from cloudless.adapters.http.messages import HttpRequest, HttpResponse, is_websocket_handshake
-from cloudless.core.discovery.addresses import join_address
+from cloudless.core.cluster.seeds.addresses import join_address
 
 PROBLEM_JSON = "application/problem+json"
 SCHEME = "bearer "

@@ -25,7 +25,7 @@ from cloudless.adapters.http.server import HttpServer
 from cloudless.cli.console.access_control import RequestAuthorizer
 from cloudless.cli.console.coordinator_pool import CoordinatorPool
 from cloudless.cli.console.proxy import Proxy
-from cloudless.core.discovery.addresses import split_address
+from cloudless.core.cluster.seeds.addresses import split_address
 from cloudless.core.identity.identity_uri import ANY_COORDINATOR
 from cloudless.errors import CloudlessError, InvalidSpec, Problem
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from cloudless.client.transport.rpc_catalog import PLAN_BALANCE
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.diagnosis.facts import BalanceFacts, NodeLoadFacts
+from cloudless.core.monitoring.doctor.facts import BalanceFacts, NodeLoadFacts
 from cloudless.errors import CloudlessError
 from cloudless.rpc.v1.common_pb2 import CONSISTENCY_STALE, ReadOptions
 from cloudless.rpc.v1.what_if_pb2 import PlanBalanceRequest

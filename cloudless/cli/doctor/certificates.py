@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from cloudless.client.operations.certificates import list_certificates
+from cloudless.client.operations.network.certificates import list_certificates
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.diagnosis.facts import CertificateFacts, CoordinatorFacts
+from cloudless.core.monitoring.doctor.facts import CertificateFacts, CoordinatorFacts
 from cloudless.errors import CloudlessError
 from cloudless.ports import Credentials
 from cloudless.rpc.v1.common_pb2 import CONSISTENCY_STALE, ReadOptions

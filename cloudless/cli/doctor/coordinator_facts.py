@@ -33,7 +33,7 @@ from cloudless.client.transport.rpc_catalog import (
     LIST_EVENTS,
 )
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.diagnosis import ClusterFacts, CoordinatorFacts, DiskFacts, MemberFacts, StoreFacts
+from cloudless.core.monitoring.doctor import ClusterFacts, CoordinatorFacts, DiskFacts, MemberFacts, StoreFacts
 from cloudless.core.tasks.node_feature_warnings import find_memory_limit_problem
 from cloudless.errors import CloudlessError, Denied, Unauthenticated, Unavailable
 from cloudless.etcd.version_policy import Version, assess_version

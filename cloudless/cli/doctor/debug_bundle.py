@@ -33,7 +33,7 @@ from cloudless.client.transport.rpc_catalog import (
     Method,
 )
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.diagnosis import CoordinatorFacts, diagnose
+from cloudless.core.monitoring.doctor import CoordinatorFacts, diagnose
 from cloudless.core.redaction import redact, redact_mapping
 from cloudless.errors import CloudlessError
 from cloudless.ports import Credentials

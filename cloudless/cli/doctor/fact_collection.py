@@ -10,11 +10,11 @@ from cloudless.cli.doctor.balance_facts import gather_balance
 from cloudless.cli.doctor.coordinator_facts import QUERY_TIMEOUT_S, gather_cluster
 from cloudless.cli.doctor.firewall import find_coordinator_firewall_commands
 from cloudless.cli.doctor.host_facts import find_addresses_to_join, gather_datadir, gather_host
-from cloudless.client.operations.cluster.what_if import predict_losses
+from cloudless.client.operations.monitoring.what_if import predict_losses
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.diagnosis import Facts
-from cloudless.core.diagnosis.facts import ClusterFacts
-from cloudless.core.discovery.host_address import AddressChange
+from cloudless.core.cluster.seeds.host_address import AddressChange
+from cloudless.core.monitoring.doctor import Facts
+from cloudless.core.monitoring.doctor.facts import ClusterFacts
 from cloudless.errors import CloudlessError, Denied, MethodNotAllowed
 from cloudless.ports import Credentials
 from cloudless.rpc.v1.common_pb2 import CONSISTENCY_STALE, ReadOptions

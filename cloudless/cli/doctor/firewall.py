@@ -14,9 +14,9 @@ from urllib.parse import urlsplit
 
 from cloudless.adapters.host.routing_table import read_routes
 from cloudless.adapters.nftables.firewalls import find_firewall
-from cloudless.client.operations.route_probe import resolve_host
+from cloudless.client.operations.network.route_probe import resolve_host
 from cloudless.client.transport.seed_resolution import find_addresses
-from cloudless.core.diagnosis import ClusterFacts
+from cloudless.core.monitoring.doctor import ClusterFacts
 from cloudless.core.network.kernel.control_plane_ports import list_internal_openings
 from cloudless.core.network.kernel.firewall import Opening, list_fix_commands
 from cloudless.core.network.kernel.host_network import Host, HostRoute, is_loopback

@@ -23,7 +23,7 @@ from cloudless.cli.doctor.firewall import find_firewall_commands
 from cloudless.cli.doctor.preflight import find_identity_problem, find_memory_limit_problem
 from cloudless.cli.options.operating_system import is_linux, require_linux
 from cloudless.client.transport.seed_resolution import find_addresses
-from cloudless.core.diagnosis import DataDirFacts, DiskFacts, HostFacts, PortFacts, StoreFacts
+from cloudless.core.monitoring.doctor import DataDirFacts, DiskFacts, HostFacts, PortFacts, StoreFacts
 from cloudless.errors import BadSettings, CloudlessError, PortInUse, StartupError
 from cloudless.etcd.binary_lookup import EtcdNotFound, SearchOptions, find
 from cloudless.etcd.flags import TlsFiles

@@ -6,7 +6,7 @@ import http.client
 import ssl
 
 from cloudless.adapters.pki.client_certificate import load_client_certificate
-from cloudless.core.discovery.addresses import split_address
+from cloudless.core.cluster.seeds.addresses import split_address
 from cloudless.core.identity.identity_uri import ANY_COORDINATOR
 from cloudless.ports import Credentials
 

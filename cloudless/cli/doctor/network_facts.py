@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator
 from cloudless.client.operations.workloads.queries import list_workloads
 from cloudless.client.transport.sync_client import Client
 from cloudless.core import feature_gates
-from cloudless.core.diagnosis.facts import NodeNetworkFacts, WorkloadPortFacts
 from cloudless.core.model import ExecutorKind, NodeNetwork, WorkloadRecord
 from cloudless.core.model.node_condition import RUNTIME_FAILURES
+from cloudless.core.monitoring.doctor.facts import NodeNetworkFacts, WorkloadPortFacts
 from cloudless.core.network.kernel.host_network import LOCALHOST, is_loopback
 from cloudless.core.versions import has_reached, level_of
 from cloudless.errors import CloudlessError

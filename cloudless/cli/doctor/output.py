@@ -12,8 +12,8 @@ import click
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.output.formats import is_color_enabled, show_plain
 from cloudless.cli.output.terminal import echo_lines
-from cloudless.core.cluster_problem import CRITICAL, ERROR
-from cloudless.core.diagnosis import Finding, Severity, has_trouble
+from cloudless.core.monitoring.cluster_problem import CRITICAL, ERROR
+from cloudless.core.monitoring.doctor import Finding, Severity, has_trouble
 from cloudless.core.text.control_characters import escape_controls
 
 _COLORS = {CRITICAL: "red", ERROR: "red", "warning": "yellow", "note": "cyan"}

@@ -6,14 +6,14 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from cloudless.client.operations.tasks.queries import list_tasks
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.diagnosis.facts import ClusterFacts, PortConflictFacts
-from cloudless.core.external_access.system_ports import (
+from cloudless.core.model import CoordinatorRecord, NodeInfo, PortProtocol, TaskDesired
+from cloudless.core.monitoring.doctor.facts import ClusterFacts, PortConflictFacts
+from cloudless.core.network.external_access.system_ports import (
     NeededPort,
     list_agent_ports,
     list_coordinator_ports,
     list_proxy_ports,
 )
-from cloudless.core.model import CoordinatorRecord, NodeInfo, PortProtocol, TaskDesired
 from cloudless.errors import CloudlessError
 from cloudless.ports import Credentials
 from cloudless.rpc.codec import from_message

@@ -6,13 +6,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from cloudless.core import feature_gates
-from cloudless.core.cluster_problem import ClusterProblem
-from cloudless.core.diagnosis import CoordinatorFacts
 from cloudless.core.model import NodeInfo, NodeStatus, Reachability
-from cloudless.core.problems.catalog import build_problem
-from cloudless.core.problems.node_contents import NodeContents
-from cloudless.core.problems.node_problems import find_node_problems
-from cloudless.core.problems.rule_guard import RULE_FAILED
+from cloudless.core.monitoring.cluster_problem import ClusterProblem
+from cloudless.core.monitoring.doctor import CoordinatorFacts
+from cloudless.core.monitoring.problems.catalog import build_problem
+from cloudless.core.monitoring.problems.node_contents import NodeContents
+from cloudless.core.monitoring.problems.node_problems import find_node_problems
+from cloudless.core.monitoring.problems.rule_guard import RULE_FAILED
 from cloudless.core.state import Node
 from cloudless.core.versions import has_reached, level_of, parse_version
 from cloudless.rpc.codec import from_message

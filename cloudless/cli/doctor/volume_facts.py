@@ -8,7 +8,7 @@ from cloudless.client.operations.previews import list_previews
 from cloudless.client.operations.volumes.backup_locations import has_backup_elsewhere
 from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.diagnosis.facts import VolumeFacts
+from cloudless.core.monitoring.doctor.facts import VolumeFacts
 from cloudless.core.text.qualified_names import qualified
 from cloudless.errors import CloudlessError, MethodNotAllowed
 from cloudless.ports import Credentials

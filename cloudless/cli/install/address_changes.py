@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from cloudless.adapters.address_watch import AddressWatch
 from cloudless.cli.install.service_paths import AGENT, COORDINATOR, Layout
 from cloudless.cli.install.uninstall import InstalledService
-from cloudless.core.discovery.host_address import AddressChange
+from cloudless.core.cluster.seeds.host_address import AddressChange
 from cloudless.errors import BadSettings, NotFound
 
 

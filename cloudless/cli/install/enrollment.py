@@ -13,14 +13,14 @@ from collections.abc import Awaitable, Callable
 import click
 
 from cloudless.adapters.clock_and_ids import SystemClock
-from cloudless.adapters.discovery.dns_lookup import NetworkLookup
-from cloudless.adapters.discovery.enrollment_addresses import EnrollmentAddresses
 from cloudless.adapters.grpc.identity_client import call_identity_service
 from cloudless.adapters.pki.certificate import pin_of, read_certificates
 from cloudless.adapters.pki.cluster_key_store import Vault, read_handover
 from cloudless.adapters.pki.credentials import Credentials
 from cloudless.adapters.pki.enrollment import enroll, reenroll
 from cloudless.adapters.pki.identity_dir import IdentityDir
+from cloudless.adapters.seeds.dns_lookup import NetworkLookup
+from cloudless.adapters.seeds.enrollment_addresses import EnrollmentAddresses
 from cloudless.core.identity.join_tokens import parse_token
 from cloudless.core.model import Role
 from cloudless.core.text.setting_parsers import ENROL_PORT

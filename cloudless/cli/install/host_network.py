@@ -26,7 +26,7 @@ from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.cli.doctor.firewall import find_firewall_commands, find_internal_port
 from cloudless.cli.install.host_packages import install_packages
 from cloudless.cli.output.progress import Progress
-from cloudless.core.network.dns.docker_networks import BRIDGE_PREFIX, NODE
+from cloudless.core.network.internal_dns.docker_networks import BRIDGE_PREFIX, NODE
 from cloudless.core.network.kernel.host_network import is_loopback
 from cloudless.errors import CloudlessError
 from cloudless.settings import AgentSettings, CoordinatorSettings

@@ -25,7 +25,7 @@ from cloudless.cli.install.readiness import open_client
 from cloudless.client.identity.contexts import Context, ContextFile
 from cloudless.client.identity.login import FIRST_TOKEN_TTL_S, create_first_token, sign_in
 from cloudless.client.transport.rpc_catalog import CREATE_TOKEN
-from cloudless.core.discovery.addresses import join_address, split_address
+from cloudless.core.cluster.seeds.addresses import join_address, split_address
 from cloudless.core.text.setting_parsers import ENROL_PORT
 from cloudless.errors import BadCredentials, CloudlessError, Unavailable
 from cloudless.rpc.v1.identity_pb2 import CreateTokenRequest

@@ -17,8 +17,8 @@ from dataclasses import dataclass, field
 from cloudless.adapters.host.local_address import find_default_address, find_local_address
 from cloudless.cli.install.proxy_settings import PROXY_VARIABLES
 from cloudless.cli.install.service_paths import AGENT, COORDINATOR
-from cloudless.core.discovery.addresses import join_address, parse_host, split_address
-from cloudless.core.discovery.seeds import parse_seeds
+from cloudless.core.cluster.seeds.addresses import join_address, parse_host, split_address
+from cloudless.core.cluster.seeds.seeds import parse_seeds
 from cloudless.core.text.environment import PREFIX
 from cloudless.core.text.setting_parsers import ENROL_PORT
 from cloudless.errors import BadSettings, InvalidSpec, Problem

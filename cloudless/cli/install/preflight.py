@@ -19,7 +19,7 @@ from cloudless.adapters.etcd_process.pidfile import find_orphan
 from cloudless.cli.doctor.host_facts import AGENT, COORDINATOR, gather_host
 from cloudless.cli.install.readiness import open_client
 from cloudless.client.operations.cluster.members import list_members
-from cloudless.core.diagnosis import Facts, Severity, diagnose
+from cloudless.core.monitoring.doctor import Facts, Severity, diagnose
 from cloudless.core.tasks.docker_snap import SNAP_DATA_DIR, SNAP_FIX, SNAP_PROBLEM, is_visible_to_snap
 from cloudless.errors import BadSettings, CloudlessError, Problem, Unavailable
 from cloudless.settings import AgentSettings, CoordinatorSettings

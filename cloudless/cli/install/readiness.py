@@ -21,7 +21,7 @@ from cloudless.client.operations.cluster.members import list_members
 from cloudless.client.operations.cluster.status import get_status
 from cloudless.client.transport.seed_resolution import find_addresses
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.discovery.addresses import reachable_at, split_address
+from cloudless.core.cluster.seeds.addresses import reachable_at, split_address
 from cloudless.core.identity.identity_uri import IdentityKind, server_name
 from cloudless.errors import CloudlessError, StartupError, Unavailable, WaitTimeout
 from cloudless.observability.metrics import AGENT_PREFIX

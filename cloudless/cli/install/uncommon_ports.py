@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from cloudless.cli.install.options import InstallOptions
-from cloudless.core.discovery.common_ports import FREE_PORTS_COMMAND, UNCOMMON_API_PORT, move_listeners, port_of
+from cloudless.core.cluster.seeds.common_ports import FREE_PORTS_COMMAND, UNCOMMON_API_PORT, move_listeners, port_of
 from cloudless.core.text.environment import PREFIX
 from cloudless.settings import COORDINATOR_DATA_DIR, PORT_MARKER
 

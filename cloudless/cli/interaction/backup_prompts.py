@@ -10,7 +10,7 @@ from cloudless.cli.options.confirmation import describe_cluster
 from cloudless.cli.output.formats import show_done, show_list, show_result
 from cloudless.cli.output.object_views import VOLUMES
 from cloudless.cli.output.serialization import to_plain
-from cloudless.client.operations.volume_backups.backup_rows import list_backup_rows
+from cloudless.client.operations.backups.volumes.backup_rows import list_backup_rows
 from cloudless.client.operations.volumes.volume_lookup import get_volume
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.sync_client import Client

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 import click
 
 from cloudless.cli.options.confirmation import is_interactive
-from cloudless.core.network.zones.zone_catalog import PROVIDERS
+from cloudless.core.network.public_dns.zone_catalog import PROVIDERS
 from cloudless.rpc.v1.objects_pb2 import DnsZoneSettings, PreviewSettings
 
 

@@ -8,7 +8,7 @@ import click
 
 from cloudless.cli.options import confirmation
 from cloudless.client.operations.cluster import common_ports
-from cloudless.client.operations.identities import get_own_identity
+from cloudless.client.operations.identity.identities import get_own_identity
 from cloudless.client.transport.sync_client import Client
 from cloudless.rpc.v1.objects_pb2 import ROLE_ADMIN
 

@@ -13,8 +13,8 @@ import click
 
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.output.formats import show_result
-from cloudless.client.operations.volume_backups.backups import KEY_PENDING_WARNING
-from cloudless.client.operations.volume_backups.targets import confirm_recovery_key, fetch_recovery_key
+from cloudless.client.operations.backups.volumes.backups import KEY_PENDING_WARNING
+from cloudless.client.operations.backups.volumes.targets import confirm_recovery_key, fetch_recovery_key
 from cloudless.client.progress import warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.resolve.project_discovery import DEFAULT_FILES

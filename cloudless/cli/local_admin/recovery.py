@@ -23,7 +23,7 @@ from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.cli.local_admin.restore_target import build_peer_url
 from cloudless.cli.options.client_options import Options
 from cloudless.client.operations.cluster.quorum_probe import probe_coordinator
-from cloudless.core.backup.quorum_recovery import OtherCoordinator, RecoveryCheck, check_recovery
+from cloudless.core.backups.state.quorum_recovery import OtherCoordinator, RecoveryCheck, check_recovery
 from cloudless.errors import CloudlessError, DataDirInUse, DataDirLocked, InvalidSpec, Problem
 from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.offline.backup_restore import IDENTITY_DIR

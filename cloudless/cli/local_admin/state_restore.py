@@ -11,10 +11,10 @@ from pathlib import Path
 
 import click
 
-from cloudless.core.disaster_recovery.outcomes import format_time
-from cloudless.core.disaster_recovery.state_rewrite import StateRewrite
+from cloudless.core.backups.recovery.outcomes import format_time
+from cloudless.core.backups.recovery.state_rewrite import StateRewrite
+from cloudless.core.backups.volumes.targets import TargetCredentials
 from cloudless.core.model import BackupTargetRecord
-from cloudless.core.volume_backups.targets import TargetCredentials
 from cloudless.errors import UserError
 from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.offline.backup_restore import RestoreTarget, restore_backup

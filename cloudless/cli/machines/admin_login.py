@@ -14,7 +14,7 @@ from cloudless.cli.machines.ssh import CommandResult
 from cloudless.cli.options.client_options import Options
 from cloudless.client.identity.contexts import Context, ContextFile
 from cloudless.client.identity.login import sign_in
-from cloudless.core.discovery.addresses import join_address, split_address
+from cloudless.core.cluster.seeds.addresses import join_address, split_address
 from cloudless.errors import StartupError
 
 DEFAULT_CONTEXT = "default"

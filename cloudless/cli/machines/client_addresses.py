@@ -8,7 +8,7 @@ from dataclasses import replace
 from cloudless.cli.options.client_options import Options
 from cloudless.client.identity.contexts import ContextFile
 from cloudless.client.identity.coordinator_cache import KnownCoordinators
-from cloudless.core.discovery.grpc_address_metadata import encode_addresses
+from cloudless.core.cluster.seeds.grpc_address_metadata import encode_addresses
 
 
 def remember_client_addresses(options: Options, addresses: Mapping[str, str]) -> None:

@@ -23,10 +23,10 @@ from cloudless.cli.machines.ssh_targets import SshTarget, load_targets, remember
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.ssh_access import SshAccess
 from cloudless.client.operations.cluster.members import list_members
-from cloudless.client.operations.identities import list_identities
+from cloudless.client.operations.identity.identities import list_identities
 from cloudless.client.operations.nodes import list_nodes
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.discovery.addresses import is_ip, split_address
+from cloudless.core.cluster.seeds.addresses import is_ip, split_address
 from cloudless.core.text.environment import parse_env_file
 from cloudless.errors import CloudlessError, Conflict, NotFound, Unavailable
 from cloudless.rpc.v1.cluster_pb2 import Member

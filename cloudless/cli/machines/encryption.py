@@ -8,8 +8,8 @@ from ipaddress import ip_address
 import click
 
 from cloudless.cli.options.client_options import Options
-from cloudless.client.operations.network import NetworkChanges, configure_network, get_network
-from cloudless.client.operations.network_encryption import wait_for_encryption
+from cloudless.client.operations.network.encryption import wait_for_encryption
+from cloudless.client.operations.network.settings import NetworkChanges, configure_network, get_network
 from cloudless.core.model.network.encryption import ON, TESTING
 from cloudless.errors import Conflict, MethodNotAllowed, WaitTimeout
 

@@ -19,7 +19,7 @@ from cloudless.cli.machines.ssh import Ssh, create_socket_dir, read_options, req
 from cloudless.cli.machines.ssh_targets import remember_targets
 from cloudless.cli.options.new_hosts import NewHostArguments
 from cloudless.cli.output.recovery_report import show_report
-from cloudless.client.operations.cluster.disaster_recovery import complete_recovery
+from cloudless.client.operations.backups.recovery import complete_recovery
 from cloudless.errors import StartupError
 
 

@@ -25,7 +25,7 @@ from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.confirmation import confirm_plan, describe_cluster
 from cloudless.cli.options.ssh_access import SshAccess
-from cloudless.client.operations.volume_backups import recovery_keys
+from cloudless.client.operations.backups.volumes import recovery_keys
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.text.quantities import format_size
 from cloudless.core.text.recovery_keys import KEY_BYTES, encode_recovery_key, explain_malformed_key

@@ -21,7 +21,7 @@ from cloudless.client.transport.rpc_catalog import (
     INSPECT_COORDINATOR,
     REVOKE_TOKEN,
 )
-from cloudless.core.discovery.addresses import is_ip, split_address
+from cloudless.core.cluster.seeds.addresses import is_ip, split_address
 from cloudless.errors import CloudlessError, StartupError, UserError
 from cloudless.rpc.v1.cluster_pb2 import Member
 from cloudless.rpc.v1.identity_pb2 import CreateTokenRequest, RevokeTokenRequest

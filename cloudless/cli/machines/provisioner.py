@@ -42,7 +42,7 @@ from cloudless.cli.machines.remote_install import (
     upload_bundle,
 )
 from cloudless.cli.options.client_options import Options
-from cloudless.client.operations.network import NetworkChanges, configure_network
+from cloudless.client.operations.network.settings import NetworkChanges, configure_network
 from cloudless.errors import AlreadyExists, CloudlessError, Unavailable
 
 CONCURRENT_HOSTS_MAX = 8

@@ -13,12 +13,12 @@ from cloudless.cli.machines.preparation.addresses import find_ssh_host
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.options.client_options import Options
 from cloudless.client.compose.feature_level import has_feature_level
+from cloudless.client.operations.network.route_probe import resolve_host
 from cloudless.client.operations.nodes import label_node, list_nodes
-from cloudless.client.operations.route_probe import resolve_host
 from cloudless.core import feature_gates
-from cloudless.core.discovery.addresses import is_ip, split_address
+from cloudless.core.cluster.seeds.addresses import is_ip, split_address
 from cloudless.core.model.node import PUBLIC_ADDRESS_LABEL
-from cloudless.core.network.zones.node_addresses import ADDRESS_LABELS, has_detected_address
+from cloudless.core.network.public_dns.node_addresses import ADDRESS_LABELS, has_detected_address
 from cloudless.errors import CloudlessError
 from cloudless.rpc.v1.node_pb2 import Node
 

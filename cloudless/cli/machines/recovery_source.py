@@ -14,9 +14,9 @@ from cloudless.adapters.restic.binary_lookup import find_restic
 from cloudless.adapters.restic.ssh import scan_host_keys
 from cloudless.cli.local_admin.state_restore import fetch_state
 from cloudless.cli.options.operating_system import is_linux
+from cloudless.core.backups.volumes.targets import find_ssh_server, is_directory, is_s3, parse_target, validate_target
 from cloudless.core.text.encodings import decode_key_file
 from cloudless.core.text.recovery_keys import explain_malformed_key, normalize_recovery_key
-from cloudless.core.volume_backups.targets import find_ssh_server, is_directory, is_s3, parse_target, validate_target
 from cloudless.errors import InvalidSpec, Problem, ToolMissing
 from cloudless.etcd.progress import report_to_stderr
 from cloudless.offline.state_repositories import RecoverySource

@@ -59,7 +59,7 @@ from cloudless.client.operations.volumes.volume_lifecycle import release_volume
 from cloudless.client.operations.volumes.volume_lookup import get_volume
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.network.zones.node_addresses import ADDRESS_LABELS
+from cloudless.core.network.public_dns.node_addresses import ADDRESS_LABELS
 from cloudless.errors import CloudlessError, Conflict, NotFound, StartupError, Unavailable
 from cloudless.rpc.v1.identity_pb2 import ListIdentitiesRequest, RevokeIdentityRequest
 from cloudless.rpc.v1.node_pb2 import UpdateNodeRequest

@@ -13,7 +13,7 @@ from cloudless.cli.machines.membership import Membership
 from cloudless.cli.machines.remote_host import LOCAL, OPEN, REFUSED
 from cloudless.cli.machines.remote_install import AGENT, COORDINATOR
 from cloudless.core.artifacts.cpu_architectures import ARCH_LABEL
-from cloudless.core.discovery.addresses import join_address, split_address
+from cloudless.core.cluster.seeds.addresses import join_address, split_address
 from cloudless.core.model.node import KERNEL_ARCH_LABEL
 from cloudless.core.model.node_condition import SHUTTING_DOWN
 from cloudless.core.orchestration.node_downtime import REBOOT_GRACE_S

@@ -22,8 +22,8 @@ from cloudless.cli.machines.ssh_targets import list_known_targets
 from cloudless.cli.options.ssh_access import SshAccess
 from cloudless.client.identity.contexts import Context, ContextFile
 from cloudless.client.identity.login import get_local_user_name, sign_in
-from cloudless.core.discovery.addresses import join_address, split_address
-from cloudless.core.discovery.common_ports import COMMON_API_PORT, UNCOMMON_API_PORT
+from cloudless.core.cluster.seeds.addresses import join_address, split_address
+from cloudless.core.cluster.seeds.common_ports import COMMON_API_PORT, UNCOMMON_API_PORT
 from cloudless.core.text.setting_parsers import ENROL_PORT
 from cloudless.errors import CloudlessError, Conflict, Unavailable
 

@@ -19,7 +19,7 @@ from cloudless.cli.machines.ssh import read_options
 from cloudless.cli.options.ssh_access import SshAccess
 from cloudless.client.connection import ConnectionSettings
 from cloudless.client.identity.contexts import Context, ContextFile
-from cloudless.core.discovery.seeds import parse_seed
+from cloudless.core.cluster.seeds.seeds import parse_seed
 
 _FILE_OPTIONS = ("-i", "-F")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from cloudless.core.discovery.seeds import parse_seeds
+from cloudless.core.cluster.seeds.seeds import parse_seeds
 from cloudless.core.text.setting_parsers import read_enrol_addresses
 
 

@@ -45,7 +45,7 @@ def read_encryption_key(key_file: Path | None, unencrypted: bool) -> bytes | Non
 
     Raises BackupError if there is neither a key file nor a terminal for a prompt.
     """
-    from cloudless.adapters.backup.encryption import normalize_secret
+    from cloudless.adapters.state_backups.encryption import normalize_secret
 
     if unencrypted:
         return None

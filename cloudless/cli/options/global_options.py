@@ -71,7 +71,7 @@ def _set_namespace(ctx: click.Context, _: click.Parameter, value: str | None) ->
 def _set_coordinators(ctx: click.Context, parameter: click.Parameter, value: tuple[str, ...]) -> None:
     if not value:
         return
-    from cloudless.core.discovery.seeds import parse_seeds
+    from cloudless.core.cluster.seeds.seeds import parse_seeds
 
     try:
         seeds = parse_seeds(",".join(value))

@@ -6,7 +6,7 @@ from cloudless.cli.options.durations import format_age, format_duration
 from cloudless.cli.output.formats import Column, Listing
 from cloudless.cli.output.object_views import now_ms
 from cloudless.cli.output.serialization import format_enum, to_plain
-from cloudless.client.operations.users import User
+from cloudless.client.operations.identity.users import User
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.rpc.v1.identity_pb2 import Authority, EnrolledIdentity, Token
 from cloudless.rpc.v1.objects_pb2 import AuthorityPhase, AuthorityPurpose, EventRecord, IdentityRecord, Role

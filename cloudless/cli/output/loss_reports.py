@@ -10,7 +10,7 @@ import click
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.output.formats import show_done, show_fields, show_plain, show_table
 from cloudless.cli.output.serialization import to_plain
-from cloudless.core.loss_report import (
+from cloudless.core.monitoring.loss_report import (
     MOVES,
     NOT_CHECKED,
     STANDBY_LOST,

@@ -8,7 +8,7 @@ import click
 
 from cloudless.cli.output.formats import Column, Listing
 from cloudless.cli.output.serialization import to_plain
-from cloudless.core.external_access.firewall_report import list_cluster_commands
+from cloudless.core.network.external_access.firewall_report import list_cluster_commands
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.rpc.v1.network_pb2 import Exposure, IngressRoute, RouteCheck
 from cloudless.rpc.v1.objects_pb2 import NodeNetwork

@@ -14,7 +14,7 @@ from cloudless.cli.options.durations import format_age, format_duration
 from cloudless.cli.output.formats import Column, Listing
 from cloudless.cli.output.serialization import format_enum, to_plain
 from cloudless.client.operations.volumes.move_progress import describe_move
-from cloudless.core.discovery.addresses import join_address
+from cloudless.core.cluster.seeds.addresses import join_address
 from cloudless.core.text.qualified_names import qualified as qualified
 from cloudless.core.text.workload_state import display_state
 from cloudless.rpc.v1.objects_pb2 import (

@@ -7,7 +7,7 @@ import click
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.output.formats import show_plain
 from cloudless.cli.output.serialization import to_plain
-from cloudless.core.disaster_recovery.outcomes import format_time
+from cloudless.core.backups.recovery.outcomes import format_time
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.text.qualified_names import qualified
 from cloudless.errors import BackupError

@@ -10,7 +10,7 @@ from cloudless.cli.options.durations import format_age, format_duration
 from cloudless.cli.output.formats import Column, Listing
 from cloudless.cli.output.object_views import now_ms
 from cloudless.cli.output.serialization import to_plain
-from cloudless.client.operations.volume_backups.backup_rows import BackupRow, build_row
+from cloudless.client.operations.backups.volumes.backup_rows import BackupRow, build_row
 from cloudless.client.progress import warn
 from cloudless.core.text.backup_labels import SHORT_ID_LENGTH, format_backup_time
 from cloudless.core.text.qualified_names import qualified

@@ -30,7 +30,7 @@ from cloudless.client.api.secrets import Secret, Secrets
 from cloudless.client.api.tasks import ExecResult, Task, Tasks
 from cloudless.client.api.volumes import UndoSnapshot, Volume, Volumes
 from cloudless.client.api.workloads import Rollout, Workload, WorkloadChange, Workloads
-from cloudless.core.loss_report import LossReport
+from cloudless.core.monitoring.loss_report import LossReport
 
 
 class AsyncBackups:

@@ -8,8 +8,8 @@ from datetime import datetime
 from cloudless.client.api.session import SessionBound
 from cloudless.client.api.timestamps import to_datetime, to_milliseconds
 from cloudless.client.api.volumes import Volume, to_volume
-from cloudless.client.operations.volume_backups import backups, restores
-from cloudless.client.operations.volume_backups.backup_rows import BackupRow, list_backup_rows
+from cloudless.client.operations.backups.volumes import backups, restores
+from cloudless.client.operations.backups.volumes.backup_rows import BackupRow, list_backup_rows
 from cloudless.client.progress import warn
 from cloudless.errors import InvalidSpec, Problem
 

@@ -12,7 +12,7 @@ from cloudless.client.api.session import Session
 from cloudless.client.connection import DEFAULT_TIMEOUT_S, ConnectionSettings
 from cloudless.client.environment import CREDENTIAL_VARIABLE
 from cloudless.client.progress import ProgressEvent
-from cloudless.core.discovery.seeds import parse_seeds
+from cloudless.core.cluster.seeds.seeds import parse_seeds
 from cloudless.errors import InvalidSpec, Problem
 
 

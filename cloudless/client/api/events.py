@@ -9,7 +9,7 @@ from datetime import datetime
 from cloudless.client.api.session import SessionBound
 from cloudless.client.api.stream import Stream
 from cloudless.client.api.timestamps import to_datetime
-from cloudless.client.operations.events import NAMESPACED_KINDS, UNNAMED_SUBJECTS, EventFeed
+from cloudless.client.operations.monitoring.events import NAMESPACED_KINDS, UNNAMED_SUBJECTS, EventFeed
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import InvalidSpec, Problem
 from cloudless.rpc.v1 import objects_pb2

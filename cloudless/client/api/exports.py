@@ -42,7 +42,7 @@ from cloudless.client.api.tasks import ExecResult, Task, Tasks
 from cloudless.client.api.volumes import UndoSnapshot, Volume, Volumes
 from cloudless.client.api.workloads import Rollout, Workload, WorkloadChange, Workloads
 from cloudless.client.progress import ProgressEvent, ProgressKind
-from cloudless.core.loss_report import LossReport, NameOutcome, QuorumOutcome, TaskOutcome, VolumeOutcome
+from cloudless.core.monitoring.loss_report import LossReport, NameOutcome, QuorumOutcome, TaskOutcome, VolumeOutcome
 
 __all__ = [  # noqa: RUF022
     "connect", "connect_async", "Cluster", "AsyncCluster",

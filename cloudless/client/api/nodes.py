@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from cloudless.client.api.session import SessionBound
 from cloudless.client.operations import node_drain, nodes
 from cloudless.client.progress import warn
-from cloudless.core.loss_report import LossReport
+from cloudless.core.monitoring.loss_report import LossReport
 from cloudless.errors import Conflict
 from cloudless.rpc.v1 import node_pb2
 
@@ -105,7 +105,7 @@ class Nodes(SessionBound):
         Raises:
             NotFound: The cluster has no node, coordinator or zone with one of the names.
         """
-        from cloudless.client.operations.cluster.what_if import predict_losses
+        from cloudless.client.operations.monitoring.what_if import predict_losses
 
         with self._session.operation() as client:
             return predict_losses(client, (name, *others))[0]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from cloudless.client.api.session import SessionBound
-from cloudless.client.operations import routes
+from cloudless.client.operations.network import routes
 from cloudless.rpc.v1 import network_pb2
 
 

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Mapping
 
 from cloudless.client.compose.placement.folder_sizes import format_folders, measure_folders
 from cloudless.client.progress import report, warn
+from cloudless.core.cluster.seeds.common_ports import FREE_PORTS_COMMAND, UNCOMMON_PORTS
 from cloudless.core.compose.compose_terms import merge_warnings
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.conversion import list_conversion_notes
-from cloudless.core.discovery.common_ports import FREE_PORTS_COMMAND, UNCOMMON_PORTS
 
 
 def report_conversion_notes(conversion: Conversion) -> None:

@@ -28,8 +28,8 @@ from cloudless.client.progress import warn
 from cloudless.client.transport import cancellation
 from cloudless.client.transport.helper_thread import run_coroutine
 from cloudless.client.transport.seed_resolution import find_addresses
-from cloudless.core.discovery.addresses import join_address, split_address
-from cloudless.core.discovery.common_ports import move_address
+from cloudless.core.cluster.seeds.addresses import join_address, split_address
+from cloudless.core.cluster.seeds.common_ports import move_address
 from cloudless.core.identity.certificate_renewal import Freshness
 from cloudless.core.identity.ci_credential_format import CiCredential, InvalidCredential, parse_credential
 from cloudless.core.model.identity import Endorsement

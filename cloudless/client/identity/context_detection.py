@@ -10,7 +10,7 @@ from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.client.identity.contexts import ContextConfig, ContextFile
 from cloudless.client.transport.connection_diagnosis import probe_addresses
 from cloudless.client.transport.seed_resolution import find_addresses
-from cloudless.core.discovery.common_ports import list_fallback_addresses
+from cloudless.core.cluster.seeds.common_ports import list_fallback_addresses
 from cloudless.errors import CloudlessError
 
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 
 from cloudless.adapters.host.durable_files import write_durably
 from cloudless.client.identity.contexts import Context, ContextFile
-from cloudless.core.discovery.grpc_address_metadata import EMPTY_FINGERPRINT, decode_addresses, fingerprint
+from cloudless.core.cluster.seeds.grpc_address_metadata import EMPTY_FINGERPRINT, decode_addresses, fingerprint
 
 KNOWN_MAX = 32
 

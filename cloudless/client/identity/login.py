@@ -25,9 +25,9 @@ from cloudless.client.transport.helper_thread import run_coroutine
 from cloudless.client.transport.rpc_catalog import CREATE_TOKEN
 from cloudless.client.transport.seed_resolution import find_addresses
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.discovery.addresses import join_address, split_address
-from cloudless.core.discovery.grpc_address_metadata import encode_addresses
-from cloudless.core.discovery.seeds import SeedKind, parse_seed
+from cloudless.core.cluster.seeds.addresses import join_address, split_address
+from cloudless.core.cluster.seeds.grpc_address_metadata import encode_addresses
+from cloudless.core.cluster.seeds.seeds import SeedKind, parse_seed
 from cloudless.core.identity.certificate_renewal import Freshness
 from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.core.text.setting_parsers import ENROL_PORT

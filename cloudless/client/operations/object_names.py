@@ -102,7 +102,7 @@ def _list_secrets(client: Client, namespace: str) -> Iterable[str]:
 
 
 def _list_destinations(client: Client, namespace: str) -> Iterable[str]:
-    from cloudless.client.operations.notifications import list_destinations
+    from cloudless.client.operations.monitoring.notifications import list_destinations
 
     return (destination.name for destination in list_destinations(client, read=_STALE))
 
@@ -120,7 +120,7 @@ def _list_artifacts(kind: Literal["image", "folder"], client: Client, namespace:
 
 
 def _list_certificates(client: Client, namespace: str) -> Iterable[str]:
-    from cloudless.client.operations.certificates import list_certificates
+    from cloudless.client.operations.network.certificates import list_certificates
 
     return (certificate.name for certificate in list_certificates(client, namespace or "default", read=_STALE))
 

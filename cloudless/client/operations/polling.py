@@ -127,7 +127,7 @@ def wait_exposed(client: Client, applied: ApplyResult, timeout_s: float) -> Expo
 
     On timeout, return the most recent information. Routed ports that are closed cause a warning.
     """
-    from cloudless.client.operations.routes import warn_about_closed_ports
+    from cloudless.client.operations.network.routes import warn_about_closed_ports
     from cloudless.client.transport.rpc_catalog import GET_WORKLOAD
     from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest
 

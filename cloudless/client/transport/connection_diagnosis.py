@@ -21,7 +21,7 @@ from cloudless.adapters.pki.certificate import find_issuer, read_certificates, r
 from cloudless.client.transport.failover import NoCoordinatorReachable
 from cloudless.client.transport.helper_thread import run_coroutine
 from cloudless.client.transport.seed_resolution import PROBE_TIMEOUT_S
-from cloudless.core.discovery.common_ports import list_fallback_addresses
+from cloudless.core.cluster.seeds.common_ports import list_fallback_addresses
 from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.errors import BadCredentials, CloudlessError, Unauthenticated, Unavailable
 

@@ -16,8 +16,8 @@ If any attempt of a write may have taken effect, the final error is CommitUncert
 coordinator, such as a conflict, which is the cluster's response to that request ID.
 
 The fallbacks are the addresses that the coordinators have after they freed the common ports
-(`core.discovery.common_ports`). While no configured address responds, they are probed in the background, and a fallback
-is tried as soon as it accepts connections. Errors mention only the configured addresses.
+(`core.cluster.seeds.common_ports`). While no configured address responds, they are probed in the background, and a
+fallback is tried as soon as it accepts connections. Errors mention only the configured addresses.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ from dataclasses import dataclass
 
 from cloudless.client.transport.fallback_probe import CONNECT_TIMEOUT_S, FallbackProbe
 from cloudless.core.backoff import compute_backoff
-from cloudless.core.discovery.common_ports import list_fallback_addresses
-from cloudless.core.discovery.host_address import ADDRESS_HINT
+from cloudless.core.cluster.seeds.common_ports import list_fallback_addresses
+from cloudless.core.cluster.seeds.host_address import ADDRESS_HINT
 from cloudless.errors import CloudlessError, CommitUncertain, Unavailable, UserError
 
 _LOCAL_HINT = (

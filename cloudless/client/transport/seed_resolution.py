@@ -1,14 +1,14 @@
 """Resolve the configured seed addresses and DNS names to coordinator addresses. DNS lookups happen once, on first use.
 
 IP addresses and plain host names are passed to gRPC unchanged. `dns+` and `srv+` seeds are resolved to their current
-records, in the order in which they should be tried. See `cloudless.core.discovery.seeds` for the syntax.
+records, in the order in which they should be tried. See `cloudless.core.cluster.seeds.seeds` for the syntax.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 
-from cloudless.core.discovery.seeds import Seed, SeedKind, parse_dns_servers, parse_seed
+from cloudless.core.cluster.seeds.seeds import Seed, SeedKind, parse_dns_servers, parse_seed
 from cloudless.errors import BadSettings, Problem, Unavailable
 
 DNS_SERVER = "CLOUDLESS_DNS_SERVER"
@@ -40,10 +40,10 @@ def _resolve_seeds(seeds: tuple[Seed, ...], servers: tuple[tuple[str, int], ...]
     import random
 
     from cloudless.adapters.clock_and_ids import SystemClock
-    from cloudless.adapters.discovery.dns_lookup import NetworkLookup
-    from cloudless.adapters.discovery.seed_resolver import SeedResolver
+    from cloudless.adapters.seeds.dns_lookup import NetworkLookup
+    from cloudless.adapters.seeds.seed_resolver import SeedResolver
     from cloudless.client.transport.helper_thread import run_coroutine
-    from cloudless.core.discovery.endpoint_order import order_endpoints
+    from cloudless.core.cluster.seeds.endpoint_order import order_endpoints
 
     resolver = SeedResolver(seeds, NetworkLookup(servers), SystemClock())
     run_coroutine(resolver.refresh())

@@ -25,7 +25,7 @@ from cloudless.client.transport.errors import to_failure
 from cloudless.client.transport.failover import Failover, Failure, Limits, NoCoordinatorReachable
 from cloudless.client.transport.grpc_calls import invoke_unary, read_responses, start_call
 from cloudless.client.transport.rpc_catalog import Method
-from cloudless.core.discovery.grpc_address_metadata import COORDINATORS_KEY
+from cloudless.core.cluster.seeds.grpc_address_metadata import COORDINATORS_KEY
 from cloudless.core.identity.identity_uri import ANY_COORDINATOR
 from cloudless.errors import CloudlessError
 from cloudless.observability import tracing
@@ -87,7 +87,7 @@ def build_limits(method: Method[Any, Any], timeout_s: float, request_bytes: int 
 
 
 class KnownCoordinators(Protocol):
-    """A cache of coordinator addresses. See `cloudless.core.discovery` for the exchange format."""
+    """A cache of coordinator addresses. See `cloudless.core.cluster.seeds` for the exchange format."""
 
     @property
     def known_as(self) -> str:

@@ -22,7 +22,7 @@ from cloudless.coordinator.agents.volume_purge_events import PurgeEvents
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer, PreconditionFailed
 from cloudless.core import feature_gates, keys
-from cloudless.core.heartbeat_period import heartbeat_period_s
+from cloudless.core.cluster.heartbeat_period import heartbeat_period_s
 from cloudless.core.identity.duplicate_agents import find_duplicate_identifier
 from cloudless.core.model import NodeInfo
 from cloudless.core.plan import Change, Precondition, PutRecord

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 
 from cloudless.coordinator.agents.service_map.agent_updates import MapFeed
-from cloudless.core.heartbeat_period import periods_between_heartbeats
+from cloudless.core.cluster.heartbeat_period import periods_between_heartbeats
 from cloudless.core.model import NodeInfo
 from cloudless.core.model.storage.standby_download import StandbyDownload
 from cloudless.core.tasks.node_features import SERVICE_MAP

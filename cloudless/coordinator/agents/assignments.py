@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from cloudless.coordinator.agents.agent_session import AgentSession
 from cloudless.core import feature_gates, keys
-from cloudless.core.drill_isolation import is_drill, isolate_task
+from cloudless.core.backups.drill_isolation import is_drill, isolate_task
 from cloudless.core.keys import Kind
 from cloudless.core.model import Desired, TaskDesired
 from cloudless.core.state import Task, View

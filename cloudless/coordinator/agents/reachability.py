@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from cloudless.coordinator.agents.agent_session import AgentSession
-from cloudless.core.discovery.addresses import split_address
+from cloudless.core.cluster.seeds.addresses import split_address
 
 CONNECT_TIMEOUT_S = 3.0
 RETRY_INTERVAL_S = 30.0

@@ -40,7 +40,7 @@ from cloudless.coordinator.agents.volume_purge_events import PurgeEvents
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.core import feature_gates, keys
-from cloudless.core.heartbeat_period import heartbeat_period_s
+from cloudless.core.cluster.heartbeat_period import heartbeat_period_s
 from cloudless.core.identity.ca_rotation import list_trusted_authorities
 from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.core.identity.trusted_coordinators import list_coordinators

@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from cloudless.adapters.grpc.channel import Dialer
+from cloudless.coordinator.api.artifacts.artifact_transfers import ArtifactTransfers
 from cloudless.coordinator.api.registry_images.resolver import ImageResolver
 from cloudless.coordinator.api.state_access import StateAccess
-from cloudless.coordinator.api.storage.artifact_transfers import ArtifactTransfers
+from cloudless.coordinator.backups.volumes.repositories import Repositories
+from cloudless.coordinator.cluster.membership.members import Members
 from cloudless.coordinator.identity.certificate_issuer import Issuer
-from cloudless.coordinator.membership.members import Members
-from cloudless.coordinator.problems.monitor import ProblemMonitor
-from cloudless.coordinator.problems.route_dns_check import RouteDnsCheck
-from cloudless.coordinator.volume_backups.repositories import Repositories
+from cloudless.coordinator.monitoring.problems.monitor import ProblemMonitor
+from cloudless.coordinator.monitoring.problems.route_dns_check import RouteDnsCheck
 from cloudless.coordinator.workers.manifest_cache import ReadManifests
 from cloudless.coordinator.workers.planner_thread import RequestPlanner
 from cloudless.settings import CoordinatorSettings

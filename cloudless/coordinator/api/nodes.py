@@ -18,18 +18,19 @@ from cloudless.coordinator.api.state_access import (
 )
 from cloudless.coordinator.api.taints import change_taints, check_taints
 from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
-from cloudless.coordinator.problems.messages import to_messages
-from cloudless.coordinator.problems.monitor import ProblemMonitor
+from cloudless.coordinator.monitoring.problems.messages import to_messages
+from cloudless.coordinator.monitoring.problems.monitor import ProblemMonitor
 from cloudless.core import feature_gates, keys
-from cloudless.core.cluster_problem import ClusterProblem
-from cloudless.core.external_access.firewall_report import list_cluster_commands
-from cloudless.core.external_access.node_network_status import redact_faults
+from cloudless.core.backups.volumes.catalog import find_storage_node, list_repositories, list_restorable
 from cloudless.core.manifest.names import LABEL_DESCRIPTION, LABEL_LENGTH_MAX, is_label_name
 from cloudless.core.model import NodeInfo, NodeSpec, TaskDesired
 from cloudless.core.model.node import PUBLIC_ADDRESS_LABEL, REBOOT_LABEL
 from cloudless.core.model.storage.standby_download import redact_download_failure
+from cloudless.core.monitoring.cluster_problem import ClusterProblem
 from cloudless.core.name_patterns import NAME_PATTERN
-from cloudless.core.network.zones.node_addresses import parse_addresses
+from cloudless.core.network.external_access.firewall_report import list_cluster_commands
+from cloudless.core.network.external_access.node_network_status import redact_faults
+from cloudless.core.network.public_dns.node_addresses import parse_addresses
 from cloudless.core.orchestration import summarize_node
 from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.plan import Change, Precondition, PutRecord
@@ -39,7 +40,6 @@ from cloudless.core.standbys.drain_moves import can_drain
 from cloudless.core.state import Node, View
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.versions import has_reached
-from cloudless.core.volume_backups.catalog import find_storage_node, list_repositories, list_restorable
 from cloudless.core.volumes.image_volumes import IMAGE_MOUNT
 from cloudless.core.volumes.names import build_volume_name
 from cloudless.core.volumes.volume_lookup import find_volume

@@ -10,9 +10,9 @@ from functools import partial
 
 from cloudless.coordinator.identity.caller import may_see, require_allowed
 from cloudless.core import keys
-from cloudless.core.external_access.endpoint_reservations import guard_claims
 from cloudless.core.identity.privileges import authorize_workload_change
 from cloudless.core.model import WorkloadRecord
+from cloudless.core.network.external_access.endpoint_reservations import guard_claims
 from cloudless.core.orchestration import SpecChange
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.previews.confinement import require_confined

@@ -12,9 +12,9 @@ from typing import Any, NamedTuple
 
 from cloudless.adapters.yaml_documents import dump_yaml
 from cloudless.coordinator.agents.service_map.propagation import MapProgress
+from cloudless.coordinator.api.dry_run import ManifestChange, list_overwritten_edits, plan_manifests, to_diagnoses
 from cloudless.coordinator.api.network.reservation_lock import ExposureLock
 from cloudless.coordinator.api.network.workload_addresses import ExposureBuilder
-from cloudless.coordinator.api.plan_preview import ManifestChange, list_overwritten_edits, plan_manifests, to_diagnoses
 from cloudless.coordinator.api.registry_images.requests import resolve_for_apply
 from cloudless.coordinator.api.registry_images.resolver import ImageResolver
 from cloudless.coordinator.api.releases.deployments import (
@@ -34,20 +34,18 @@ from cloudless.coordinator.api.state_access import (
     parse_selector,
     with_puts,
 )
-from cloudless.coordinator.api.storage.data_loss_warnings import find_scale_warnings, find_spec_warnings
+from cloudless.coordinator.api.volumes.data_loss_warnings import find_scale_warnings, find_spec_warnings
 from cloudless.coordinator.api.workload_admission import authorize_updates, build_lifecycle_write, build_write
 from cloudless.coordinator.api.workload_cache import WorkloadMessageCache, to_workload
 from cloudless.coordinator.identity.caller import current_actor, is_viewer, may_see
-from cloudless.coordinator.problems.messages import to_messages
-from cloudless.coordinator.problems.monitor import ProblemMonitor
+from cloudless.coordinator.monitoring.problems.messages import to_messages
+from cloudless.coordinator.monitoring.problems.monitor import ProblemMonitor
 from cloudless.coordinator.workers.manifest_cache import Manifests, ReadManifests, parse_inline, read_once
 from cloudless.coordinator.workers.planner_thread import MakePlan, check_task_limit, plan_inline
 from cloudless.core import keys
 from cloudless.core.artifacts.replica_placement import describe_unavailable_artifacts
 from cloudless.core.compose.console_edits import record_edits
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION, PROJECT_LABEL
-from cloudless.core.external_access.change_warnings import diff_defaults, list_interruption_warnings
-from cloudless.core.external_access.endpoint_reservations import guard_claims
 from cloudless.core.manifest import (
     WorkloadManifest,
     diff_fields,
@@ -60,13 +58,15 @@ from cloudless.core.manifest import (
 from cloudless.core.manifest.defaults import recorded_level
 from cloudless.core.manifest_completion import CompletedManifest, complete_manifest
 from cloudless.core.model import WorkloadMode, WorkloadRecord
+from cloudless.core.monitoring.problems.problem_list import select_for_workload
 from cloudless.core.name_patterns import NAME_PATTERN
+from cloudless.core.network.external_access.change_warnings import diff_defaults, list_interruption_warnings
+from cloudless.core.network.external_access.endpoint_reservations import guard_claims
 from cloudless.core.orchestration import SpecChange, change_spec, count_planned, explain_workload
 from cloudless.core.orchestration.etcd_nospace_cleanup import force_delete_workload
 from cloudless.core.orchestration.start_order.conditions import describe_missing_dependencies
 from cloudless.core.orchestration.start_order.cycles import guard_against_cycles
 from cloudless.core.plan import Change, PutRecord
-from cloudless.core.problems.problem_list import select_for_workload
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.registry_images.selection import ApplyOrigin
 from cloudless.core.secrets import describe_outdated

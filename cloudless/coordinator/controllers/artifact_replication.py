@@ -29,7 +29,7 @@ RETRY_DELAY_MAX_S = 300.0
 
 
 class Copier(Protocol):
-    """Interface for copying an artifact between nodes, implemented in `api.storage.artifact_transfers`."""
+    """Interface for copying an artifact between nodes, implemented in `api.artifacts.artifact_transfers`."""
 
     async def copy(self, namespace: str, digest: str, source: str, target: str) -> ArtifactHolder: ...
 

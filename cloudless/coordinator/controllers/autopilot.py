@@ -1,7 +1,7 @@
 """Add, promote and remove etcd members automatically. The leader makes one membership change at a time.
 
-`core.membership.autopilot_planner` makes all decisions. This module gathers the planner's input, executes the chosen
-step and publishes what the autopilot is waiting for.
+`core.cluster.membership.autopilot_planner` makes all decisions. This module gathers the planner's input, executes the
+chosen step and publishes what the autopilot is waiting for.
 
 Each step is a single etcd call or a single fenced write. Steps are idempotent and are always planned from the current
 state, so a leader that crashes leaves no partial work for the next leader. Timers use the leader's own clock and
@@ -19,19 +19,18 @@ from typing import Protocol
 from loguru import logger
 
 from cloudless.adapters.etcd.admin_client import EtcdAdmin, MemberNotFound, MemberNotLearner, PeerUrlTaken
+from cloudless.coordinator.cluster.election.host_shutdowns import list_shutting_down
+from cloudless.coordinator.cluster.membership.members import REFRESH_PERIOD_S, Members
 from cloudless.coordinator.controllers.controller import wait_for_event
-from cloudless.coordinator.election.host_shutdowns import list_shutting_down
-from cloudless.coordinator.membership.members import REFRESH_PERIOD_S, Members
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core import feature_gates, keys
-from cloudless.core.keys import Kind
-from cloudless.core.membership.autopilot_planner import MembershipDecision, MembershipStep, plan_membership
-from cloudless.core.membership.bootstrap import BootstrapStanding
-from cloudless.core.membership.member_history import MembershipHistory, start_history, update_history
-from cloudless.core.membership.member_status import JoinView, MembershipObservation, MemberView, ReplacementView
-from cloudless.core.membership.membership_queries import (
+from cloudless.core.cluster.membership.autopilot_planner import MembershipDecision, MembershipStep, plan_membership
+from cloudless.core.cluster.membership.bootstrap import BootstrapStanding
+from cloudless.core.cluster.membership.member_history import MembershipHistory, start_history, update_history
+from cloudless.core.cluster.membership.member_status import JoinView, MembershipObservation, MemberView, ReplacementView
+from cloudless.core.cluster.membership.membership_queries import (
     JoinRequest,
     autopilot_of,
     autopilot_status_of,
@@ -39,6 +38,7 @@ from cloudless.core.membership.membership_queries import (
     joins_of,
     replacements_of,
 )
+from cloudless.core.keys import Kind
 from cloudless.core.model import AutopilotRecord, AutopilotStatus, AutopilotWait
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.reason_codes import to_stored_code

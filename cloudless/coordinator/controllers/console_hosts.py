@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 
 from cloudless.adapters.grpc.channel import Dialer
+from cloudless.coordinator.cluster.membership.members import Members
 from cloudless.coordinator.controllers.controller import wait_for_event
-from cloudless.coordinator.membership.members import Members
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes

@@ -9,7 +9,7 @@ from cloudless.coordinator.state.cluster_state_replica import QUORUM_LOST_S, Rep
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core import keys
-from cloudless.core.heartbeat_period import node_timeout_s
+from cloudless.core.cluster.heartbeat_period import node_timeout_s
 from cloudless.core.model import NodeStatus
 from cloudless.core.orchestration import plan_liveness
 from cloudless.core.plan import Change

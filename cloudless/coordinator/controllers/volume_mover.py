@@ -42,7 +42,7 @@ POLL_PERIOD_S = 2.0
 
 
 class Copier(Protocol):
-    """Interface for copying a volume between nodes, implemented in `api.storage.volume_transfers`."""
+    """Interface for copying a volume between nodes, implemented in `api.volumes.volume_transfers`."""
 
     async def copy(self, transfer: Transfer, on_copied: Callable[[int], None]) -> None: ...
 

@@ -11,7 +11,7 @@ from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core.model import NamespaceRecord, VolumeRecord, WorkloadRecord
-from cloudless.core.project_protection.inheritance import plan_late_protections
+from cloudless.core.protection.inheritance import plan_late_protections
 from cloudless.core.standbys.declared_protection import plan_declared_protections
 from cloudless.core.state import Applied
 from cloudless.core.volumes.inherited_protection import map_protected_namespaces

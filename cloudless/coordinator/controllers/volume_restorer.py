@@ -1,6 +1,6 @@
 """Carry out the requests to restore volumes from their backups.
 
-`core.orchestration.restores.steps` plans the work from the cluster state alone. An interrupted download is restarted by
+`core.backups.restores.steps` plans the work from the cluster state alone. An interrupted download is restarted by
 this leader or by the next one. The restore fails after `ATTEMPTS_MAX` attempts or after a permanent error.
 """
 
@@ -19,9 +19,9 @@ from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.job_runner import Job, JobRunner, describe_failure
 from cloudless.core.backoff import compute_backoff
+from cloudless.core.backups.restores import steps
 from cloudless.core.keys import Kind
 from cloudless.core.model import RestoreSource, VolumeRecord, VolumeRestore
-from cloudless.core.orchestration.restores import steps
 from cloudless.core.plan import Change
 from cloudless.core.state import Applied
 from cloudless.core.text.qualified_names import qualified

@@ -15,7 +15,7 @@ from collections.abc import Collection, Mapping
 from urllib.parse import urlsplit
 
 from cloudless.adapters.http.messages import HttpRequest
-from cloudless.core.discovery.addresses import is_ip
+from cloudless.core.cluster.seeds.addresses import is_ip
 from cloudless.errors import Denied
 
 PREFLIGHT_MAX_AGE_S = 600

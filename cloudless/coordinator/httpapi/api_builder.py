@@ -9,14 +9,14 @@ from functools import partial
 from google.protobuf.descriptor import ServiceDescriptor
 
 from cloudless.adapters.grpc.server import Observe, RpcAuthorizer
-from cloudless.coordinator.api.sign_in.browser import BrowserSignIn
+from cloudless.coordinator.api.identity.sign_in.browser import BrowserSignIn
 from cloudless.coordinator.httpapi.allowed_origins import OriginPolicy, host_of
 from cloudless.coordinator.httpapi.api import HttpApi, Resolve
 from cloudless.coordinator.httpapi.health import PAGES
 from cloudless.coordinator.httpapi.openapi import build_document
 from cloudless.coordinator.httpapi.public_gateway import PublicGateway
 from cloudless.coordinator.httpapi.routes import Router, build_routes
-from cloudless.core.discovery.addresses import split_address
+from cloudless.core.cluster.seeds.addresses import split_address
 from cloudless.settings import CoordinatorSettings
 
 

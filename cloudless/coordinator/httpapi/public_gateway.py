@@ -15,9 +15,9 @@ from dataclasses import replace
 
 from cloudless.adapters.http.console_assets import Assets
 from cloudless.adapters.http.messages import AnyResponse, HttpCaller, HttpRequest, HttpResponse
-from cloudless.coordinator.api.sign_in.browser import BrowserSignIn
-from cloudless.coordinator.api.sign_in.provider import CALLBACK_PATH
-from cloudless.coordinator.api.sign_in.sessions import SIGN_IN_PAGE
+from cloudless.coordinator.api.identity.sign_in.browser import BrowserSignIn
+from cloudless.coordinator.api.identity.sign_in.provider import CALLBACK_PATH
+from cloudless.coordinator.api.identity.sign_in.sessions import SIGN_IN_PAGE
 from cloudless.coordinator.httpapi.allowed_origins import CLIENT_HEADER, require_same_origin
 from cloudless.coordinator.httpapi.sign_in_endpoints import SESSION_COOKIE, read_cookie, serve_sign_in
 from cloudless.core.identity.rate_limit import AttemptLimiter

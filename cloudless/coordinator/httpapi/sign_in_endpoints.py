@@ -11,9 +11,15 @@ from contextlib import suppress
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
 from cloudless.adapters.http.messages import JSON, HttpRequest, HttpResponse
-from cloudless.coordinator.api.sign_in.browser import ATTEMPT_TTL_S, BrowserSignIn, Device, NewSession, WaitingAccount
-from cloudless.coordinator.api.sign_in.provider import CALLBACK_PATH
-from cloudless.coordinator.api.sign_in.sessions import SIGN_IN_PAGE
+from cloudless.coordinator.api.identity.sign_in.browser import (
+    ATTEMPT_TTL_S,
+    BrowserSignIn,
+    Device,
+    NewSession,
+    WaitingAccount,
+)
+from cloudless.coordinator.api.identity.sign_in.provider import CALLBACK_PATH
+from cloudless.coordinator.api.identity.sign_in.sessions import SIGN_IN_PAGE
 from cloudless.core.identity.sessions import find_provider
 from cloudless.errors import InvalidSpec, NotFound, Problem, TooLarge
 

@@ -9,7 +9,7 @@ from loguru import logger
 
 from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.pki.cluster_key_store import KeyMaterial, Vault, read_handover
-from cloudless.coordinator.peers.one_shot_rpc import call_service_once
+from cloudless.coordinator.cluster.peers.one_shot_rpc import call_service_once
 from cloudless.errors import CloudlessError
 from cloudless.rpc.v1 import identity_pb2 as pb
 from cloudless.rpc.v1.identity_pb2_grpc import IdentityServiceStub

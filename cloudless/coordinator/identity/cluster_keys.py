@@ -14,8 +14,8 @@ from loguru import logger
 
 from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.pki.encryption import ClusterKey
+from cloudless.coordinator.cluster.peers.one_shot_rpc import call_service_once
 from cloudless.coordinator.identity.certificate_issuer import Issuer
-from cloudless.coordinator.peers.one_shot_rpc import call_service_once
 from cloudless.core.identity.key_rotation import find_active_coordinator, obsolete_keys, required_keys
 from cloudless.core.keys import Kind
 from cloudless.core.state import Applied, View

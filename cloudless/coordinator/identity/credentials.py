@@ -19,8 +19,6 @@ from uuid import uuid4
 
 from loguru import logger
 
-from cloudless.adapters.discovery.dns_lookup import NetworkLookup
-from cloudless.adapters.discovery.enrollment_addresses import EnrollmentAddresses
 from cloudless.adapters.grpc.channel import INSECURE, Dialer
 from cloudless.adapters.grpc.identity_client import call_identity_service
 from cloudless.adapters.pki.cluster_key_store import (
@@ -34,10 +32,12 @@ from cloudless.adapters.pki.enrollment import enroll_with_retries
 from cloudless.adapters.pki.etcd_files import EtcdClientCredentials, EtcdFiles
 from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.adapters.pki.server_tls_context import ServerContext
+from cloudless.adapters.seeds.dns_lookup import NetworkLookup
+from cloudless.adapters.seeds.enrollment_addresses import EnrollmentAddresses
 from cloudless.coordinator.identity.authority_follower import ListPeers, refresh_key_material
 from cloudless.coordinator.identity.certificates import CertificateRenewer
 from cloudless.coordinator.state.group_commit import Committer
-from cloudless.core.discovery.addresses import ANY_HOSTS
+from cloudless.core.cluster.seeds.addresses import ANY_HOSTS
 from cloudless.core.identity.certificate_renewal import Validity
 from cloudless.core.model import Role
 from cloudless.core.state import Applied, View

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 from dataclasses import dataclass
 
-from cloudless.core.maintenance.free_space import DOCTOR_HINT
+from cloudless.core.cluster.etcd_maintenance.free_space import DOCTOR_HINT
 from cloudless.core.model import EventRecord, Record
 from cloudless.core.model.event import NOTIFIED_EVENTS
 from cloudless.errors import CloudlessError, CommitUncertain, LeaseLost, NoSpace, Unavailable

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from cloudless.core.artifacts.pinned_versions import list_pins
+from cloudless.core.backups.volumes.catalog import list_repositories, resolve_policy
 from cloudless.core.state.cluster_view import View
-from cloudless.core.volume_backups.catalog import list_repositories, resolve_policy
 from cloudless.core.volumes.restore_state import list_active_sources
 
 

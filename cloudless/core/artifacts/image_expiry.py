@@ -16,10 +16,10 @@ from cloudless.core.artifacts.image_references import (
     list_unreferenced_images,
 )
 from cloudless.core.artifacts.names import get_image_tag
+from cloudless.core.backups.volumes.catalog import is_paused, list_volumes_with_data
+from cloudless.core.backups.volumes.commands import map_writer_images
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View
-from cloudless.core.volume_backups.catalog import is_paused, list_volumes_with_data
-from cloudless.core.volume_backups.commands import map_writer_images
 
 AGE_MIN_MS = 7 * 86_400_000
 

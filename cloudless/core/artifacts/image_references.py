@@ -19,11 +19,11 @@ from cloudless.core.artifacts.references import (
     list_specs,
     list_unreadable_kinds,
 )
+from cloudless.core.backups.volumes.catalog import list_volumes_with_data
 from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind, WorkloadSpec
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.registry_digests import ImageUser, build_reference
-from cloudless.core.volume_backups.catalog import list_volumes_with_data
 from cloudless.errors import Conflict
 
 

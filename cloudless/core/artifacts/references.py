@@ -14,6 +14,8 @@ from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, find_artifact, list_artifacts, require_readable
 from cloudless.core.artifacts.names import get_image_tag, shorten_digest
 from cloudless.core.artifacts.pinned_versions import list_pins, list_task_digests
+from cloudless.core.backups.volumes.catalog import list_repositories
+from cloudless.core.backups.volumes.presets import is_dump
 from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind, ExecutorKind, ImagePullPolicy, TaskSpec, WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration.revisions import find_revision, is_rollout_complete
@@ -21,8 +23,6 @@ from cloudless.core.plan import Change, Precondition
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import list_released_services
 from cloudless.core.tasks.registry_digests import read_digests
-from cloudless.core.volume_backups.catalog import list_repositories
-from cloudless.core.volume_backups.presets import is_dump
 from cloudless.errors import Conflict, InvalidSpec, Problem
 
 _KINDS_WITH_SPECS = frozenset({Kind.WORKLOAD, Kind.REVISION, Kind.RELEASE, Kind.TASK_DESIRED})

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from cloudless.core.external_access.route_edits import RouteEdit
+from cloudless.core.network.external_access.route_edits import RouteEdit
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -13,7 +13,7 @@ import json
 import zlib
 from dataclasses import dataclass
 
-from cloudless.core.discovery.seeds import parse_seed
+from cloudless.core.cluster.seeds.seeds import parse_seed
 from cloudless.core.name_patterns import NAME_PATTERN
 
 SCHEME = "clci1"

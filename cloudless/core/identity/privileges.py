@@ -8,9 +8,10 @@
 
 A privilege is a setting that gives a task access to its node or to other users' tasks. For containers, this is anything
 that the Kubernetes *baseline* policy forbids, except for host ports. `hostPort` and `publish` are not privileges,
-because neither can take a port from a running program or from cloudless (`core.external_access.endpoint_reservations`).
-A process task shares the node's users and network, so running as any user other than the task's own is a privilege. The
-declaration of each field states which of its values are privileges (`core.manifest.declarations`).
+because neither can take a port from a running program or from cloudless
+(`core.network.external_access.endpoint_reservations`). A process task shares the node's users and network, so running
+as any user other than the task's own is a privilege. The declaration of each field states which of its values are
+privileges (`core.manifest.declarations`).
 
 A user who may not request privileges cannot change the template of a privileged workload or run commands in its tasks.
 Scaling or deleting the workload is harmless and is allowed. Workloads that were stored by version 0.1 keep their

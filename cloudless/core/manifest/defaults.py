@@ -21,7 +21,7 @@ From level 0.3, tasks get access to the GPUs that they request. A workload whose
 behavior until it is applied with new defaults, because its node may be unable to provide GPU access.
 
 Workloads with the defaults of level 0.3 have private ports and use the cluster's DNS names. No manifest field controls
-this (`core.external_access.change_warnings`).
+this (`core.network.external_access.change_warnings`).
 """
 
 from __future__ import annotations

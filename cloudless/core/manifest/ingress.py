@@ -1,7 +1,7 @@
 """Parse and validate the `ingress` section of a manifest, which defines a workload's routes.
 
 Hosts and paths are normalized by `core.text.urls`, and every route except a redirect gets a port name. Conflicts with
-the routes of other workloads are detected in `core.external_access.endpoint_reservations`.
+the routes of other workloads are detected in `core.network.external_access.endpoint_reservations`.
 """
 
 from __future__ import annotations

@@ -2,7 +2,8 @@
 
 These fields are stored only at or above the feature level that introduced them. An older agent would ignore them when
 it starts a task, so tasks that set them are not assigned to older agents. The only exceptions are the defaults of every
-new workload. Older agents ignore those defaults, and `cluster doctor` reports this (`core.diagnosis.agent_rules`).
+new workload. Older agents ignore those defaults, and `cluster doctor` reports this
+(`core.monitoring.doctor.agent_rules`).
 
 The scheduler requires the node feature `fields-of-RELEASE`. Agents report these features from a list of releases, and
 never load the declarations.

@@ -18,7 +18,7 @@ from ipaddress import IPv4Network
 from typing import NamedTuple
 
 from cloudless.core.model import TaskState
-from cloudless.core.network.dns.docker_networks import CLUSTER
+from cloudless.core.network.internal_dns.docker_networks import CLUSTER
 from cloudless.core.network.kernel.local_task_ports import ACTIVE_STATES, attempt_key
 from cloudless.core.network.service_map import MappedService, ServiceMap
 from cloudless.core.tasks.state_machine_types import LocalTask

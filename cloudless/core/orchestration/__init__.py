@@ -29,8 +29,8 @@ Start reading at `workload_planner`, which plans a workload. `status_summary` de
 users.
 """
 
+from cloudless.core.orchestration.dry_run import Preview, preview_workloads
 from cloudless.core.orchestration.nodes.liveness import LivenessPlan, plan_liveness
-from cloudless.core.orchestration.plan_preview import Preview, preview_workloads
 from cloudless.core.orchestration.revisions import SpecChange, change_spec, find_revision, find_rollout
 from cloudless.core.orchestration.status_summary import (
     Explanation,

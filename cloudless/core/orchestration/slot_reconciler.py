@@ -52,6 +52,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 
+from cloudless.core.backups.volumes.restore_advice import suggest_restore
 from cloudless.core.model import RestartCondition, RolloutStrategy, TaskState
 from cloudless.core.orchestration.condition_evictions import is_run_once_job
 from cloudless.core.orchestration.groups.group_placement import GroupPlacement, find_group_blocker, plan_group_placement
@@ -120,7 +121,6 @@ from cloudless.core.scheduling import (
 from cloudless.core.state.cluster_view import Task
 from cloudless.core.tasks.network_drives import DataLocation, find_exclusive_locations
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.volume_backups.restore_advice import suggest_restore
 from cloudless.core.volumes.drive_fencing import find_wait, find_writers
 from cloudless.core.volumes.standby_state import suggest_failover
 from cloudless.core.volumes.task_binding import Binding, bind, describe_blocking_task, find_stop_reason

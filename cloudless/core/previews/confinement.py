@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from cloudless.core.backups.drill_isolation import isolate_task
 from cloudless.core.compose_labels import STOPPED_ANNOTATION
-from cloudless.core.drill_isolation import isolate_task
 from cloudless.core.identity.privileges import find_privileges
 from cloudless.core.model import ExecutorKind, PreviewRecord, Resources, WorkloadMode, WorkloadRecord, WorkloadSpec
 from cloudless.core.model.preview import LOGIN_SECRET, SEPARATOR

@@ -10,7 +10,7 @@ from cloudless.core.manifest.route_access import read_ranges
 from cloudless.core.model import PreviewRecord, PreviewSettings
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.network.certificates.tls_hosts import map_routed
-from cloudless.core.network.zones.zone_catalog import parse_name
+from cloudless.core.network.public_dns.zone_catalog import parse_name
 from cloudless.core.secrets.secret_catalog import find_secret
 from cloudless.core.state.cluster_view import View, list_records, require_level
 from cloudless.core.state.preview_catalog import find_preview, get_settings

@@ -6,9 +6,9 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
+from cloudless.core.backups.restores.destination import REASONS_MAX, build_dependent_requests
 from cloudless.core.model import NodeInfo, Resources, VolumeStandby
 from cloudless.core.model.node_condition import POOL_FULL
-from cloudless.core.orchestration.restores.destination import REASONS_MAX, build_dependent_requests
 from cloudless.core.scheduling import FreeCapacity, PlacementRequest
 from cloudless.core.scheduling.filters import find_obstacles
 from cloudless.core.standbys.groups import VolumeGroup

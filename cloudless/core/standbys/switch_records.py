@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.core import feature_gates, keys
+from cloudless.core.backups.restores.steps import write_records
 from cloudless.core.model import (
     BackupRepository,
     SwitchKind,
@@ -16,7 +17,6 @@ from cloudless.core.model import (
     VolumeRecord,
     VolumeSwitch,
 )
-from cloudless.core.orchestration.restores.steps import write_records
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.standbys.fallbacks import retire_for_switch
 from cloudless.core.standbys.groups import VolumeGroup, list_group_tasks

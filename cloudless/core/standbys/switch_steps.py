@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from cloudless.core.backups.volumes.pool_requirements import needs_pool
 from cloudless.core.model import SwitchKind, SwitchPhase
 from cloudless.core.plan import Change
 from cloudless.core.standbys.conversion import find_restart_obstacle
@@ -29,7 +30,6 @@ from cloudless.core.standbys.switch_records import (
     update_switch,
 )
 from cloudless.core.state.cluster_view import View
-from cloudless.core.volume_backups.pool_requirements import needs_pool
 from cloudless.core.volumes.volume_fencing import NodeOutage, find_fence_wait
 
 

@@ -10,8 +10,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import IPv4Network
 
-from cloudless.core.discovery.addresses import join_address, split_address
-from cloudless.core.discovery.seeds import parse_seeds
+from cloudless.core.cluster.seeds.addresses import join_address, split_address
+from cloudless.core.cluster.seeds.seeds import parse_seeds
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.text.quantities import parse_duration_s
 

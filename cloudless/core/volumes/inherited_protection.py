@@ -29,7 +29,7 @@ def find_inherited_protection(view: View, namespace: str, names: Collection[str]
 def find_initial_protection(view: View, namespace: str, names: Collection[str], node: Node) -> VolumeProtection | None:
     """Return the settings for a group of new volumes, if nothing could delay their tasks or prevent a standby.
 
-    Otherwise the volumes start unprotected, and `core.project_protection.inheritance` examines them later.
+    Otherwise the volumes start unprotected, and `core.protection.inheritance` examines them later.
     """
     settings = find_inherited_protection(view, namespace, names)
     if settings is None or not _has_healthy_pool(node):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cloudless.core.drill_isolation import find_isolation_obstacle
+from cloudless.core.backups.drill_isolation import find_isolation_obstacle
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.state.cluster_view import View
 

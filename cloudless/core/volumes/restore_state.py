@@ -1,6 +1,6 @@
 """Query the restore request in a volume's record, and its effect on tasks and on other requests.
 
-`core.orchestration.restores` creates and carries out the requests.
+`core.backups.restores` creates and carries out the requests.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from cloudless.core.model import RestorePhase, RestoreSource, VolumeRecord, VolumeRestore
-from cloudless.core.problem_actions import ProblemAction, build_action
+from cloudless.core.monitoring.problem_actions import ProblemAction, build_action
 from cloudless.core.state.cluster_view import View, list_records
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.text.quantities import format_mb

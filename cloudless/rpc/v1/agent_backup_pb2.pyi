@@ -22,7 +22,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class RepositoryAccess(_message.Message):
-    """See `core/volume_backups/repository_access.py`."""
+    """See `core/backups/volumes/repository_access.py`."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

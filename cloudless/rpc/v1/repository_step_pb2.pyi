@@ -82,7 +82,7 @@ Global___RepositoryStepResult: _TypeAlias = RepositoryStepResult  # noqa: Y015
 
 @_typing.final
 class ListedSnapshot(_message.Message):
-    """See `core/volume_backups/snapshot_tags.py`."""
+    """See `core/backups/volumes/snapshot_tags.py`."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -23,8 +23,8 @@ from cloudless.adapters.host.durable_files import sync_filesystem
 from cloudless.adapters.restic.binary_lookup import find_restic
 from cloudless.adapters.restic.repository import Repository
 from cloudless.agent.state.volumes import volume_path
+from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from cloudless.core.model import Volume
-from cloudless.core.volume_backups.repository_access import RepositoryAccess
 from cloudless.errors import ToolMissing
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_backup_pb2 as pb

@@ -23,7 +23,7 @@ from typing import Any
 
 from cloudless.adapters.btrfs.support import check_pool_support
 from cloudless.adapters.host.malloc_tuning import limit_arenas
-from cloudless.agent.snapshots.files import SUBVOLUME, build_name
+from cloudless.agent.standbys.snapshots.files import SUBVOLUME, build_name
 from cloudless.agent.state.pool_layout import POOL, SNAPSHOTS
 from cloudless.agent.state.volumes import volume_path
 from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot, StandbyStorage

@@ -163,7 +163,7 @@ _BEHAVIOUR = (
     ),
     (f"{_API}/state_access.py", "            severity=Severity.INFO,\n", "            severity=Severity.NOTICE,\n"),
     (
-        f"{_API}/cluster.py",
+        f"{_API}/cluster/status.py",
         "            version=self._version,\n",
         '            version=self._version,\n            codename="later",\n',
     ),

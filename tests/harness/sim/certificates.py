@@ -23,8 +23,8 @@ from cloudless.adapters.pki.encryption import ClusterKey
 from cloudless.adapters.pki.enrollment import CertificateRenewer, FindAddresses, HandoverCallback, enroll_with_retries
 from cloudless.adapters.pki.etcd_files import EtcdFiles, EtcdFilesResult
 from cloudless.adapters.pki.identity_dir import IdentityDir
-from cloudless.coordinator.api.enrollment import EnrollmentHandlers
-from cloudless.coordinator.api.identity import IdentityAdmin
+from cloudless.coordinator.api.identity.enrollment import EnrollmentHandlers
+from cloudless.coordinator.api.identity.handlers import IdentityAdmin
 from cloudless.coordinator.controllers.certificate_authorities import CertificateController
 from cloudless.coordinator.identity.audit import Auditor
 from cloudless.coordinator.identity.authorizer import Authorizer

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cloudless.core.membership.membership_queries import joins_of, replacements_of
+from cloudless.core.cluster.membership.membership_queries import joins_of, replacements_of
 from cloudless.core.model import AuthorityPurpose, RolloutPhase, TaskState
 from cloudless.core.orchestration import find_rollout
 from tests.harness.sim.checkers.moves import find_uneven

@@ -15,13 +15,17 @@ from typing import Any, cast
 
 from cloudless.coordinator.agents.heartbeats import HeartbeatTable
 from cloudless.coordinator.agents.sessions import Sessions, SessionSettings
-from cloudless.coordinator.api.automation.runs import RunHandlers
 from cloudless.coordinator.api.nodes import NodeHandlers
 from cloudless.coordinator.api.rollouts.handlers import RolloutHandlers
+from cloudless.coordinator.api.runs import RunHandlers
 from cloudless.coordinator.api.secrets.service import SecretHandlers
 from cloudless.coordinator.api.state_access import StateAccess
-from cloudless.coordinator.api.storage.volumes import VolumeHandlers
+from cloudless.coordinator.api.volumes.volumes import VolumeHandlers
 from cloudless.coordinator.api.workloads import WorkloadHandlers
+from cloudless.coordinator.cluster.election.leadership import Leadership, LeadershipSettings
+from cloudless.coordinator.cluster.membership.registration import register
+from cloudless.coordinator.cluster.peers.heartbeat_connections import Peers, PeerSettings
+from cloudless.coordinator.cluster.peers.heartbeat_stream import LinkBroken, PeerStream
 from cloudless.coordinator.controllers.cluster_initializer import ClusterRecordController
 from cloudless.coordinator.controllers.controller import Controller
 from cloudless.coordinator.controllers.event_recorder import EventRecorder
@@ -32,11 +36,7 @@ from cloudless.coordinator.controllers.run_schedules import RunScheduleControlle
 from cloudless.coordinator.controllers.service_addresses import AddressController
 from cloudless.coordinator.controllers.volume_mover import VolumeMover
 from cloudless.coordinator.controllers.workload_scheduler import WorkloadScheduler
-from cloudless.coordinator.election.leadership import Leadership, LeadershipSettings
 from cloudless.coordinator.identity.secret_encryption import decrypt_value
-from cloudless.coordinator.membership.registration import register
-from cloudless.coordinator.peers.heartbeat_connections import Peers, PeerSettings
-from cloudless.coordinator.peers.heartbeat_stream import LinkBroken, PeerStream
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.expiry_leases import RecordLeases
 from cloudless.coordinator.state.group_commit import Committer

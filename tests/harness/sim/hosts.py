@@ -12,7 +12,7 @@ from functools import partial
 from random import Random
 
 from cloudless.core import keys
-from cloudless.core.discovery.endpoint_order import Endpoint
+from cloudless.core.cluster.seeds.endpoint_order import Endpoint
 from cloudless.core.model import AutopilotRecord
 from cloudless.ports import Put
 from cloudless.rpc.codec import encode_record

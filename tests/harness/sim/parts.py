@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Protocol
 
 from cloudless.coordinator.api.state_access import StateAccess
-from cloudless.coordinator.election.leadership import Leadership
-from cloudless.coordinator.peers.heartbeat_connections import Peers
+from cloudless.coordinator.cluster.election.leadership import Leadership
+from cloudless.coordinator.cluster.peers.heartbeat_connections import Peers
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.expiry_leases import RecordLeases
 from cloudless.coordinator.state.group_commit import Committer

@@ -12,7 +12,7 @@ from typing import Any, Protocol
 
 from cloudless.agent.state.volumes import VolumeMetadata, VolumeStore
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.coordinator.api.storage.volume_transfers import DiskUsage
+from cloudless.coordinator.api.volumes.volume_transfers import DiskUsage
 from cloudless.core.model import HeldVolume, Volume
 from cloudless.core.volumes.moves import Transfer
 from cloudless.errors import AgentUnreachable, CloudlessError, Conflict, TemporaryError

@@ -6,8 +6,8 @@ import pytest
 
 from cloudless.agent.usage_history.history_file import save_history
 from cloudless.client.transport.rpc_catalog import READ_NODE_HISTORY
-from cloudless.core.usage_history.history import UsageHistory
-from cloudless.core.usage_history.series import CPU, ERRORS, MEMORY, NODE, REQUESTS, SeriesKey
+from cloudless.core.monitoring.usage_history.history import UsageHistory
+from cloudless.core.monitoring.usage_history.series import CPU, ERRORS, MEMORY, NODE, REQUESTS, SeriesKey
 from cloudless.rpc.v1.usage_pb2 import ReadNodeHistoryRequest
 from tests.integration.cluster import manifest_of
 from tests.integration.console.page_audit import audit

@@ -3,11 +3,11 @@
 from contextlib import nullcontext
 
 from cloudless.adapters.restic.repository import Repository
+from cloudless.agent.backups.command_runner import CommandRunner
+from cloudless.agent.backups.download import SnapshotDownloader
+from cloudless.agent.backups.operations import Progress
+from cloudless.agent.backups.upload import VolumeUploader
 from cloudless.agent.state.volumes import volume_path
-from cloudless.agent.volume_backups.command_runner import CommandRunner
-from cloudless.agent.volume_backups.download import SnapshotDownloader
-from cloudless.agent.volume_backups.operations import Progress
-from cloudless.agent.volume_backups.upload import VolumeUploader
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2

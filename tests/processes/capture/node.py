@@ -10,15 +10,15 @@ import pytest
 from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.adapters.docker import DockerExecutor, Engine
 from cloudless.adapters.process import ProcessExecutor
+from cloudless.agent.backups.capture import VolumeCapture
+from cloudless.agent.backups.command_runner import CommandRequest, CommandRunner
+from cloudless.agent.backups.crash_recovery import FREEZE_JOURNAL
+from cloudless.agent.backups.writers import VolumeWriters
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.journal import Journal
 from cloudless.agent.state.volumes import VolumeStore, volume_path
 from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.report_buffer import ReportBuffer
-from cloudless.agent.volume_backups.capture import VolumeCapture
-from cloudless.agent.volume_backups.command_runner import CommandRequest, CommandRunner
-from cloudless.agent.volume_backups.crash_recovery import FREEZE_JOURNAL
-from cloudless.agent.volume_backups.writers import VolumeWriters
 from cloudless.core.model import ExecutorKind, TaskState, Volume
 from cloudless.settings import AgentSettings
 from tests.docker_engine import IMAGE

@@ -12,8 +12,8 @@ import pytest
 from cloudless.adapters.volume_backups import freezer
 from cloudless.adapters.volume_backups.copy_on_write import try_snapshot
 from cloudless.adapters.volume_backups.staging_space import StagingSpace
-from cloudless.agent.volume_backups.crash_recovery import SNAPSHOT, clean_up_capture
-from cloudless.agent.volume_backups.dump_command import DumpWriter
+from cloudless.agent.backups.crash_recovery import SNAPSHOT, clean_up_capture
+from cloudless.agent.backups.dump_command import DumpWriter
 from cloudless.core.model import Probe, ProbeKind, TaskState
 from cloudless.core.tasks.probes import ProbeAnswer
 from cloudless.core.tasks.state_machine_types import ProbePurpose

@@ -13,8 +13,8 @@ import pytest
 
 from cloudless.adapters.restic.repository import Repository
 from cloudless.adapters.volume_backups.staging_copy import StagingCopy
+from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from cloudless.core.model import SecurityContext
-from cloudless.core.volume_backups.repository_access import RepositoryAccess
 from cloudless.errors import BackupError
 from tests.docker_engine import image_layer
 from tests.processes.capture.backup_client import BackupClient

@@ -11,7 +11,7 @@ import pytest
 
 from cloudless.adapters.volume_backups import freezer
 from cloudless.adapters.volume_backups.freeze import build_plan, run_frozen
-from cloudless.agent.volume_backups.crash_recovery import FREEZE_JOURNAL, clean_up_capture
+from cloudless.agent.backups.crash_recovery import FREEZE_JOURNAL, clean_up_capture
 from cloudless.errors import BackupError
 from tests.waiting import NEVER_S, stands_still, until, wait_until
 

@@ -7,9 +7,9 @@ import pytest
 
 from cloudless.adapters.volume_backups.change_marks import ChangeMarks
 from cloudless.adapters.volume_backups.clock_steps import ClockSteps
-from cloudless.agent.volume_backups.in_place_upload import InPlaceUpload
-from cloudless.core.volume_backups.live_copies import is_unconfirmed
-from cloudless.core.volume_backups.snapshot_list import list_incomplete, merge_listing
+from cloudless.agent.backups.in_place_upload import InPlaceUpload
+from cloudless.core.backups.volumes.live_copies import is_unconfirmed
+from cloudless.core.backups.volumes.snapshot_list import list_incomplete, merge_listing
 from cloudless.errors import FreezeTimeout
 from tests.processes.capture.backup_client import BackupClient
 from tests.processes.capture.node import mounted_filesystem, running_node

@@ -17,14 +17,14 @@ from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.adapters.host import tar_stream, tree_copy
 from cloudless.agent.api.volume_backups import AgentBackups
 from cloudless.agent.api.volumes import AgentVolumes
+from cloudless.agent.backups.export import stream_archive
 from cloudless.agent.host_cleanup import CleanupResult, clean_up_host
-from cloudless.agent.pool import conversion
-from cloudless.agent.pool.loader import PoolLoader
-from cloudless.agent.pool.volume_pool import VolumePool
+from cloudless.agent.standbys.pool import conversion
+from cloudless.agent.standbys.pool.loader import PoolLoader
+from cloudless.agent.standbys.pool.volume_pool import VolumePool
 from cloudless.agent.state.volume_trash import POOL_PURGE_PERIOD_S, VolumeTrash
 from cloudless.agent.state.volumes import VolumeStore, data_path, volume_path
 from cloudless.agent.tasks.image_volumes.local_volume_store import ImageVolumeStore
-from cloudless.agent.volume_backups.export import stream_archive
 from cloudless.cli.dev.down import purge
 from cloudless.core.model import HeldVolume
 from cloudless.errors import Conflict, ExecutorUnavailable, InsufficientDiskSpace, TemporaryError

@@ -9,7 +9,7 @@ import pytest
 
 from cloudless.adapters.btrfs.pool_file import PoolFile
 from cloudless.adapters.host.durable_files import sync_filesystem
-from cloudless.agent.pool.pool_scrubber import PoolScrubber
+from cloudless.agent.standbys.pool.pool_scrubber import PoolScrubber
 from cloudless.agent.state.pool_layout import POOL, POOL_FILE, POOL_ID
 
 pytestmark = pytest.mark.root

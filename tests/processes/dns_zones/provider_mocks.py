@@ -9,7 +9,7 @@ from urllib.parse import parse_qsl, urlsplit
 from xml.etree import ElementTree
 
 from tests.knot import KEY_NAME, SECRET
-from tests.unit.coordinator.dns_zones.zone_cluster import ZONE
+from tests.unit.coordinator.network.public_dns.zone_cluster import ZONE
 
 
 class CloudflareApi:

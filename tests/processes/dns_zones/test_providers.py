@@ -10,13 +10,13 @@ from cloudless.adapters.dns_providers.process import update_zone
 from cloudless.adapters.dns_providers.provider import Login, ZoneFullError
 from cloudless.adapters.dns_providers.rfc2136 import Rfc2136
 from cloudless.adapters.dns_providers.route53 import Route53
-from cloudless.core.network.zones.record_sets import Owner, ZoneContents
+from cloudless.core.network.public_dns.record_sets import Owner, ZoneContents
 from cloudless.errors import Conflict
 from tests.free_ports import free_ports
 from tests.knot import KEY_NAME, SECRET, run_knot
 from tests.processes.dns_zones.provider_mocks import CloudflareApi, Route53Api, serve
 from tests.processes.test_acme import run_pebble, settled
-from tests.unit.coordinator.dns_zones.zone_cluster import HOST, ZONE, zone_cluster
+from tests.unit.coordinator.network.public_dns.zone_cluster import HOST, ZONE, zone_cluster
 from tests.waiting import until
 
 pytestmark = [

@@ -10,7 +10,7 @@ from cloudless.adapters.docker.container_config import LABEL_AGENT, LABEL_ATTEMP
 from cloudless.agent.network import docker_network_monitor
 from cloudless.agent.network.component_factory import build_docker_monitor
 from cloudless.core.model import ExecutorKind, Instance, TaskSpec
-from cloudless.core.network.dns.docker_networks import bridge_name
+from cloudless.core.network.internal_dns.docker_networks import bridge_name
 from cloudless.core.network.service_map import MappedService
 from tests.docker_engine import IMAGE
 from tests.processes.kernel.lan import NAMES, PORTS, PROTOCOLS, SILENCE_S, WEB, Machine, eventually, talk, web

@@ -10,10 +10,10 @@ import pytest
 
 from cloudless.adapters.nftables.wireguard import tunnel_files
 from cloudless.adapters.nftables.wireguard.interface import find_userspace_program, has_kernel_support
-from cloudless.agent.network.tunnel import tunnel
+from cloudless.agent.network.encryption import tunnel
 from cloudless.cli.machines.preparation.firewall import plan_firewall
 from cloudless.cli.machines.preparation.ports import list_ports
-from cloudless.coordinator.problems.proxy_port_check import can_connect
+from cloudless.coordinator.monitoring.problems.proxy_port_check import can_connect
 from cloudless.core.network.service_map import ProxySecrets
 from cloudless.errors import ExecutorUnavailable
 from tests.processes.kernel.lan import WEB, eventually, talk, web

@@ -12,7 +12,7 @@ from docker.types import IPAMConfig, IPAMPool
 
 from cloudless.adapters.docker.container_config import LABEL_AGENT, LABEL_ATTEMPT, LABEL_TASK
 from cloudless.core.model import ContainerSettings, ExecutorKind, TaskDesired, TaskSpec, TaskState
-from cloudless.core.network.dns.docker_networks import bridge_name
+from cloudless.core.network.internal_dns.docker_networks import bridge_name
 from cloudless.core.network.service_map import MappedService
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.errors import ExecutorUnavailable

@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from cloudless.adapters.nftables.wireguard.interface import derive_name, remove_interface
-from cloudless.agent.network.tunnel.tunnel import Tunnel
+from cloudless.agent.network.encryption.tunnel import Tunnel
 from cloudless.core.model import NodeNetwork
 from cloudless.core.model.network.encryption import ENFORCING, OFF, ON, TESTING, NetworkEncryption, NodeTunnel
 from cloudless.core.network.encryption.tunnel_plan import to_mapped

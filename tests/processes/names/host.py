@@ -11,9 +11,9 @@ from cloudless.adapters.docker import DockerExecutor, Engine, EngineLimits
 from cloudless.adapters.name_server.process import NameServerProcess
 from cloudless.adapters.process import ProcessExecutor
 from cloudless.adapters.process.shim_file_mounts import CLONE_NEWNS
-from cloudless.agent.network.dns.docker_networks import ContainerNetworks
-from cloudless.agent.network.dns.server import NameServer
-from cloudless.agent.network.dns.task_dns import TaskDns
+from cloudless.agent.network.internal_dns.docker_networks import ContainerNetworks
+from cloudless.agent.network.internal_dns.server import NameServer
+from cloudless.agent.network.internal_dns.task_dns import TaskDns
 from cloudless.agent.network.kernel.rules import KernelRules
 from cloudless.core.model import ContainerSettings, ExecutorKind, NodeNetwork, TaskDesired, TaskSpec, TaskState, Volume
 from cloudless.core.network.service_map import ProxySecrets

@@ -15,7 +15,7 @@ from cloudless.adapters.docker.container_config import build_container_config, c
 from cloudless.adapters.docker.networks import Networks
 from cloudless.cli.install.host_network import remove_name_server_and_networks
 from cloudless.core.model import Dns, ExecutorKind, NetworkAlias, NetworkNames, Port, Route
-from cloudless.core.network.dns.docker_networks import NODE, bridge_name, network_name
+from cloudless.core.network.internal_dns.docker_networks import NODE, bridge_name, network_name
 from cloudless.core.network.service_map import ProxySecrets
 from cloudless.errors import ExecutorUnavailable
 from tests.docker_engine import DockerDaemon, find_lack

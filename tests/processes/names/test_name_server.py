@@ -23,9 +23,9 @@ from cloudless.adapters.name_server import SOCKET_NAME
 from cloudless.adapters.name_server.forwarding import EXCHANGES_MAX
 from cloudless.adapters.name_server.process import NameServerProcess
 from cloudless.adapters.name_server.program import USER
-from cloudless.agent.network.dns.server import NameServer
+from cloudless.agent.network.internal_dns.server import NameServer
 from cloudless.core.model import NodeNetwork
-from cloudless.core.network.dns.domains import upstream_name
+from cloudless.core.network.internal_dns.domains import upstream_name
 from cloudless.core.network.service_map import ProxySecrets
 from tests.free_ports import free_ports
 from tests.mock_resolver import map_of, mock_resolver, service

@@ -21,7 +21,7 @@ from yarl import URL
 from cloudless.adapters.caddy.process import find_process
 from cloudless.adapters.caddy.proxy_directory import DIRECTORY_NAME, ProxyDirectory
 from cloudless.adapters.name_server.process import NameServerProcess
-from cloudless.agent.network.dns.server import NameServer
+from cloudless.agent.network.internal_dns.server import NameServer
 from cloudless.agent.network.proxy.proxy import Proxy
 from cloudless.core.model import NodeNetwork, Route
 from cloudless.core.network.private_routes import lock_for_old_agents

@@ -11,8 +11,8 @@ import pytest
 from cloudless.adapters.caddy.admin_client import read_metadata
 from cloudless.adapters.caddy.request_log import RequestLog
 from cloudless.agent.usage_history.route_sampler import RouteSampler
+from cloudless.core.monitoring.usage_history.series import ERRORS, REQUESTS
 from cloudless.core.network.proxy.request_log import REQUEST_LOG, REQUEST_LOG_MB
-from cloudless.core.usage_history.series import ERRORS, REQUESTS
 from tests.processes.proxy.rig import route, service
 from tests.waiting import DEADLINE_S, until
 

@@ -15,8 +15,8 @@ from cloudless.adapters.grpc.error_status import from_rpc_error
 from cloudless.adapters.restic.repository import Repository
 from cloudless.agent.api.volume_backups import AgentBackups
 from cloudless.agent.state.volumes import VolumeStore, volume_path
+from cloudless.core.backups.volumes.snapshot_tags import SnapshotTags, format_tags, require_complete
 from cloudless.core.model import HeldVolume, Volume
-from cloudless.core.volume_backups.snapshot_tags import SnapshotTags, format_tags, require_complete
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2

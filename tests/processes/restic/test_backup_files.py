@@ -17,12 +17,12 @@ from cloudless.adapters.restic import snapshot_files
 from cloudless.adapters.restic.repository import Repository
 from cloudless.adapters.restic.snapshot_files import SnapshotFiles
 from cloudless.adapters.restic.tree_parser import TreeParser
-from cloudless.coordinator.api.volume_backups.files import BackupFileHandlers
+from cloudless.coordinator.api.backups.volumes.files import BackupFileHandlers
 from cloudless.errors import BackupError, Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1.volume_restore_pb2 import BackupPathRequest
 from tests.backup_servers import s3_server, sftp_server
 from tests.restic_binary import needs_restic
-from tests.unit.core.volumes.restores import NAME, RestoreStage, snapshot
+from tests.unit.core.backups.restores.restores import NAME, RestoreStage, snapshot
 
 pytestmark = needs_restic
 

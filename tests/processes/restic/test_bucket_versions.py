@@ -7,8 +7,8 @@ import pytest
 from botocore.exceptions import ClientError
 
 from cloudless.adapters.bucket_versions.probe import probe_version_access
+from cloudless.core.backups.volumes.targets import TargetCredentials
 from cloudless.core.model import BackupTargetRecord
-from cloudless.core.volume_backups.targets import TargetCredentials
 from tests.versioned_bucket import BUCKET, SECRET, versioned_bucket
 
 

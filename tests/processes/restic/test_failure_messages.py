@@ -8,8 +8,8 @@ from cloudless import errors
 from cloudless.adapters.restic import process
 from cloudless.adapters.restic.failures import build_error
 from cloudless.adapters.restic.repository import Repository, RepositoryAccess
-from cloudless.core.notifications.markup import disable_markup
-from cloudless.core.notifications.messages import shorten
+from cloudless.core.monitoring.notifications.markup import disable_markup
+from cloudless.core.monitoring.notifications.messages import shorten
 from tests.restic_binary import needs_restic
 
 PATH = "srv/backups/volumes/shop/2f6033ce1b8363d3009d"

@@ -17,22 +17,22 @@ import pytest
 
 from cloudless.adapters.restic import repository as adapter
 from cloudless.adapters.restic.repository import Repository
-from cloudless.coordinator.disaster_recovery.state_maintenance import maintain_target
-from cloudless.coordinator.volume_backups import pruning_job, repositories
-from cloudless.coordinator.volume_backups.job_context import JobContext
-from cloudless.core.backup import RetentionPolicy
-from cloudless.core.disaster_recovery import state_backups
-from cloudless.core.disaster_recovery import target_layout as layout
+from cloudless.coordinator.backups.recovery.state_maintenance import maintain_target
+from cloudless.coordinator.backups.volumes import pruning_job, repositories
+from cloudless.coordinator.backups.volumes.job_context import JobContext
+from cloudless.core.backups.recovery import state_backups
+from cloudless.core.backups.recovery import target_layout as layout
+from cloudless.core.backups.state import RetentionPolicy
+from cloudless.core.backups.volumes.catalog import repository_key
+from cloudless.core.backups.volumes.planner import Job
+from cloudless.core.backups.volumes.transitions import Operation
 from cloudless.core.model import BackupAttempt, VolumeSnapshot
-from cloudless.core.volume_backups.catalog import repository_key
-from cloudless.core.volume_backups.planner import Job
-from cloudless.core.volume_backups.transitions import Operation
 from cloudless.errors import BackupError, CorruptBackup, TargetFailed
 from tests.backup_servers import s3_server, sftp_server
 from tests.processes.restic.faulty_targets import Faults, s3_proxy, sftp_proxy
 from tests.processes.test_state_repository import Target
 from tests.restic_binary import needs_restic
-from tests.unit.coordinator.volume_backups.backup_rig import DAY_S, KEEP_ONE, backup_rig
+from tests.unit.coordinator.backups.volumes.backup_rig import DAY_S, KEEP_ONE, backup_rig
 
 pytestmark = needs_restic
 SEEDS = int(os.environ.get("CLOUDLESS_TEST_MAINTENANCE_SEEDS", "1"))

@@ -11,7 +11,7 @@ import pytest
 
 from cloudless.adapters.restic.repository import Repository
 from cloudless.adapters.restic.source_races import SourceRaces
-from cloudless.agent.volume_backups.capture import VolumeCapture
+from cloudless.agent.backups.capture import VolumeCapture
 from cloudless.errors import BackupError, NotFound
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
 from tests.processes.capture.node import mounted_filesystem

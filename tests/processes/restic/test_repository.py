@@ -14,7 +14,7 @@ import pytest
 
 from cloudless import errors
 from cloudless.adapters.restic.repository import Repository, Timeouts
-from cloudless.core.volume_backups.repository_access import RepositoryAccess
+from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from tests.architecture.tree import ROOT
 from tests.restic_binary import needs_restic
 from tests.restic_repository import add_lock, create_repository

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from cloudless.adapters.grpc.channel import INSECURE
-from cloudless.coordinator.api.storage.standby_storage import AgentStandbyStorage
+from cloudless.coordinator.api.standbys.standby_storage import AgentStandbyStorage
 from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
 from cloudless.core.model import Volume
 from cloudless.errors import CloudlessError

@@ -15,10 +15,10 @@ import pytest
 from cloudless import errors
 from cloudless.adapters.btrfs import streams, subvolumes
 from cloudless.adapters.pki import bulk_socket
-from cloudless.agent.pool import pool_space
-from cloudless.agent.snapshots.receiver import download_chunks, receive_snapshot
-from cloudless.agent.snapshots.space_guard import SpaceGuard
-from cloudless.coordinator.api.storage.standby_storage import AgentStandbyStorage
+from cloudless.agent.standbys.pool import pool_space
+from cloudless.agent.standbys.snapshots.receiver import download_chunks, receive_snapshot
+from cloudless.agent.standbys.snapshots.space_guard import SpaceGuard
+from cloudless.coordinator.api.standbys.standby_storage import AgentStandbyStorage
 from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
 from cloudless.core.model import HeldVolume
 from cloudless.rpc.v1 import agent_snapshot_pb2 as pb
@@ -316,7 +316,7 @@ async def test_later_leaders_follow_a_running_transfer(pair, route, paused_sends
 
 
 async def test_deleting_a_snapshot_ends_its_transfer(pair, route, paused_sends, monkeypatch):
-    monkeypatch.setattr("cloudless.agent.snapshots.sender.SPACE_CHECK_INTERVAL_S", 0)
+    monkeypatch.setattr("cloudless.agent.standbys.snapshots.sender.SPACE_CHECK_INTERVAL_S", 0)
     transfer = asyncio.create_task(pair.replicate("s1"))
     await until(lambda: any(pair.target.store.pool.snapshots_dir.glob(".staging-*/data")))
     await pair.storage.delete_snapshots(pair.source.disk, {"v1": ["s1"]})

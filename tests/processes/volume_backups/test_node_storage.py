@@ -20,11 +20,11 @@ from cloudless.adapters.host.disk_stats import DiskSpace
 from cloudless.adapters.restic.repository import Repository
 from cloudless.adapters.restic.rest_endpoint import UNAUTHENTICATED_MAX
 from cloudless.agent.api import node_storage
-from cloudless.agent.volume_backups.repository_files import RepositoryFiles
-from cloudless.agent.volume_backups.storage_relay import RelayGrant, RenewableGrants, open_repository
+from cloudless.agent.backups.repository_files import RepositoryFiles
+from cloudless.agent.backups.storage_relay import RelayGrant, RenewableGrants, open_repository
+from cloudless.coordinator.api.backups.volumes.node_storage import NodeStorage
 from cloudless.coordinator.api.grpc_services import SERVICES
-from cloudless.coordinator.api.storage.node_storage import NodeStorage
-from cloudless.core.volume_backups.repository_access import RepositoryAccess
+from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from cloudless.errors import (
     CorruptBackup,
     Denied,

@@ -7,11 +7,11 @@ from unittest import mock
 
 import pytest
 
-from cloudless.agent.network.dns import docker_networks
-from cloudless.agent.network.dns.docker_networks import BRIDGE_MAX_AGE_S, ContainerNetworks
+from cloudless.agent.network.internal_dns import docker_networks
+from cloudless.agent.network.internal_dns.docker_networks import BRIDGE_MAX_AGE_S, ContainerNetworks
 from cloudless.agent.network.kernel import rules
 from cloudless.core.model import Port, TaskState
-from cloudless.core.network.dns.docker_networks import bridge_name
+from cloudless.core.network.internal_dns.docker_networks import bridge_name
 from cloudless.core.network.kernel.host_network import Host, Link
 from cloudless.core.network.service_map import ProxySecrets, ServiceMap
 from cloudless.core.tasks.state_machine_types import LocalTask

@@ -5,7 +5,7 @@ from unittest import mock
 
 import pytest
 
-from cloudless.agent.network.dns.task_dns import TaskDns
+from cloudless.agent.network.internal_dns.task_dns import TaskDns
 from cloudless.core.model import NodeNetwork, RestartCondition, RestartPolicy, TaskState
 from cloudless.core.network.service_map import MappedService, ServiceMap
 from cloudless.core.tasks.state_machine_types import LocalTask

@@ -3,8 +3,8 @@
 import asyncio
 from dataclasses import replace
 
+from cloudless.agent.backups.writers import list_sidecar_groups
 from cloudless.agent.tasks.freeze_gate import FreezeHold
-from cloudless.agent.volume_backups.writers import list_sidecar_groups
 from cloudless.core.model import TaskState
 from cloudless.core.tasks.probes import ProbeAnswer
 from cloudless.core.tasks.state_machine_types import LocalTask, ProbePurpose

@@ -17,14 +17,14 @@ from cloudless.adapters.docker.networks import LABEL_OWNER
 from cloudless.adapters.docker.query_schedule import list_interfaces
 from cloudless.adapters.nftables.host_change_journal import Footprint
 from cloudless.agent.network import docker_network_monitor
-from cloudless.agent.network.dns.docker_networks import SWEEP_PERIOD_S, ContainerNetworks
 from cloudless.agent.network.docker_network_monitor import DockerNetworkMonitor
+from cloudless.agent.network.internal_dns.docker_networks import SWEEP_PERIOD_S, ContainerNetworks
 from cloudless.agent.network.kernel.host_service_queries import ExternalQueries
 from cloudless.agent.network.kernel.rules import RuleTimings
 from cloudless.agent.tasks import docker_health
 from cloudless.agent.tasks.docker_health import DockerHealth
 from cloudless.agent.tasks.docker_monitor import DockerMonitor
-from cloudless.core.network.dns.docker_networks import NODE
+from cloudless.core.network.internal_dns.docker_networks import NODE
 from tests.harness.virtual_time import VirtualClock, virtually
 
 HOST = "unix:///nonexistent/docker.sock"

@@ -18,7 +18,7 @@ from cloudless.agent.state.data_dir_lock import lock_data_dir
 from cloudless.agent.state.journal import AgentState, Journal
 from cloudless.agent.tasks.port_allocator import is_free, resolve_ports
 from cloudless.agent.tasks.report_buffer import Outbox, ReportBuffer
-from cloudless.core.discovery.address_cache import KnownCoordinator
+from cloudless.core.cluster.seeds.address_cache import KnownCoordinator
 from cloudless.core.identity.trusted_coordinators import EnrolledCoordinators
 from cloudless.core.model import IdentityRecord, Port, Role, TaskDesired, TaskObserved, TaskSpec, TaskState
 from cloudless.core.model.task import CrashHistory

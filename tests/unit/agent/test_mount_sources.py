@@ -6,7 +6,7 @@ import pytest
 
 from cloudless.agent.tasks.mount_sources import TaskMounts
 from cloudless.coordinator.agents.assignments import _to_assignment
-from tests.unit.core.volumes.restores import DATA
+from tests.unit.core.backups.restores.restores import DATA
 from tests.unit.core.volumes.test_replica_hostnames import ContainerStage
 
 

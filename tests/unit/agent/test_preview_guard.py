@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from cloudless.agent import preview_guard
-from cloudless.agent.pool.pool_space import PoolSpace
+from cloudless.agent.standbys.pool.pool_space import PoolSpace
 from cloudless.agent.state.volumes import volume_path
 from cloudless.agent.tasks.preview_usage import PreviewUsage
 from cloudless.core.model import ContainerSettings, HeldVolume, TaskDesired, TaskSpec, TaskState

@@ -23,9 +23,9 @@ from cloudless.agent.coordinators.session_stream import StreamBroken
 from cloudless.agent.state.journal import AgentState, Journal
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core.discovery.address_cache import AGE_MAX_MS, KnownCoordinator
-from cloudless.core.discovery.endpoint_order import Endpoint
-from cloudless.core.heartbeat_period import SESSIONS_PER_AGENT
+from cloudless.core.cluster.heartbeat_period import SESSIONS_PER_AGENT
+from cloudless.core.cluster.seeds.address_cache import AGE_MAX_MS, KnownCoordinator
+from cloudless.core.cluster.seeds.endpoint_order import Endpoint
 from cloudless.core.model import IdentityRecord, NodeInfo, Role, TaskObserved, TaskState
 from cloudless.errors import BootstrapRefused
 from cloudless.rpc.codec import to_message

@@ -4,10 +4,10 @@ import os
 
 import pytest
 
-from cloudless.agent.snapshots import files
+from cloudless.agent.backups.repository_files import RepositoryFiles
+from cloudless.agent.standbys.snapshots import files
 from cloudless.agent.state.artifacts import ArtifactStore
 from cloudless.agent.state.volumes import VolumeMetadata, VolumeStore, encode_metadata, volume_path
-from cloudless.agent.volume_backups.repository_files import RepositoryFiles
 from cloudless.client.operations.artifacts.artifact_index import read_folder
 from cloudless.core.model import HeldVolume
 from tests.unit.agent.test_artifacts import count_blobs, give

@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from cloudless.adapters.clock_and_ids import SystemClock
-from cloudless.agent.pool import pool_monitor
+from cloudless.agent.standbys.pool import pool_monitor
 from cloudless.agent.state import write_probe
 from tests.harness.virtual_time import running
 from tests.waiting import NEVER_S, until

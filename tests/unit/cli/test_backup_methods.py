@@ -5,7 +5,7 @@ from click.testing import CliRunner
 
 from cloudless.cli.commands.backup import enable
 from cloudless.cli.main import cli
-from cloudless.client.operations.volume_backups import first_verification
+from cloudless.client.operations.backups.volumes import first_verification
 from cloudless.client.transport import rpc_catalog as rpc
 from tests.unit.cli.command_tree import start_coordinator
 from tests.unit.cli.test_volume_backups import answer

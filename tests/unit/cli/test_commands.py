@@ -25,7 +25,7 @@ from cloudless.cli.output.object_views import count_pending, format_taint
 from cloudless.cli.root_command import cli
 from cloudless.client.operations.tasks.logs import LINE_BYTES_MAX, LineSplitter
 from cloudless.client.transport import rpc_catalog
-from cloudless.core.diagnosis.facts import HostFacts, PortFacts
+from cloudless.core.monitoring.doctor.facts import HostFacts, PortFacts
 from cloudless.errors import (
     AlreadyExists,
     CloudlessError,

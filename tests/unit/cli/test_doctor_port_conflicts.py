@@ -4,9 +4,9 @@ from dataclasses import replace
 
 from cloudless.cli.doctor.port_conflicts import find_port_conflicts
 from cloudless.client.transport import rpc_catalog
-from cloudless.core.diagnosis.facts import ClusterFacts, CoordinatorFacts, MemberFacts, WorkloadPortFacts
-from cloudless.core.diagnosis.network_rules import check_port_conflicts
 from cloudless.core.model import Port
+from cloudless.core.monitoring.doctor.facts import ClusterFacts, CoordinatorFacts, MemberFacts, WorkloadPortFacts
+from cloudless.core.monitoring.doctor.network_rules import check_port_conflicts
 from cloudless.rpc.codec import to_message
 from cloudless.rpc.v1 import cluster_pb2, node_pb2, objects_pb2, workload_pb2
 from tests.unit.agent.test_probes import build_task

@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from cloudless.client.operations import route_probe
+from cloudless.client.operations.network import route_probe
 from cloudless.client.transport import rpc_catalog
 from cloudless.rpc.v1 import cluster_pb2, workload_pb2
 from cloudless.rpc.v1 import network_pb2 as pb

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 import pytest
 
 from cloudless.adapters.notifications.process import TIMEOUT_S
-from cloudless.client.operations.notifications import send_test_notification
+from cloudless.client.operations.monitoring.notifications import send_test_notification
 from cloudless.client.transport import rpc_catalog
 from cloudless.coordinator.api.state_access import deadline_s
 from cloudless.rpc.v1 import notification_pb2 as pb

@@ -12,16 +12,16 @@ from cloudless.cli.doctor import host_facts
 from cloudless.cli.main import cli
 from cloudless.cli.output.problem_views import format_problems
 from cloudless.client.transport import rpc_catalog
-from cloudless.coordinator.api.cluster import ClusterHandlers
+from cloudless.coordinator.api.cluster.status import ClusterHandlers
 from cloudless.coordinator.api.nodes import NodeHandlers
 from cloudless.coordinator.api.tasks import TaskHandlers
 from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.metrics_collector import count_problems
-from cloudless.coordinator.problems.monitor import ProblemMonitor
+from cloudless.coordinator.monitoring.problems.monitor import ProblemMonitor
 from cloudless.core import keys
 from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.model import BackupStatus, LeaderRecord, Resources, TaskState, node_condition
-from cloudless.core.problems.catalog import KINDS
+from cloudless.core.monitoring.problems.catalog import KINDS
 from cloudless.core.state import StoredEntry
 from cloudless.rpc.v1 import cluster_pb2, event_pb2, node_pb2, workload_pb2
 from cloudless.rpc.v1.problem_pb2 import ClusterProblem
@@ -33,7 +33,7 @@ from tests.unit.cli.typed_commands import check_options
 from tests.unit.coordinator.api.test_cluster import MEMBERS, PEERS, QUOTA
 from tests.unit.coordinator.api.test_scheduler import CONTEXT, build_access
 from tests.unit.coordinator.leading import CLOCK, leading
-from tests.unit.core.problems.shop import NOW_MS, Shop
+from tests.unit.core.monitoring.problems.shop import NOW_MS, Shop
 
 EXPECTED = [
     "node-offline/h1",

@@ -20,7 +20,7 @@ from cloudless.client.identity.login import find_api_addresses
 from cloudless.client.transport.connection_diagnosis import probe_addresses
 from cloudless.client.transport.rpc_catalog import LIST_NODES
 from cloudless.coordinator.identity.authorizer import Authorizer
-from cloudless.core.discovery.grpc_address_metadata import (
+from cloudless.core.cluster.seeds.grpc_address_metadata import (
     build_address_update,
     decode_addresses,
     encode_addresses,

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from cloudless.adapters.backup.encryption import derive_backup_key, generate_encryption
-from cloudless.adapters.backup.file_format import check_file
+from cloudless.adapters.state_backups.encryption import derive_backup_key, generate_encryption
+from cloudless.adapters.state_backups.file_format import check_file
 from cloudless.cli.commands.cluster.snapshot import verify
 from cloudless.cli.main import cli
 from cloudless.client.transport.rpc_catalog import (
@@ -25,7 +25,7 @@ from cloudless.client.transport.rpc_catalog import (
     SAVE_BACKUP,
     SET_BACKUP_SCHEDULE,
 )
-from cloudless.core.backup import Manifest, Part, build_name
+from cloudless.core.backups.state import Manifest, Part, build_name
 from cloudless.errors import BackupError, CorruptBackup, NotFound, WrongKey, outcome_of
 from cloudless.rpc.v1 import backup_pb2 as pb
 from cloudless.rpc.v1.cluster_pb2 import CoordinatorStatus, GetStatusResponse, ListMembersResponse, Member

@@ -4,10 +4,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from cloudless.client.operations.cluster.silences import unsilence_problem
-from cloudless.client.operations.notifications import delete_destination
+from cloudless.client.operations.identity.sign_in import create_link
+from cloudless.client.operations.monitoring.notifications import delete_destination
+from cloudless.client.operations.monitoring.silences import unsilence_problem
 from cloudless.client.operations.protection.planning import check_protection
-from cloudless.client.operations.sign_in import create_link
 from cloudless.client.operations.workloads.image_updates import check_images
 from cloudless.errors import Conflict, MethodNotAllowed
 

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-from cloudless.coordinator.election.leadership import Leadership, LeadershipSettings
+from cloudless.coordinator.cluster.election.leadership import Leadership, LeadershipSettings
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.core import keys

@@ -19,7 +19,6 @@ from typing import Any
 
 import pytest
 
-from cloudless.core.diagnosis.agent_rules import DEFAULTS_BY_LEVEL, find_unsupported_defaults
 from cloudless.core.manifest.defaults import complete_spec
 from cloudless.core.model import (
     ConfigFile,
@@ -33,6 +32,7 @@ from cloudless.core.model import (
     Volume,
     WorkloadSpec,
 )
+from cloudless.core.monitoring.doctor.agent_rules import DEFAULTS_BY_LEVEL, find_unsupported_defaults
 from cloudless.core.scheduling.required_features import needed_features
 from cloudless.core.text.field_reader import to_snake
 from cloudless.core.versions import has_reached, level_of

@@ -10,7 +10,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from cloudless.agent.coordinators.session import EndKind
 from cloudless.coordinator.api.grpc_services import SERVICES as SERVED
 from cloudless.coordinator.state.cluster_state_replica import WatchReset
-from cloudless.core.membership.member_status import MemberView, describe_health
+from cloudless.core.cluster.membership.member_status import MemberView, describe_health
 from cloudless.core.scheduling.queueing_hints import UNBLOCKED_BY
 from cloudless.core.tasks.probes import ProbeAnswer
 from cloudless.core.tasks.state_machine_types import ProbePurpose

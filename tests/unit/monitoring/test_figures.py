@@ -21,7 +21,7 @@ from cloudless.coordinator.state.metric_counters import CommitCounters, TaskCoun
 from cloudless.core import keys
 from cloudless.core.keys import Kind
 from cloudless.core.model import NodeInfo, TaskDesired, TaskObserved, TaskState
-from cloudless.core.problems.catalog import build_problem
+from cloudless.core.monitoring.problems.catalog import build_problem
 from cloudless.core.scheduling import Diagnosis
 from cloudless.core.state import Applied, Transition
 from cloudless.core.tasks.state_machine import accept

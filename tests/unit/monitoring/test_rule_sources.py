@@ -1,7 +1,7 @@
 """Every doctor finding and every alert is backed by a cluster problem, or has a stated reason not to be.
 
 Only problems reach notifications. If a new finding or alert means that an application is failing or soon will, and a
-coordinator can detect that, write a rule in `core/problems` instead of adding it to the lists in this file.
+coordinator can detect that, write a rule in `core/monitoring/problems` instead of adding it to the lists in this file.
 """
 
 from __future__ import annotations
@@ -10,10 +10,10 @@ import re
 
 import pytest
 
-from cloudless.core import diagnosis
-from cloudless.core.cluster_problem import SEVERITIES
-from cloudless.core.diagnosis.problem_rules import PROBED_FINDINGS, finding_code_of
-from cloudless.core.problems.catalog import CONDITION_KINDS, KINDS
+from cloudless.core.monitoring import doctor
+from cloudless.core.monitoring.cluster_problem import SEVERITIES
+from cloudless.core.monitoring.doctor.problem_rules import PROBED_FINDINGS, finding_code_of
+from cloudless.core.monitoring.problems.catalog import CONDITION_KINDS, KINDS
 from tests.prometheus_expressions import rules, selectors_of
 
 PROBES = {
@@ -79,7 +79,7 @@ def test_every_finding_is_a_problem_a_probe_or_advice():
     backed = {code for codes in PROBED_FINDINGS.values() for code in codes}
     backed |= {finding_code_of(name, kind.severity, on_node=name in CONDITION_KINDS) for name, kind in KINDS.items()}
     assert PROBED_FINDINGS.keys() <= KINDS.keys()
-    assert sorted([*backed, *list_names(PROBES, ADVICE)]) == sorted(diagnosis.KINDS)
+    assert sorted([*backed, *list_names(PROBES, ADVICE)]) == sorted(doctor.KINDS)
 
 
 def test_every_alert_is_a_problem_a_probe_or_advice():

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.coordinator.election.failover_trace import FailoverTrace
+from cloudless.coordinator.cluster.election.failover_trace import FailoverTrace
 from cloudless.coordinator.state.commit_tracing import (
     TRACE_CONTEXT_TTL_MS,
     SchedulingSpans,

@@ -29,8 +29,8 @@ from cloudless.agent.network.kernel.host_service_queries import ExternalQueries
 from cloudless.agent.network.kernel.network_mode import advertised_host
 from cloudless.agent.network.kernel.rule_writer import RuleWriter
 from cloudless.core.model import ExecutorKind, Instance, NodeNetwork, Port, PortProtocol, TaskDesired, TaskState
-from cloudless.core.network.dns.clients import map_containers
-from cloudless.core.network.dns.docker_networks import bridge_name
+from cloudless.core.network.internal_dns.clients import map_containers
+from cloudless.core.network.internal_dns.docker_networks import bridge_name
 from cloudless.core.network.kernel.control_plane_ports import list_internal_openings
 from cloudless.core.network.kernel.diagnostics import find_port_faults, list_faults, list_openings
 from cloudless.core.network.kernel.fallback_service_map import build_fallback_map, list_admitted, list_open_workloads

@@ -23,7 +23,7 @@ from loguru import logger
 
 from cloudless.adapters.caddy.proxy_directory import DIRECTORY_NAME, ProxyDirectory
 from cloudless.adapters.process.dynamic_users import ID_MAP_PATHS, find_dynamic_uid_range
-from cloudless.agent.network.dns.server import NameServer
+from cloudless.agent.network.internal_dns.server import NameServer
 from cloudless.agent.network.proxy.listen_address import choose_address
 from cloudless.agent.network.proxy.request_log_switch import RequestLogSwitch
 from cloudless.agent.network.proxy.request_tracker import RequestTracker

@@ -38,7 +38,7 @@ def delete(
     """
     from cloudless.cli.interaction.backup_prompts import confirm_deletion
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.operations.volume_backups.backups import (
+    from cloudless.client.operations.backups.volumes.backups import (
         delete_backups,
         delete_damaged_backups,
         list_backups,
@@ -79,7 +79,7 @@ def delete(
 
 def _delete_damaged_states(target: str, yes: bool, timeout_s: float | None, request_id: str) -> None:
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.operations.volume_backups.backups import delete_damaged_states, wait_states_deleted
+    from cloudless.client.operations.backups.volumes.backups import delete_damaged_states, wait_states_deleted
 
     options = current()
     _confirm_damaged(f"cluster states, images and folders of all namespaces in target {target}", yes)

@@ -90,8 +90,8 @@ def enable(volume: str | None, all_volumes: bool, save_key: Path | None, **setti
     from cloudless.cli.interaction.recovery_key import show_result_with_key
     from cloudless.cli.output.serialization import to_plain
     from cloudless.cli.output.volume_backup_views import describe_enabled, describe_test_restore, format_scope
-    from cloudless.client.operations.volume_backups.first_verification import wait_for_first_verification
-    from cloudless.client.operations.volume_backups.policies import enable_backups
+    from cloudless.client.operations.backups.volumes.first_verification import wait_for_first_verification
+    from cloudless.client.operations.backups.volumes.policies import enable_backups
 
     options = current()
     namespace, name = _select_volumes(volume, all_volumes)
@@ -116,7 +116,7 @@ def disable(volume: str | None, all_volumes: bool) -> None:
     """Stop the scheduled backups of VOLUME or all volumes. The settings and the existing backups are kept."""
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.volume_backup_views import format_scope
-    from cloudless.client.operations.volume_backups.policies import disable_backups
+    from cloudless.client.operations.backups.volumes.policies import disable_backups
 
     options = current()
     namespace, name = _select_volumes(volume, all_volumes)

@@ -26,7 +26,7 @@ def files(volume: str, path: str, at: str | None, id: str | None) -> None:
     """
     from cloudless.cli.output.formats import show_list
     from cloudless.cli.output.volume_backup_views import BACKUP_FILES
-    from cloudless.client.operations.volume_backups.files import list_files
+    from cloudless.client.operations.backups.volumes.files import list_files
 
     options, selection = current(), _select_path(volume, path, at, id)
     with options.client() as client:
@@ -56,7 +56,7 @@ def download(volume: str, path: str, destination: str, at: str | None, id: str |
     from cloudless.cli.compose.signal_handling import clean_up_before_termination
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.terminal import echo_bytes
-    from cloudless.client.operations.volume_backups.files import download_file
+    from cloudless.client.operations.backups.volumes.files import download_file
     from cloudless.client.operations.volumes.volume_export import Write, create_archive, create_file
     from cloudless.core.text.quantities import format_size
 

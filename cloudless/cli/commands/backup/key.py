@@ -86,7 +86,7 @@ def _check_key(key_file: Path) -> None:
     from cloudless.cli.machines.recovery_source import prompt_for_key, read_key
     from cloudless.cli.output.formats import show_result
     from cloudless.cli.output.serialization import to_plain
-    from cloudless.client.operations.volume_backups.recovery_keys import check_key, get_replacement
+    from cloudless.client.operations.backups.volumes.recovery_keys import check_key, get_replacement
     from cloudless.core.text.backup_labels import format_backup_time
 
     if str(key_file) == "-":
@@ -110,7 +110,7 @@ def _check_key(key_file: Path) -> None:
 
 def _show_key(save_key: Path | None) -> None:
     from cloudless.cli.interaction.recovery_key import show_result_with_key
-    from cloudless.client.operations.volume_backups.targets import fetch_recovery_key
+    from cloudless.client.operations.backups.volumes.targets import fetch_recovery_key
 
     options = current()
     with options.client() as client:

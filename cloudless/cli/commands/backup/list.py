@@ -20,7 +20,7 @@ def list_(volume: str | None) -> None:
     """List the backups of VOLUME or of all volumes, oldest first. Backups of deleted volumes are included."""
     from cloudless.cli.output.formats import show_list
     from cloudless.cli.output.volume_backup_views import BACKUPS, DATA_LEGEND, warn_about_errors
-    from cloudless.client.operations.volume_backups.backup_rows import list_backup_rows
+    from cloudless.client.operations.backups.volumes.backup_rows import list_backup_rows
 
     response = _fetch(volume)
     rows = list_backup_rows(response)
@@ -59,7 +59,7 @@ def status(volume: str | None) -> None:
 
 
 def _fetch(volume: str | None, *, include_recovery: bool = False) -> ListVolumeBackupsResponse:
-    from cloudless.client.operations.volume_backups.backups import list_backups
+    from cloudless.client.operations.backups.volumes.backups import list_backups
 
     options = current()
     namespace, name = resolve_if_attended(volume) if volume else (options.namespace, "")

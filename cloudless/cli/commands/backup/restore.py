@@ -39,7 +39,7 @@ def restore(
     You can also restore a volume that was deleted, or whose node is lost.
     """
     from cloudless.cli.interaction.backup_prompts import confirm_restore, show_dry_run, show_restore
-    from cloudless.client.operations.volume_backups import restores
+    from cloudless.client.operations.backups.volumes import restores
     from cloudless.client.operations.volumes.workload_readiness import wait_for_workloads
     from cloudless.client.progress import warn
 
@@ -95,7 +95,7 @@ def _undo(
     namespace: str, name: str, flags: dict[str, Any], yes: bool, wait_timeout_s: float | None, request_id: str
 ) -> None:
     from cloudless.cli.interaction.backup_prompts import confirm_undo, show_dry_run, show_undo
-    from cloudless.client.operations.volume_backups.restores import undo_restore, wait_undone
+    from cloudless.client.operations.backups.volumes.restores import undo_restore, wait_undone
     from cloudless.client.operations.volumes.workload_readiness import wait_for_workloads
     from cloudless.client.progress import warn
 
@@ -122,7 +122,7 @@ def _undo(
 
 def _cancel(namespace: str, name: str, flags: dict[str, Any], request_id: str) -> None:
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.operations.volume_backups.restores import cancel_restore
+    from cloudless.client.operations.backups.volumes.restores import cancel_restore
     from cloudless.core.text.qualified_names import qualified
 
     if any(flags.values()):

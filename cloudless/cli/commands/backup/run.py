@@ -16,7 +16,7 @@ from cloudless.cli.options.write_options import request_id_option
 from cloudless.errors import BackupError, InvalidSpec, NotFound
 
 if TYPE_CHECKING:
-    from cloudless.client.operations.volume_backups.backup_rows import BackupRow
+    from cloudless.client.operations.backups.volumes.backup_rows import BackupRow
 
 
 @click.command(cls=Command)
@@ -58,7 +58,7 @@ def verify(volume: str, wait: bool, wait_timeout: float, request_id: str) -> Non
 def _run(volume: str, timeout_s: float | None, request_id: str, *, is_verification: bool) -> None:
     from cloudless.cli.output.formats import show_done, show_list, show_plain
     from cloudless.cli.output.volume_backup_views import BACKUPS
-    from cloudless.client.operations.volume_backups.backups import request_run, wait_for_run
+    from cloudless.client.operations.backups.volumes.backups import request_run, wait_for_run
     from cloudless.client.progress import report
     from cloudless.core.text.qualified_names import qualified
 
@@ -85,7 +85,7 @@ def _back_up_project(namespace: str, timeout_s: float | None) -> None:
     from cloudless.cli.interaction.batch_errors import defer_errors
     from cloudless.cli.output.formats import show_list, show_result
     from cloudless.cli.output.volume_backup_views import BACKUPS
-    from cloudless.client.operations.volume_backups.backups import list_eligible_volumes, request_run, wait_for_run
+    from cloudless.client.operations.backups.volumes.backups import list_eligible_volumes, request_run, wait_for_run
 
     options, runs, rows = current(), {}, []
     with options.client() as client, defer_errors() as defer_rejection, defer_errors(BackupError) as defer_failure:

@@ -46,7 +46,7 @@ def add(name: str, url: str, append_only: bool, check_parts: int | None, save_ke
     set PRUNE_AWS_ACCESS_KEY_ID and PRUNE_AWS_SECRET_ACCESS_KEY, which only coordinators use to remove expired backups.
     """
     from cloudless.cli.interaction.recovery_key import show_result_with_key
-    from cloudless.client.operations.volume_backups.targets import set_target
+    from cloudless.client.operations.backups.volumes.targets import set_target
     from cloudless.client.progress import report_step
 
     options, settings = current(), read_target_settings(url, flags)
@@ -65,7 +65,7 @@ def list_() -> None:
     """List the backup targets."""
     from cloudless.cli.output.formats import show_list
     from cloudless.cli.output.volume_backup_views import TARGETS
-    from cloudless.client.operations.volume_backups.targets import list_targets
+    from cloudless.client.operations.backups.volumes.targets import list_targets
 
     options = current()
     with options.client() as client:
@@ -81,7 +81,7 @@ def list_() -> None:
 def delete(name: str, force: bool, yes: bool) -> None:
     """Remove target NAME from the cluster. The data in the target is not deleted."""
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.operations.volume_backups.targets import delete_target
+    from cloudless.client.operations.backups.volumes.targets import delete_target
 
     options = current()
     if not yes:

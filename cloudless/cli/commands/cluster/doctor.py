@@ -40,7 +40,7 @@ def doctor(data_dir: Path | None, preflight: str | None, env_files: tuple[Path, 
     from cloudless.cli.doctor.fact_collection import collect_facts
     from cloudless.cli.doctor.output import show_findings
     from cloudless.cli.install.address_changes import list_address_changes
-    from cloudless.core.diagnosis import Severity, diagnose, has_trouble
+    from cloudless.core.monitoring.doctor import Severity, diagnose, has_trouble
 
     options = current()
     has_target = options.has_target()

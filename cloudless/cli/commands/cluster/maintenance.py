@@ -11,7 +11,7 @@ from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.unsupported_options import no_names
 
 if TYPE_CHECKING:
-    from cloudless.core.diagnosis import CoordinatorFacts
+    from cloudless.core.monitoring.doctor import CoordinatorFacts
 
 EXIT_LOW_SPACE = 1
 
@@ -80,7 +80,7 @@ def run(dry_run: bool) -> None:
     """
     from cloudless.cli.output.formats import show_plain
     from cloudless.cli.output.serialization import to_plain
-    from cloudless.client.operations.cluster.maintenance import run_maintenance
+    from cloudless.client.operations.cluster.etcd_maintenance import run_maintenance
 
     options = current()
     with options.client() as client:

@@ -59,7 +59,7 @@ def _print_join_instructions(node_id: str) -> None:
 
 
 def _show_variables(node_id: str, status: GetStatusResponse) -> None:
-    from cloudless.core.discovery.common_ports import UNCOMMON_API_PORT, move_address, port_of
+    from cloudless.core.cluster.seeds.common_ports import UNCOMMON_API_PORT, move_address, port_of
 
     addresses = sorted(c.record.api_address for c in status.coordinators if c.record.api_address)
     listeners = {"BIND_ADDR": "0.0.0.0:8080", "ADVERTISE_ADDR": "HOST:8080", "RAFT_ADDR": "HOST:3000"}
@@ -232,7 +232,7 @@ def update_member(coordinator_id: str, raft_address: str, request_id: str) -> No
 def _print_remaining_voters(client: Client, removed_id: str) -> None:
     """Print the remaining voters and the fault tolerance of the cluster, if the members can be listed."""
     from cloudless.client.operations.cluster.members import list_remaining_voters
-    from cloudless.core.membership.quorum import describe_voters
+    from cloudless.core.cluster.membership.quorum import describe_voters
 
     if remaining := list_remaining_voters(client, removed_id):
         click.echo(describe_voters(remaining), err=True)

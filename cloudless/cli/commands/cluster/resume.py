@@ -20,7 +20,7 @@ def resume(yes: bool) -> None:
     backup targets and network drives. Resume it only if the original cluster no longer exists, and never in a drill.
     """
     from cloudless.cli.output.formats import show_result
-    from cloudless.client.operations.cluster.disaster_recovery import resume_automation
+    from cloudless.client.operations.backups.recovery import resume_automation
 
     options = current()
     with options.client() as client:

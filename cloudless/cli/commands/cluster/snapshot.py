@@ -19,7 +19,7 @@ from cloudless.cli.options.name_completion import BACKUP
 from cloudless.cli.options.unsupported_options import cluster_wide, ignores_namespace, is_given, no_names, text_only
 
 if TYPE_CHECKING:
-    from cloudless.adapters.backup.file_format import Header
+    from cloudless.adapters.state_backups.file_format import Header
     from cloudless.rpc.v1.backup_pb2 import StoredBackup
 
 _FILE = click.Path(path_type=Path, dir_okay=False)
@@ -56,7 +56,7 @@ def save(file: Path | None, key_file: Path | None, unencrypted: bool, quick: boo
         return _save_to_target()
     from cloudless.cli.options.backup_key import read_encryption_key
     from cloudless.cli.output.formats import show_result
-    from cloudless.client.operations.cluster.backups import require_replaceable, save_backup
+    from cloudless.client.operations.backups.state import require_replaceable, save_backup
 
     require_replaceable(file)
     secret = read_encryption_key(key_file, unencrypted)
@@ -70,7 +70,7 @@ def save(file: Path | None, key_file: Path | None, unencrypted: bool, quick: boo
 def _save_to_target() -> None:
     from cloudless.cli.output.formats import show_result
     from cloudless.cli.output.serialization import to_plain
-    from cloudless.client.operations.cluster.backups import store_backup
+    from cloudless.client.operations.backups.state import store_backup
 
     with current().client() as client:
         response = store_backup(client)
@@ -94,7 +94,7 @@ def list_backups() -> None:
     of its copies.
     """
     from cloudless.cli.output.formats import show_list
-    from cloudless.client.operations.cluster.backups import list_all_backups
+    from cloudless.client.operations.backups.state import list_all_backups
 
     options = current()
     backups, errors = list_all_backups(options)
@@ -137,7 +137,7 @@ def _build_listing(other_locations: dict[str, list[str]]) -> Any:
 def fetch(name: str, file: Path | None) -> None:
     """Download backup NAME from the backup target to FILE on this machine. The content is copied unchanged."""
     from cloudless.cli.output.formats import show_result
-    from cloudless.client.operations.cluster.backups import fetch_from_any, require_replaceable
+    from cloudless.client.operations.backups.state import fetch_from_any, require_replaceable
 
     require_replaceable(file or Path(name))
     options = current()
@@ -155,9 +155,9 @@ def inspect(file: Path) -> None:
 
     No key is needed. Use `verify` to check the content.
     """
-    from cloudless.adapters.backup.file_format import is_complete
+    from cloudless.adapters.state_backups.file_format import is_complete
     from cloudless.cli.output.formats import show_fields, show_plain
-    from cloudless.client.operations.cluster.backups import read_backup_header
+    from cloudless.client.operations.backups.state import read_backup_header
 
     options, header = current(), read_backup_header(file)
     complete = is_complete(file)
@@ -202,10 +202,10 @@ def verify(file: Path, key_file: Path | None, quick: bool) -> None:
     """
     import asyncio
 
-    from cloudless.adapters.backup.file_format import check_file
+    from cloudless.adapters.state_backups.file_format import check_file
     from cloudless.cli.options.backup_key import read_decryption_key
     from cloudless.cli.output.formats import show_result
-    from cloudless.client.operations.cluster.backups import read_backup_header
+    from cloudless.client.operations.backups.state import read_backup_header
 
     secret = read_decryption_key(key_file, read_backup_header(file).sealing.encrypted)
     manifest = check_file(file, secret).manifest
@@ -261,7 +261,7 @@ def restore(
     from cloudless.cli.local_admin.etcd_binary import find_etcd
     from cloudless.cli.local_admin.restore_target import build_restore_target
     from cloudless.cli.options.backup_key import read_decryption_key
-    from cloudless.client.operations.cluster.backups import read_backup_header
+    from cloudless.client.operations.backups.state import read_backup_header
     from cloudless.offline.backup_restore import restore_backup
 
     target = build_restore_target(data_dir, node_id, raft_address, "https" if tls else "http", identity_dir)
@@ -299,7 +299,7 @@ def prune(dry_run: bool) -> None:
     If the target is a local directory, backups are pruned on every coordinator.
     """
     from cloudless.cli.output.formats import show_result
-    from cloudless.client.operations.cluster.backups import prune_all_backups
+    from cloudless.client.operations.backups.state import prune_all_backups
 
     options = current()
     deleted, errors = prune_all_backups(options, dry_run)
@@ -338,7 +338,7 @@ def schedule(
     from cloudless.cli.output.backup_schedule import describe_schedule, parse_duration_s
     from cloudless.cli.output.formats import show_fields, show_plain
     from cloudless.cli.output.serialization import to_plain
-    from cloudless.client.operations.cluster.backups import change_schedule, get_schedule
+    from cloudless.client.operations.backups.state import change_schedule, get_schedule
 
     changes: dict[str, Any] = {
         "interval_s": parse_duration_s(every) if every is not None else None,

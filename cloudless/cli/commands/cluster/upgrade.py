@@ -12,7 +12,7 @@ from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.unsupported_options import no_names
 
 if TYPE_CHECKING:
-    from cloudless.core.diagnosis.upgrade_check import RunningCoordinator, UpgradeCheckResult, UpgradeTarget
+    from cloudless.core.monitoring.doctor.upgrade_check import RunningCoordinator, UpgradeCheckResult, UpgradeTarget
 
 EXIT_NOT_ALLOWED = 1
 

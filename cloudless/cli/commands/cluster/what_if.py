@@ -27,7 +27,7 @@ def what_if(lose: tuple[str, ...]) -> None:
     quorum survives. Without --lose, prints a summary for each node. The command changes nothing.
     """
     from cloudless.cli.output.loss_reports import show_report, show_summaries
-    from cloudless.client.operations.cluster.what_if import predict_losses
+    from cloudless.client.operations.monitoring.what_if import predict_losses
 
     options = current()
     with options.client() as client:

@@ -21,7 +21,7 @@ def list_command() -> None:
     """List OIDC accounts, including the accounts that are waiting for a role."""
     from cloudless.cli.output.formats import show_list
     from cloudless.cli.output.sign_in_views import ACCOUNTS
-    from cloudless.client.operations.sign_in import list_accounts
+    from cloudless.client.operations.identity.sign_in import list_accounts
 
     options = current()
     with options.client() as client:
@@ -37,7 +37,7 @@ def delete(ids: tuple[str, ...]) -> None:
     """Delete OIDC accounts and their sessions. An account has no role if it signs in again."""
     from cloudless.cli.interaction.batch_errors import defer_errors
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.operations.sign_in import delete_account
+    from cloudless.client.operations.identity.sign_in import delete_account
 
     with current().client() as client, defer_errors() as attempt:
         for account_id in (text.removeprefix("account/") for text in ids):

@@ -47,7 +47,11 @@ def publish(host: str, tls: str | None, files: tuple[str, ...], wait: bool, wait
     """
     from cloudless.adapters.pki.certificate_files import read_certificate_files
     from cloudless.cli.options.secret_input import read_value
-    from cloudless.client.operations.console_address import get_console_status, publish_console, wait_until_served
+    from cloudless.client.operations.network.console_address import (
+        get_console_status,
+        publish_console,
+        wait_until_served,
+    )
 
     if tls and files:
         raise click.UsageError("--tls cannot be combined with --certificate")
@@ -69,7 +73,7 @@ def unpublish() -> None:
     This ends all sessions, invalidates all sign-in links and deletes the console's certificate. Users keep their roles.
     """
     from cloudless.cli.output.formats import show_result
-    from cloudless.client.operations.console_address import unpublish_console
+    from cloudless.client.operations.network.console_address import unpublish_console
 
     options = current()
     with options.client() as client:
@@ -82,7 +86,7 @@ def unpublish() -> None:
 @no_names
 def status() -> None:
     """Show the address of the published console, its certificate and the nodes that serve it."""
-    from cloudless.client.operations.console_address import get_console_status
+    from cloudless.client.operations.network.console_address import get_console_status
 
     options = current()
     with options.client() as client:

@@ -37,7 +37,7 @@ def grant(name: str, role: str | None, namespaces: tuple[str, ...], all_namespac
     With --account and --role, NAME is added as a new user. With only --account, NAME must be an existing user.
     """
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.operations.sign_in import grant_role
+    from cloudless.client.operations.identity.sign_in import grant_role
 
     name = name.removeprefix("user/")
     if not role and not account:

@@ -38,7 +38,7 @@ def link(name: str, role: str | None, namespaces: tuple[str, ...], ttl: int) -> 
     """
     from cloudless.cli.output.formats import show_plain
     from cloudless.cli.output.identity_views import format_remaining
-    from cloudless.client.operations.sign_in import create_link
+    from cloudless.client.operations.identity.sign_in import create_link
 
     if ttl <= 0:
         raise click.BadParameter("must be at least 1s", param_hint="--ttl")

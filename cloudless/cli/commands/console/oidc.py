@@ -30,7 +30,7 @@ def set_command(issuer: str, client_id: str, file: str | None, public_client: bo
     """
     from cloudless.cli.options.secret_input import read_value
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.operations.sign_in import set_provider
+    from cloudless.client.operations.identity.sign_in import set_provider
 
     if public_client and file is not None:
         raise click.UsageError("--public-client and --file cannot be used together")
@@ -49,7 +49,7 @@ def get_command() -> None:
     """Show the OIDC settings and the redirect URI to register at the provider."""
     from cloudless.cli.output.formats import show_plain
     from cloudless.cli.output.serialization import to_plain
-    from cloudless.client.operations.sign_in import get_provider
+    from cloudless.client.operations.identity.sign_in import get_provider
 
     options = current()
     with options.client() as client:
@@ -68,7 +68,7 @@ def get_command() -> None:
 def delete() -> None:
     """Disable single sign-on and sign out its users. The users keep their roles."""
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.operations.sign_in import delete_provider
+    from cloudless.client.operations.identity.sign_in import delete_provider
 
     with current().client() as client:
         delete_provider(client)

@@ -21,7 +21,7 @@ def list_command() -> None:
     """List your sessions and unused links. For an admin, the list covers all users."""
     from cloudless.cli.output.formats import show_list
     from cloudless.cli.output.sign_in_views import SESSIONS
-    from cloudless.client.operations.sign_in import list_sessions
+    from cloudless.client.operations.identity.sign_in import list_sessions
 
     options = current()
     with options.client() as client:
@@ -43,7 +43,7 @@ def revoke(ids: tuple[str, ...]) -> None:
     """
     from cloudless.cli.interaction.batch_errors import defer_errors
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.operations.sign_in import revoke_session
+    from cloudless.client.operations.identity.sign_in import revoke_session
 
     with current().client() as client, defer_errors() as attempt:
         for session_id in (text.removeprefix("session/") for text in ids):

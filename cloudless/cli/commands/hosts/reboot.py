@@ -35,8 +35,8 @@ def reboot(
     if bool(names) == all_hosts:
         raise click.UsageError("specify either the nodes to reboot or --all")
     from cloudless.cli.machines.cluster_hosts import open_cluster_hosts
-    from cloudless.cli.machines.maintenance.plan import confirm_plan, show_outcome, show_plan
-    from cloudless.cli.machines.maintenance.rolling_reboot import RollingReboot
+    from cloudless.cli.machines.host_maintenance.plan import confirm_plan, show_outcome, show_plan
+    from cloudless.cli.machines.host_maintenance.rolling_reboot import RollingReboot
 
     options = current()
     with open_cluster_hosts(options, access) as hosts, options.client() as client:

@@ -38,8 +38,8 @@ def retire(
     A dead host is only removed from the cluster. You must first fail over, restore or release its volumes.
     """
     from cloudless.cli.machines.cluster_hosts import open_cluster_hosts
-    from cloudless.cli.machines.maintenance.plan import confirm_plan, show_outcome, show_plan
-    from cloudless.cli.machines.maintenance.retirement import HostRetirement, RetirementRequest
+    from cloudless.cli.machines.host_maintenance.plan import confirm_plan, show_outcome, show_plan
+    from cloudless.cli.machines.host_maintenance.retirement import HostRetirement, RetirementRequest
 
     options = current()
     request = RetirementRequest(name=name, delete_data=delete_data, abandon_data=abandon_data, timeout_s=wait_timeout)

@@ -188,7 +188,7 @@ def _confirm_finish(args: _Arguments) -> bool:
 
 
 def _back_up(client: Client, args: _Arguments) -> str:
-    from cloudless.client.operations.cluster.backups import store_backup
+    from cloudless.client.operations.backups.state import store_backup
 
     if args.no_backup:
         return ""

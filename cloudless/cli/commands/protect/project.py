@@ -71,10 +71,10 @@ def protect(project: str | None, check: bool, **flags: Any) -> None:
 def _set_up(namespace: str, flags: dict[str, Any]) -> None:
     from cloudless.cli.commands.protect.views import describe_next_step, describe_recovery, show_plan, show_summary
     from cloudless.cli.interaction.recovery_key import deliver_key, require_key_destination
+    from cloudless.client.operations.backups.volumes.targets import list_targets
     from cloudless.client.operations.protection import steps
     from cloudless.client.operations.protection.destination import set_up_destination
     from cloudless.client.operations.protection.planning import check_protection, plan_project
-    from cloudless.client.operations.volume_backups.targets import list_targets
 
     options, key_file = current(), flags["key_file"]
     with options.client() as client:

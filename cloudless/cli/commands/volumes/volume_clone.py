@@ -22,8 +22,8 @@ def clone(source: str, target: str, wait_timeout: float, request_id: str) -> Non
     """
     from cloudless.cli.output.formats import show_result
     from cloudless.cli.output.serialization import to_plain
-    from cloudless.client.operations.volume_backups.clones import describe_clone, start_clone
-    from cloudless.client.operations.volume_backups.restores import wait_restored
+    from cloudless.client.operations.backups.volumes.clones import describe_clone, start_clone
+    from cloudless.client.operations.backups.volumes.restores import wait_restored
 
     options, original = current(), resolve_volume(source)
     namespace, _, name = target.rpartition("/")

@@ -252,7 +252,7 @@ def delete(
 ) -> None:
     """Stop all tasks of the given workloads and then delete the workloads."""
     from cloudless.cli.interaction.batch_errors import defer_errors
-    from cloudless.cli.interaction.removal_previews import preview_workload_deletion
+    from cloudless.cli.interaction.removal_effects import preview_workload_deletion
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.object_views import qualified
     from cloudless.client.operations.polling import wait_deleted

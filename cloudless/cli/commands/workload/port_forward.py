@@ -34,7 +34,7 @@ def port_forward(name: str, ports: tuple[str, ...], address: str, slot: int | No
     """
     from cloudless.client.api.connection_refresh import create_refreshing_client
     from cloudless.client.operations.port_forward import RemotePort, forward_ports, listen, resolve_port
-    from cloudless.core.discovery.addresses import join_address
+    from cloudless.core.cluster.seeds.addresses import join_address
 
     mappings = [_parse_mapping(text) for text in ports]
     options = current()

@@ -12,8 +12,8 @@ from cloudless.cli.machines.preparation.plan import HostPlan, Plan
 from cloudless.cli.machines.preparation.survey import run_probe
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.machines.remote_install import AGENT
-from cloudless.core.discovery.addresses import is_ip, split_address
-from cloudless.core.network.dns.docker_networks import BRIDGE_PREFIX
+from cloudless.core.cluster.seeds.addresses import is_ip, split_address
+from cloudless.core.network.internal_dns.docker_networks import BRIDGE_PREFIX
 from cloudless.errors import StartupError
 
 SERVICE_RANGES = ("10.218.0.0/16", "172.29.0.0/16", "10.118.0.0/16", "198.18.0.0/16")

@@ -11,7 +11,7 @@ from cloudless.cli.machines.preparation.addresses import find_ssh_host
 from cloudless.cli.machines.preparation.plan import HostPlan, Plan
 from cloudless.cli.machines.preparation.survey import map_hosts, run_probe
 from cloudless.cli.machines.remote_install import AGENT, COORDINATOR
-from cloudless.core.discovery.addresses import join_address
+from cloudless.core.cluster.seeds.addresses import join_address
 from cloudless.core.network.port_ranges import TASK_PORTS, TRANSFER_PORTS
 from cloudless.etcd.timing_profiles import PROFILES
 

@@ -6,7 +6,7 @@ from cloudless.cli.machines.cluster_hosts import ClusterHost, ClusterHosts
 from cloudless.cli.machines.membership import Membership
 from cloudless.cli.machines.preparation.plan import HostPlan, Plan
 from cloudless.cli.machines.remote_install import AGENT, COORDINATOR
-from cloudless.core.discovery.addresses import split_address
+from cloudless.core.cluster.seeds.addresses import split_address
 from cloudless.errors import CloudlessError
 
 _REPAIR = "Later, run `cloudless node add --prepare` for that host"

@@ -11,7 +11,7 @@ from cloudless import __version__
 from cloudless.cli.machines.preparation.connectivity import format_ports
 from cloudless.cli.machines.preparation.plan import HostPlan, Plan, RestorePlan
 from cloudless.cli.machines.remote_install import COORDINATOR
-from cloudless.core.disaster_recovery.outcomes import format_time
+from cloudless.core.backups.recovery.outcomes import format_time
 from cloudless.core.network.kernel.firewall import UFW
 
 

@@ -17,8 +17,8 @@ from cloudless.cli.machines.preparation.survey import map_hosts, run_probe, surv
 from cloudless.cli.machines.public_addresses import find_public_addresses, is_global, supports_public_addresses
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.machines.remote_install import AGENT, COORDINATOR
-from cloudless.core.discovery.addresses import is_ip, split_address
-from cloudless.core.discovery.common_ports import UNCOMMON_API_PORT, port_of
+from cloudless.core.cluster.seeds.addresses import is_ip, split_address
+from cloudless.core.cluster.seeds.common_ports import UNCOMMON_API_PORT, port_of
 from cloudless.core.tasks.docker_snap import SNAP_FIX, SNAP_PROBLEM
 from cloudless.errors import CloudlessError, PortInUse, StartupError
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from cloudless.cli.install.options import AGENT_PORT, API_PORT, RAFT_PORT
 from cloudless.cli.install.service_paths import AGENT, COORDINATOR
-from cloudless.core.discovery.common_ports import UNCOMMON_PORTS, port_of
+from cloudless.core.cluster.seeds.common_ports import UNCOMMON_PORTS, port_of
 from cloudless.core.text.environment import PREFIX
 from cloudless.core.text.setting_parsers import ENROL_PORT
 

@@ -29,7 +29,7 @@ from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.ssh_access import SshAccess
 from cloudless.cli.output.formats import show_plain
 from cloudless.client.operations.cluster.members import list_members
-from cloudless.client.operations.network import get_network
+from cloudless.client.operations.network.settings import get_network
 from cloudless.client.operations.polling import wait_for
 from cloudless.errors import CloudlessError
 

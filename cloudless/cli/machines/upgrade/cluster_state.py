@@ -13,8 +13,8 @@ from cloudless.client.operations.cluster.status import get_status
 from cloudless.client.operations.tasks.queries import list_tasks
 from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.diagnosis.member_rules import STANDBY
-from cloudless.core.diagnosis.upgrade_check import VOTERS_MIN
+from cloudless.core.monitoring.doctor.member_rules import STANDBY
+from cloudless.core.monitoring.doctor.upgrade_check import VOTERS_MIN
 from cloudless.core.versions import has_reached, level_of
 from cloudless.errors import MethodNotAllowed
 from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING, FAILOVER_MODE_AUTO

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 
 from cloudless.client.compose.identity.project_metadata import read_record
-from cloudless.client.operations.volume_backups.backups import list_backups
+from cloudless.client.operations.backups.volumes.backups import list_backups
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.names import to_object_name

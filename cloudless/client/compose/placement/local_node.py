@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from cloudless.adapters.host.local_address import is_own_address
 from cloudless.adapters.host.procfs import boot_id
-from cloudless.core.discovery.common_ports import is_local as is_loopback
+from cloudless.core.cluster.seeds.common_ports import is_local as is_loopback
 
 if TYPE_CHECKING:
     from cloudless.rpc.v1.node_pb2 import Node

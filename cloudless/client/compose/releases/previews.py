@@ -8,9 +8,9 @@ from cloudless.client.compose.conversion_inputs import collect_file_facts
 from cloudless.client.compose.deployed_project import list_volumes
 from cloudless.client.compose.identity.target import verify_target
 from cloudless.client.compose.project_options import ProjectOptions
+from cloudless.client.operations.backups.volumes.clones import describe_clone
+from cloudless.client.operations.backups.volumes.restores import wait_restored
 from cloudless.client.operations.previews import list_previews, prepare_preview
-from cloudless.client.operations.volume_backups.clones import describe_clone
-from cloudless.client.operations.volume_backups.restores import wait_restored
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.conversion import convert, require_accepted, select_services

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from cloudless.client.compose.manifest_apply import PORT_HINT, plan_manifests
 from cloudless.client.operations.cluster.status import get_status
 from cloudless.core import feature_gates
+from cloudless.core.cluster.seeds.common_ports import FREE_PORTS_COMMAND, UNCOMMON_PORTS
 from cloudless.core.compose.plan.manifests import Manifest, copy_manifest
-from cloudless.core.discovery.common_ports import FREE_PORTS_COMMAND, UNCOMMON_PORTS
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict, Problem
@@ -80,7 +80,7 @@ def _list_blocked_ports(deployment: Deployment, error: Conflict) -> list[int]:
     rejected = {port for problem in error.problems if (port := _find_port(problem))}
     if not rejected:
         return []
-    from cloudless.core.membership.port_move import list_freeable_ports  # slow to import, and rarely needed
+    from cloudless.core.cluster.membership.port_move import list_freeable_ports  # slow to import, and rarely needed
 
     status = get_status(deployment.client)
     records = [coordinator.record for coordinator in status.coordinators]

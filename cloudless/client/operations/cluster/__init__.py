@@ -1,1 +1,1 @@
-"""Administer the cluster itself: its status, members, settings, backups, keys and upgrades."""
+"""Administer the control plane: its status, members, settings and upgrades."""

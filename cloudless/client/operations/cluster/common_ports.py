@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from cloudless.adapters.discovery.port_trial import probe_trial_listeners
+from cloudless.adapters.seeds.port_trial import probe_trial_listeners
 from cloudless.client.operations.cluster.members import list_members
 from cloudless.client.operations.cluster.status import get_status
 from cloudless.client.operations.polling import wait_for
@@ -15,14 +15,14 @@ from cloudless.client.transport.helper_thread import run_coroutine
 from cloudless.client.transport.rpc_catalog import FREE_PORTS
 from cloudless.client.transport.sync_client import Client
 from cloudless.core import feature_gates
-from cloudless.core.discovery.common_ports import (
+from cloudless.core.cluster.membership.port_move import list_common_ports
+from cloudless.core.cluster.seeds.common_ports import (
     UNCOMMON_API_PORT,
     has_common_port,
     is_local,
     list_fallback_addresses,
     move_address,
 )
-from cloudless.core.membership.port_move import list_common_ports
 from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict, WaitTimeout
 from cloudless.rpc.v1.cluster_pb2 import FreePortsRequest

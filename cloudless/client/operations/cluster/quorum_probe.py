@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from cloudless.client.operations.cluster.backups import get_schedule
+from cloudless.client.operations.backups.state import get_schedule
 from cloudless.client.transport.rpc_catalog import GET_FORMATION
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.backup.quorum_recovery import OtherCoordinator, Survivor
+from cloudless.core.backups.state.quorum_recovery import OtherCoordinator, Survivor
 from cloudless.errors import CloudlessError
 from cloudless.ports import Credentials
 from cloudless.rpc.v1.cluster_pb2 import GetFormationRequest

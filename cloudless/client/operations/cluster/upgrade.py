@@ -10,9 +10,14 @@ from cloudless.client.operations.cluster.status import get_status
 from cloudless.client.transport.pagination import pages
 from cloudless.client.transport.rpc_catalog import FINISH_UPGRADE, LIST_NODES
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.diagnosis import ClusterFacts
-from cloudless.core.diagnosis.member_rules import STANDBY, list_members
-from cloudless.core.diagnosis.upgrade_check import RunningCoordinator, UpgradeCheckResult, UpgradeTarget, check_upgrade
+from cloudless.core.monitoring.doctor import ClusterFacts
+from cloudless.core.monitoring.doctor.member_rules import STANDBY, list_members
+from cloudless.core.monitoring.doctor.upgrade_check import (
+    RunningCoordinator,
+    UpgradeCheckResult,
+    UpgradeTarget,
+    check_upgrade,
+)
 from cloudless.core.versions import has_reached, level_of
 from cloudless.errors import CloudlessError
 from cloudless.etcd.upgrade_paths import find_incompatibility

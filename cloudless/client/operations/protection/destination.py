@@ -8,11 +8,11 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass
 
-from cloudless.client.operations import notifications
+from cloudless.client.operations.monitoring import notifications
 from cloudless.client.operations.workloads.image_updates import set_image_notices
 from cloudless.client.progress import report_step
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.notifications.destinations import check_destination
+from cloudless.core.monitoring.notifications.destinations import check_destination
 from cloudless.errors import CloudlessError, Unavailable
 
 ADD, REPLACE, REUSE = "add", "replace", "reuse"

@@ -7,13 +7,13 @@ from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 
+from cloudless.client.operations.backups.volumes.targets import list_targets
 from cloudless.client.operations.protection.destination import DestinationPlan, plan_destination
-from cloudless.client.operations.volume_backups.targets import list_targets
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.backups.volumes.targets import parse_url
 from cloudless.core.compose.names import to_object_name
-from cloudless.core.volume_backups.targets import parse_url
 from cloudless.errors import Conflict, UserError
 from cloudless.rpc.v1 import project_protection_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions

@@ -6,17 +6,17 @@ import time
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
+from cloudless.client.operations.backups.volumes.backups import list_backups, request_run, wait_for_run
+from cloudless.client.operations.backups.volumes.first_verification import wait_for_first_verification
+from cloudless.client.operations.backups.volumes.policies import enable_backups
+from cloudless.client.operations.backups.volumes.targets import set_target
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.protection.planning import ProjectPlan, check_protection
-from cloudless.client.operations.volume_backups.backups import list_backups, request_run, wait_for_run
-from cloudless.client.operations.volume_backups.first_verification import wait_for_first_verification
-from cloudless.client.operations.volume_backups.policies import enable_backups
-from cloudless.client.operations.volume_backups.targets import set_target
 from cloudless.client.operations.volumes.volume_protection import protect_volume, wait_protected
 from cloudless.client.progress import report, report_step
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.project_protection.outcomes import FAILING, STORED
+from cloudless.core.protection.outcomes import FAILING, STORED
 from cloudless.errors import BackupError, Conflict, WaitTimeout
 from cloudless.rpc.v1.project_protection_pb2 import PlannedStandby, ProtectProjectRequest
 

@@ -15,7 +15,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
-from cloudless.client.operations.volume_backups.transfer_progress import report_transfer
+from cloudless.client.operations.backups.volumes.transfer_progress import report_transfer
 from cloudless.client.progress import report_detail, report_step
 from cloudless.client.transport.rpc_catalog import EXPORT_VOLUME
 from cloudless.client.transport.sync_client import Client

@@ -17,8 +17,8 @@ from cloudless.coordinator.api.compose_deploy import project_store
 from cloudless.coordinator.api.compose_deploy.values import PLACEHOLDER_HINT, ValuePlanner
 from cloudless.coordinator.api.compose_plan.observation import list_outdated, observe_volumes
 from cloudless.coordinator.api.compose_plan.risks import find_variable_risks
+from cloudless.coordinator.api.dry_run import list_overwritten_edits
 from cloudless.coordinator.api.handler_context import HandlerContext
-from cloudless.coordinator.api.plan_preview import list_overwritten_edits
 from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.state.release_transactions import add_history, fits, merge

@@ -8,12 +8,12 @@ from cloudless.core.compose.compose_terms import merge_warnings
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.observed_state import ObservedProject
 from cloudless.core.compose.project import format_path
+from cloudless.core.compose.self_contained.dry_run import Action, WorkloadChange, preview_services
 from cloudless.core.compose.self_contained.inputs_and_outputs import (
     ConvertedProject,
     Requirement,
     SourceProblem,
 )
-from cloudless.core.compose.self_contained.preview import Action, WorkloadChange, preview_services
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.rpc.v1 import compose_pb2 as pb
 from cloudless.rpc.v1.workload_pb2 import PlannedWorkload

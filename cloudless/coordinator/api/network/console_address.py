@@ -13,13 +13,13 @@ from cloudless.coordinator.api.state_access import WriteDecision, check_revision
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.identity.secret_encryption import encrypt_private_key
 from cloudless.core import feature_gates, keys
-from cloudless.core.external_access import console_publishing
 from cloudless.core.model import OwnCertificate, PublishedConsole, RouteTls
 from cloudless.core.network.certificates.certificate_operations import require_current
 from cloudless.core.network.certificates.tls_hosts import build_console_tls_host
 from cloudless.core.network.console.coordinator_hosts import list_candidates
 from cloudless.core.network.console.publication import CONSOLE_NAMESPACE, find_console_origin, find_published_console
 from cloudless.core.network.console.status import describe_console
+from cloudless.core.network.external_access import console_publishing
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import revision_of
 from cloudless.errors import Conflict, InvalidSpec, Problem

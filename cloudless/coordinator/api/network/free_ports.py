@@ -1,7 +1,7 @@
 """Handle FreePorts, which tests the coordinators' new ports and then commits the cluster to them.
 
 The test stores nothing and changes no listener that is in use, so a failed or interrupted test needs no rollback. The
-commit is a single write, after which the coordinators move on their own (`coordinator.membership.port_move`).
+commit is a single write, after which the coordinators move on their own (`coordinator.cluster.membership.port_move`).
 """
 
 from __future__ import annotations
@@ -11,15 +11,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from cloudless.adapters.discovery.port_trial import PROBE_TIMEOUT_S
+from cloudless.adapters.seeds.port_trial import PROBE_TIMEOUT_S
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision
-from cloudless.coordinator.peers.one_shot_rpc import call_once
+from cloudless.coordinator.cluster.peers.one_shot_rpc import call_once
 from cloudless.core import feature_gates, keys
-from cloudless.core.discovery.common_ports import is_local, port_of
-from cloudless.core.membership.membership_queries import joins_of
-from cloudless.core.membership.port_move import list_blockers
+from cloudless.core.cluster.membership.membership_queries import joins_of
+from cloudless.core.cluster.membership.port_move import list_blockers
+from cloudless.core.cluster.seeds.common_ports import is_local, port_of
 from cloudless.core.model import ClaimsMark, ClusterRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View

@@ -12,11 +12,17 @@ from cloudless.coordinator.agents.secrets import DecryptSecret
 from cloudless.coordinator.api.network.port_probes import ProbePort, check_task_ports
 from cloudless.coordinator.api.state_access import StateAccess, paginate
 from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
-from cloudless.core.cluster_problem import CRITICAL
-from cloudless.core.discovery.addresses import is_ip
-from cloudless.core.external_access.auth_services import find_auth_outage
-from cloudless.core.external_access.node_network_status import NetworkNode, list_nodes
-from cloudless.core.external_access.route_checks import (
+from cloudless.core.cluster.seeds.addresses import is_ip
+from cloudless.core.monitoring.cluster_problem import CRITICAL
+from cloudless.core.monitoring.problems.routes.route_problems import find_route_problems
+from cloudless.core.network.certificates.status import (
+    CertificateStatus,
+    find_certificate_status,
+    list_certificate_statuses,
+)
+from cloudless.core.network.external_access.auth_services import find_auth_outage
+from cloudless.core.network.external_access.node_network_status import NetworkNode, list_nodes
+from cloudless.core.network.external_access.route_checks import (
     Check,
     Verdict,
     check_agent_versions,
@@ -26,7 +32,7 @@ from cloudless.core.external_access.route_checks import (
     check_proxies,
     check_target,
 )
-from cloudless.core.external_access.routes import (
+from cloudless.core.network.external_access.routes import (
     HostPath,
     build_url,
     count_ready,
@@ -35,13 +41,7 @@ from cloudless.core.external_access.routes import (
     match_host,
     match_path,
 )
-from cloudless.core.network.certificates.status import (
-    CertificateStatus,
-    find_certificate_status,
-    list_certificate_statuses,
-)
 from cloudless.core.network.private_routes import parse_auth_address
-from cloudless.core.problems.routes.route_problems import find_route_problems
 from cloudless.core.state import View
 from cloudless.core.text.field_reader import quote
 from cloudless.core.text.urls import ANY_HOST, parse_route_host, split_url

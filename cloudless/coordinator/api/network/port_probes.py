@@ -10,9 +10,9 @@ from collections.abc import Awaitable, Callable, Iterable
 
 from cloudless.adapters.grpc.channel import Dialer
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
-from cloudless.core.external_access.route_checks import Check, PortTrial, check_trials
-from cloudless.core.external_access.routes import HostPath, list_ready
-from cloudless.core.service_discovery import Endpoint
+from cloudless.core.network.external_access.route_checks import Check, PortTrial, check_trials
+from cloudless.core.network.external_access.routes import HostPath, list_ready
+from cloudless.core.network.service_discovery import Endpoint
 from cloudless.core.state import View
 from cloudless.errors import CloudlessError
 from cloudless.rpc.v1.agent_pb2 import TryTaskPortRequest

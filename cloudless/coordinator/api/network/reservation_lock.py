@@ -11,8 +11,8 @@ import asyncio
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 
-from cloudless.core.external_access.endpoint_reservations import list_claims
 from cloudless.core.manifest import WorkloadManifest
+from cloudless.core.network.external_access.endpoint_reservations import list_claims
 from cloudless.errors import Unavailable
 
 

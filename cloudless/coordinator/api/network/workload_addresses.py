@@ -8,11 +8,11 @@ from functools import cached_property
 
 from cloudless.coordinator.identity.caller import allowed_namespaces
 from cloudless.core import feature_gates
-from cloudless.core.external_access.network_warnings import list_faults
-from cloudless.core.external_access.node_network_status import NetworkNode, list_nodes
-from cloudless.core.external_access.workload_addresses import list_entries
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.network.certificates.status import CertificateStatus, list_certificate_statuses
+from cloudless.core.network.external_access.network_warnings import list_faults
+from cloudless.core.network.external_access.node_network_status import NetworkNode, list_nodes
+from cloudless.core.network.external_access.workload_addresses import list_entries
 from cloudless.core.network.service_addresses import find_address
 from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.core.tasks.discovered_ports import has_ports

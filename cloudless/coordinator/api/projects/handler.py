@@ -6,25 +6,25 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from cloudless.coordinator.api.backups.volumes.volume_ages import add_backup_times
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.network.ingress import to_route_message
+from cloudless.coordinator.api.standbys.standby_messages import add_standbys
 from cloudless.coordinator.api.state_access import paginate
-from cloudless.coordinator.api.storage.standby_messages import add_standbys
-from cloudless.coordinator.api.storage.volumes import to_volume_message
-from cloudless.coordinator.api.volume_backups.volume_ages import add_backup_times
+from cloudless.coordinator.api.volumes.volumes import to_volume_message
 from cloudless.coordinator.api.workload_cache import WorkloadMessageCache
 from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
+from cloudless.core.backups.volumes.catalog import is_paused, resolve_policy
 from cloudless.core.compose.releases.status import evaluate_release
-from cloudless.core.external_access.node_network_status import list_nodes
-from cloudless.core.external_access.routes import list_routes
 from cloudless.core.model import RolloutPhase, WorkloadRecord
 from cloudless.core.network.certificates.status import list_certificate_statuses
+from cloudless.core.network.external_access.node_network_status import list_nodes
+from cloudless.core.network.external_access.routes import list_routes
 from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.runs.status import find_last_result, read_history
 from cloudless.core.state import View
 from cloudless.core.state.preview_catalog import find_preview
 from cloudless.core.state.releases import find_project, list_projects
-from cloudless.core.volume_backups.catalog import is_paused, resolve_policy
 from cloudless.core.volumes.status import VolumeStatus, list_volumes
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import project_pb2 as pb

@@ -7,21 +7,21 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from cloudless.coordinator.api.dry_run import ManifestChange, plan_manifests
 from cloudless.coordinator.api.handler_context import HandlerContext
-from cloudless.coordinator.api.plan_preview import ManifestChange, plan_manifests
 from cloudless.coordinator.api.registry_images.resolver import Resolution
 from cloudless.coordinator.api.registry_images.tag_checker import CACHE_TTL_S, TagChecker
 from cloudless.coordinator.api.releases.deployments import add_releases
 from cloudless.coordinator.api.releases.images import LOOKUP_SHARE
 from cloudless.coordinator.api.state_access import WriteDecision, deadline_s, serialize_request
-from cloudless.coordinator.api.storage.data_loss_warnings import find_replacement_warnings
+from cloudless.coordinator.api.volumes.data_loss_warnings import find_replacement_warnings
 from cloudless.coordinator.api.workload_admission import admit_updates, check_updates
 from cloudless.coordinator.identity.caller import current_actor, is_viewer
 from cloudless.coordinator.workers.planner_thread import check_task_limit
 from cloudless.core import keys
 from cloudless.core.manifest import WorkloadManifest
 from cloudless.core.model import WorkloadRecord
-from cloudless.core.notifications.destinations import get_destination
+from cloudless.core.monitoring.notifications.destinations import get_destination
 from cloudless.core.orchestration import SpecChange, count_planned
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.registry_images.deployed_images import ROLLED_BACK_NOTE, DeployedImage, was_rolled_back

@@ -12,16 +12,16 @@ from cloudless.coordinator.api.compose_deploy.project_store import get_record
 from cloudless.coordinator.api.compose_deploy.source_update import SourceUpdate
 from cloudless.coordinator.api.releases.deployments import add_releases
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision
-from cloudless.coordinator.api.storage.data_loss_warnings import find_scale_warnings
+from cloudless.coordinator.api.volumes.data_loss_warnings import find_scale_warnings
 from cloudless.coordinator.api.workload_admission import admit_updates
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.core.compose.console_edits import build_compose_fragment, record_edits
 from cloudless.core.compose.edited_settings import WorkloadEdit
 from cloudless.core.compose.releases.services import is_stopped, list_services
 from cloudless.core.compose.releases.stop_and_start import plan_service_start, plan_service_stop, predict_start
-from cloudless.core.external_access.route_edits import list_route_warnings
 from cloudless.core.manifest import diff_fields
 from cloudless.core.model import WorkloadRecord
+from cloudless.core.network.external_access.route_edits import list_route_warnings
 from cloudless.core.orchestration import SpecChange
 from cloudless.core.plan import PutRecord
 from cloudless.core.state import View, Workload

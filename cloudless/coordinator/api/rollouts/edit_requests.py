@@ -7,8 +7,8 @@ from typing import TypeVar
 
 from cloudless.adapters.yaml_documents import TEXT_BYTES_MAX
 from cloudless.core.compose.edited_settings import WorkloadEdit
-from cloudless.core.external_access.route_edits import RouteAction, RouteEdit
 from cloudless.core.model import RouteTls
+from cloudless.core.network.external_access.route_edits import RouteAction, RouteEdit
 from cloudless.core.text.urls import parse_path, parse_route_host
 from cloudless.errors import InvalidSpec, Problem, TooLarge
 from cloudless.rpc.v1 import edit_pb2 as pb

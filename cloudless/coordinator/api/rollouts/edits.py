@@ -7,14 +7,14 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.coordinator.api.compose_deploy.source_update import SourceUpdate, prepare_source_update
+from cloudless.coordinator.api.dry_run import ManifestChange, plan_manifests
 from cloudless.coordinator.api.handler_context import HandlerContext
-from cloudless.coordinator.api.plan_preview import ManifestChange, plan_manifests
 from cloudless.coordinator.api.registry_images.resolver import with_resolved
 from cloudless.coordinator.api.rollouts.edit_plan import EditPlan
 from cloudless.coordinator.api.rollouts.edit_requests import parse_edit
 from cloudless.coordinator.api.rollouts.handlers import plan_image_update
 from cloudless.coordinator.api.state_access import check_revision, serialize_request
-from cloudless.coordinator.api.storage.data_loss_warnings import find_replacement_warnings
+from cloudless.coordinator.api.volumes.data_loss_warnings import find_replacement_warnings
 from cloudless.coordinator.api.workload_admission import check_updates
 from cloudless.coordinator.api.workloads import find_workload
 from cloudless.coordinator.identity.caller import current_actor

@@ -17,7 +17,7 @@ from cloudless.coordinator.api.state_access import (
     serialize_request,
     with_puts,
 )
-from cloudless.coordinator.api.storage.data_loss_warnings import find_replacement_warnings
+from cloudless.coordinator.api.volumes.data_loss_warnings import find_replacement_warnings
 from cloudless.coordinator.api.workload_admission import authorize_change, build_rollout_write
 from cloudless.coordinator.api.workload_cache import to_workload
 from cloudless.coordinator.api.workloads import find_workload, render_manifest

@@ -29,8 +29,8 @@ from cloudless.core.network.certificates.issuance import (
 )
 from cloudless.core.network.certificates.status import select_challenge_zone
 from cloudless.core.network.certificates.tls_hosts import TlsHost
+from cloudless.core.network.public_dns.zone_catalog import build_challenge, describe_failure, get_name
 from cloudless.core.network.settings import network_of
-from cloudless.core.network.zones.zone_catalog import build_challenge, describe_failure, get_name
 from cloudless.core.state import View
 from cloudless.errors import InvalidSpec
 from cloudless.ports import Clock

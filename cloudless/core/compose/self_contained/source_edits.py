@@ -20,9 +20,9 @@ from cloudless.core.compose.self_contained.inputs_and_outputs import (
     ConvertedProject,
     SubmittedProject,
 )
-from cloudless.core.external_access.route_edits import RouteEdit, build_missing_port, edit_ingress
 from cloudless.core.manifest import parse_manifest
 from cloudless.core.model import WorkloadSpec
+from cloudless.core.network.external_access.route_edits import RouteEdit, build_missing_port, edit_ingress
 from cloudless.core.redaction import REDACTED
 from cloudless.errors import Conflict
 

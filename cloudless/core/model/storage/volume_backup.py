@@ -13,7 +13,7 @@ from cloudless.core.model.unknown_fields import Evolving, Record
 class RecoveryKeyRecord(Record):
     """The encrypted key that opens all repositories. Admins can read it until one of them has `confirmed` receipt.
 
-    `core.disaster_recovery.key_replacement` explains the other fields.
+    `core.backups.recovery.key_replacement` explains the other fields.
     """
 
     secret: SecretVersion

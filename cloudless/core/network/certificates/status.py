@@ -10,15 +10,15 @@ from enum import Enum
 from typing import NamedTuple
 
 from cloudless.core import keys
-from cloudless.core.drill_isolation import is_drill
+from cloudless.core.backups.drill_isolation import is_drill
 from cloudless.core.model import DnsZone, IssuedCertificate
 from cloudless.core.network.certificates.certificate_catalog import INTERNAL, account_id, find_issued
 from cloudless.core.network.certificates.clock_skew import is_not_yet_valid
 from cloudless.core.network.certificates.issuance import DAY_MS, MINUTE_MS, next_try_ms, order_at
 from cloudless.core.network.certificates.tls_hosts import CertificateSource, TlsHost, find_served, map_tls_hosts
 from cloudless.core.network.console.publication import CONSOLE_NAMESPACE, list_console_nodes
+from cloudless.core.network.public_dns.zone_catalog import describe_failure, find_zone
 from cloudless.core.network.settings import is_proxy_node, network_of
-from cloudless.core.network.zones.zone_catalog import describe_failure, find_zone
 from cloudless.core.state.cluster_view import View
 
 CUSTOM_EXPIRY_WARNING_MS = 21 * DAY_MS

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from cloudless.core import keys
-from cloudless.core.discovery.addresses import join_address
+from cloudless.core.cluster.seeds.addresses import join_address
 from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.core.model import ConsoleNode
 from cloudless.core.network.console.publication import find_active_identity, find_published_console, list_console_nodes

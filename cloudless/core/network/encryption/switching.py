@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 
 from cloudless.core import feature_gates
-from cloudless.core.discovery.common_ports import FREE_PORTS_COMMAND, port_of
+from cloudless.core.cluster.seeds.common_ports import FREE_PORTS_COMMAND, port_of
 from cloudless.core.model import Port, PortProtocol
 from cloudless.core.model.network.encryption import OFF, ON, TESTING, NetworkEncryption
 from cloudless.core.network.encryption.tunnel_plan import list_coordinator_ports

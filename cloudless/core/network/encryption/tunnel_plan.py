@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
-from cloudless.core.discovery.addresses import PORT_MAX, is_ip
-from cloudless.core.discovery.common_ports import UNCOMMON_API_PORT, UNCOMMON_PEER_PORT
+from cloudless.core.cluster.seeds.addresses import PORT_MAX, is_ip
+from cloudless.core.cluster.seeds.common_ports import UNCOMMON_API_PORT, UNCOMMON_PEER_PORT
 from cloudless.core.model.network.encryption import (
     ABSENT,
     ENFORCING,

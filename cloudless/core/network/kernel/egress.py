@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from cloudless.core.network.dns.docker_networks import bridge_name
+from cloudless.core.network.internal_dns.docker_networks import bridge_name
 from cloudless.core.network.kernel.host_network import Host, find_ipv4, find_overlaps, list_trusted, parse_network
 from cloudless.core.network.kernel.nftables_table import Chain
 from cloudless.core.network.network_membership import Member

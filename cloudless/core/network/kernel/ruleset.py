@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from cloudless.core.network.dns.docker_networks import BRIDGE_PREFIX
+from cloudless.core.network.internal_dns.docker_networks import BRIDGE_PREFIX
 from cloudless.core.network.kernel.egress import plan_egress
 from cloudless.core.network.kernel.firewall import UFW
 from cloudless.core.network.kernel.forwarding_rules import Forward

@@ -13,8 +13,8 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from cloudless.core import feature_gates, keys
-from cloudless.core.discovery.addresses import PORT_MAX, is_ip, parse_host
-from cloudless.core.discovery.common_ports import port_of
+from cloudless.core.cluster.seeds.addresses import PORT_MAX, is_ip, parse_host
+from cloudless.core.cluster.seeds.common_ports import port_of
 from cloudless.core.keys import Kind
 from cloudless.core.model import (
     PortProtocol,
@@ -46,9 +46,9 @@ from cloudless.core.network.map.service_map_entries import (
 from cloudless.core.network.map.task_ports import list_earlier_route_ports
 from cloudless.core.network.private_routes import lock_for_old_agents
 from cloudless.core.network.service_addresses import find_address, name_server_of
+from cloudless.core.network.service_discovery.endpoints import is_serving
 from cloudless.core.network.service_map import MappedNode, MappedPort, MappedService, MappedTask, ServiceMap
 from cloudless.core.network.settings import encryption_of, is_proxy_node, network_of
-from cloudless.core.service_discovery.endpoints import is_serving
 from cloudless.core.tasks.discovered_ports import discovers_ports, list_discovered
 from cloudless.core.versions import has_reached
 

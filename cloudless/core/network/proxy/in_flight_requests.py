@@ -1,14 +1,15 @@
 """Interpret the request counts that Caddy reports for each upstream address.
 
-An address has the form NAME:PORT, where NAME is the target of an SRV record (see `core.network.dns.record_table`).
+An address has the form NAME:PORT, where NAME is the target of an SRV record (see
+`core.network.internal_dns.record_table`).
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
-from cloudless.core.discovery.addresses import is_ip
-from cloudless.core.network.dns.domains import STREAM_HOSTS, address_label
+from cloudless.core.cluster.seeds.addresses import is_ip
+from cloudless.core.network.internal_dns.domains import STREAM_HOSTS, address_label
 from cloudless.core.network.service_map import MappedTask
 
 

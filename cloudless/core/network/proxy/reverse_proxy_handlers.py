@@ -16,7 +16,7 @@ import hashlib
 from collections.abc import Mapping, Sequence
 
 from cloudless.core.model import Route, RouteProtocol
-from cloudless.core.network.dns.domains import stream_upstream_name
+from cloudless.core.network.internal_dns.domains import stream_upstream_name
 from cloudless.core.network.proxy.caddy_config_snippets import (
     UNREADY,
     Json,

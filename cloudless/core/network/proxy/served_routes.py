@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 from cloudless.core.model import Route
-from cloudless.core.network.dns.domains import numbered_upstream_name, upstream_name
+from cloudless.core.network.internal_dns.domains import numbered_upstream_name, upstream_name
 from cloudless.core.network.private_routes import find_auth_service, map_tcp_ports, parse_auth_address, unlock
 from cloudless.core.network.service_map import (
     MappedService,

@@ -17,10 +17,10 @@ from dataclasses import replace
 from cloudless.core import feature_gates, keys
 from cloudless.core.model import BaselineRequest, RolloutPhase, RolloutRecord, Route, ServiceSpec, WorkloadRecord
 from cloudless.core.model.service import RouteProtocol
+from cloudless.core.network.service_discovery.endpoints import is_serving
 from cloudless.core.orchestration.revisions import find_revision, find_rollout
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.service_discovery.endpoints import is_serving
 from cloudless.core.state.cluster_view import Task, View, feature_level_of
 from cloudless.core.state.preview_catalog import find_preview
 from cloudless.core.state.releases import is_rollback, is_rolled_back_with_release

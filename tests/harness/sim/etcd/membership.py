@@ -1,9 +1,9 @@
 """Wire up a coordinator's membership components like `coordinator.components`, and simulate joining the cluster.
 
 The member list, autopilot, admission, departure, replacement, address book and all calls between coordinators use
-production code. `form` reimplements `coordinator.bootstrap.startup_mode` without files or an etcd process: it queries
-the members, requests to join, starts as a learner and waits for promotion. A removed member that is allowed to rejoin
-moves its data aside and requests to join again.
+production code. `form` reimplements `coordinator.cluster.bootstrap.startup_mode` without files or an etcd process: it
+queries the members, requests to join, starts as a learner and waits for promotion. A removed member that is allowed to
+rejoin moves its data aside and requests to join again.
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ from typing import Any, cast
 
 from cloudless.adapters.etcd.admin_client import EtcdAdmin, MemberStatus
 from cloudless.adapters.etcd_process.coordinator_address_cache import CoordinatorCache
-from cloudless.coordinator.api.autopilot import AutopilotHandlers
-from cloudless.coordinator.api.members import MemberHandlers
+from cloudless.coordinator.api.cluster.autopilot import AutopilotHandlers
+from cloudless.coordinator.api.cluster.members import MemberHandlers
+from cloudless.coordinator.cluster.membership.address_book import AddressBook
+from cloudless.coordinator.cluster.membership.members import Members
+from cloudless.coordinator.cluster.membership.self_removal import Departure
+from cloudless.coordinator.cluster.peers.one_shot_rpc import call_once, query_bootstrap_status
 from cloudless.coordinator.controllers.autopilot import Autopilot
-from cloudless.coordinator.membership.address_book import AddressBook
-from cloudless.coordinator.membership.members import Members
-from cloudless.coordinator.membership.self_removal import Departure
-from cloudless.coordinator.peers.one_shot_rpc import call_once, query_bootstrap_status
 from cloudless.coordinator.state.cluster_state_replica import STALE_S
-from cloudless.core.membership.bootstrap import BootstrapStanding
-from cloudless.core.membership.membership_queries import autopilot_status_of, replacements_of
+from cloudless.core.cluster.membership.bootstrap import BootstrapStanding
+from cloudless.core.cluster.membership.membership_queries import autopilot_status_of, replacements_of
 from cloudless.errors import CloudlessError, MemberRemoved
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from tests.harness.sim.connections.calls import CallUnary, SimOwn

@@ -13,8 +13,8 @@ from typing import Any
 from cloudless.adapters.watchdog.program import TICK_S, UPDATE_DELAY_S
 from cloudless.agent.coordinators.assignments import AssignmentGate
 from cloudless.agent.coordinators.fence_monitor import FenceMonitor
-from cloudless.agent.snapshots.files import StoredSnapshot
-from cloudless.agent.snapshots.final_replication import wait_for_replication
+from cloudless.agent.standbys.snapshots.files import StoredSnapshot
+from cloudless.agent.standbys.snapshots.final_replication import wait_for_replication
 from cloudless.agent.tasks.actions.task_cutoff import PERIOD_S, TaskCutoff
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import NodeCondition, NodeInfo, TaskDesired, TaskState

@@ -6,8 +6,8 @@ from random import Random
 from types import SimpleNamespace
 from typing import Any
 
-from cloudless.coordinator.api.storage.volume_protection import ProtectionHandlers
-from cloudless.coordinator.api.storage.volume_undo import UndoHandlers
+from cloudless.coordinator.api.standbys.volume_protection import ProtectionHandlers
+from cloudless.coordinator.api.standbys.volume_undo import UndoHandlers
 from cloudless.coordinator.controllers.controller import Controller
 from cloudless.coordinator.controllers.standbys import StandbyController
 from cloudless.coordinator.controllers.volume_mover import VolumeMover

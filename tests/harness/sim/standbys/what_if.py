@@ -5,10 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from cloudless.core.loss_report import AUTOMATIC_FAILOVER, LOST, MANUAL_FAILOVER, MOVES, STANDBY_LOST, VolumeOutcome
 from cloudless.core.model import VolumeRecord
-from cloudless.core.what_if.loss import Loss
-from cloudless.core.what_if.prediction import predict_loss
+from cloudless.core.monitoring.loss_report import (
+    AUTOMATIC_FAILOVER,
+    LOST,
+    MANUAL_FAILOVER,
+    MOVES,
+    STANDBY_LOST,
+    VolumeOutcome,
+)
+from cloudless.core.monitoring.what_if.loss import Loss
+from cloudless.core.monitoring.what_if.prediction import predict_loss
 from tests.harness.sim.standbys.data import measure_loss_s
 from tests.harness.sim.standbys.world import StandbyWorld
 

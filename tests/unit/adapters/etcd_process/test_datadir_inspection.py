@@ -16,8 +16,8 @@ from cloudless.adapters.etcd_process.membership_marker import Marker, MarkerStat
 from cloudless.adapters.etcd_process.raft_progress import LogProgress
 from cloudless.adapters.host.disk_stats import measure_fsync, measure_space
 from cloudless.adapters.host.system_stats import inspect_machine
-from cloudless.core.diagnosis import Facts, diagnose
-from cloudless.core.membership.stale_member_detection import MemberProgress
+from cloudless.core.cluster.membership.stale_member_detection import MemberProgress
+from cloudless.core.monitoring.doctor import Facts, diagnose
 
 MEMBER = "8e9e05c52164694d"
 

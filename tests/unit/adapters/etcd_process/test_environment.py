@@ -6,7 +6,7 @@ import pytest
 
 from cloudless.adapters.etcd_process.process import build_environment
 from cloudless.adapters.host.system_stats import Machine
-from cloudless.coordinator.bootstrap.process_tuning import etcd_memory_limit
+from cloudless.coordinator.cluster.bootstrap.process_tuning import etcd_memory_limit
 
 MIB = 1 << 20
 

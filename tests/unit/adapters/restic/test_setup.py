@@ -11,7 +11,7 @@ import pytest
 from cloudless.adapters.host.programs.download import Release
 from cloudless.adapters.restic.binary_lookup import TESTED_VERSION, find_restic
 from cloudless.adapters.restic.environment import build_environment
-from cloudless.core.volume_backups.repository_access import RepositoryAccess
+from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from cloudless.errors import TargetFailed, ToolMissing
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from cloudless.cli.doctor import firewall
 from cloudless.cli.install.host_network import warn_about_firewall
-from cloudless.core.diagnosis import ClusterFacts, CoordinatorFacts, MemberFacts
+from cloudless.core.monitoring.doctor import ClusterFacts, CoordinatorFacts, MemberFacts
 from cloudless.core.network.kernel.firewall import UFW, Firewall, FirewallRule
 from cloudless.settings import read_agent_settings, read_coordinator_settings
 

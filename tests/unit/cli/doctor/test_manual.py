@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from cloudless.core.diagnosis import KINDS
+from cloudless.core.monitoring.doctor import KINDS
 from generators.reference.doctor import write_manual
 from tests.architecture.tree import ROOT
 from tests.unit.cli.typed_commands import check_options

@@ -9,7 +9,7 @@ from cloudless.adapters.process.cgroups import Hierarchy
 from cloudless.cli.doctor import preflight
 from cloudless.cli.doctor.fact_collection import collect_facts
 from cloudless.cli.doctor.preflight import find_identity_problem, find_memory_limit_problem
-from cloudless.core.diagnosis import diagnose
+from cloudless.core.monitoring.doctor import diagnose
 from cloudless.settings import read_agent_settings, read_coordinator_settings
 
 

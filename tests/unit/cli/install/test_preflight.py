@@ -6,7 +6,7 @@ import pytest
 
 from cloudless.cli.install import preflight
 from cloudless.cli.install.preflight import run_preflight_checks
-from cloudless.core.diagnosis import HostFacts
+from cloudless.core.monitoring.doctor import HostFacts
 from cloudless.errors import BadSettings
 from cloudless.settings import read_agent_settings, read_coordinator_settings
 from tests.unit.adapters.docker.scripted_engine import serving

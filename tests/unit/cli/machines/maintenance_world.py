@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import hashes
 
 from cloudless.adapters.pki.certificate import pin_of, to_pem
 from cloudless.adapters.pki.csr import new_key
-from cloudless.cli.machines.maintenance import host_boot, retirement
+from cloudless.cli.machines.host_maintenance import host_boot, retirement
 from cloudless.cli.machines.ssh import CommandResult, Ssh
 from cloudless.cli.main import cli
 from cloudless.client.connection import DEFAULT_COORDINATORS

@@ -9,9 +9,9 @@ from cloudless.cli.machines.provisioner import Provisioner
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.machines.remote_install import ProvisionRequest
 from cloudless.cli.machines.ssh import Ssh
-from cloudless.client.operations import route_probe
+from cloudless.client.operations.network import route_probe
 from cloudless.core.model.node import PUBLIC_ADDRESS_LABEL
-from cloudless.core.network.zones.node_addresses import ADDRESS_LABELS
+from cloudless.core.network.public_dns.node_addresses import ADDRESS_LABELS
 from cloudless.rpc.v1.network_pb2 import ExplainRouteResponse
 from cloudless.rpc.v1.node_pb2 import Node
 from tests.unit.cli.machines import test_provisioner

@@ -5,7 +5,7 @@ from itertools import count
 
 import pytest
 
-from cloudless.client.operations.maintenance import evacuation
+from cloudless.client.operations.host_maintenance import evacuation
 from tests.unit.cli.machines.maintenance_world import World, create_certificate
 
 

@@ -11,7 +11,7 @@ from cloudless.cli.machines.recovery_source import read_source
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.machines.remote_install import ProvisionRequest
 from cloudless.cli.machines.ssh import Ssh
-from cloudless.core.volume_backups.targets import parse_target
+from cloudless.core.backups.volumes.targets import parse_target
 from cloudless.errors import AlreadyExists, InvalidSpec, StartupError
 from cloudless.offline.state_repositories import RecoverySource
 from tests.unit.cli.machines import test_provisioner

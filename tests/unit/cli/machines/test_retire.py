@@ -5,10 +5,10 @@ from itertools import count
 
 import pytest
 
-from cloudless.cli.machines.maintenance import host_cleanup, retired_access
+from cloudless.cli.machines.host_maintenance import host_cleanup, retired_access
 from cloudless.client.connection import ConnectionSettings
 from cloudless.client.identity.contexts import Context, ContextFile
-from cloudless.core.backup import build_name
+from cloudless.core.backups.state import build_name
 from cloudless.errors import Conflict
 from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING
 from tests.unit.cli.machines.maintenance_world import World, create_certificate

@@ -5,9 +5,9 @@ import subprocess
 from types import SimpleNamespace
 
 from cloudless.cli.machines.cluster_hosts import ClusterHost
-from cloudless.cli.machines.maintenance import backup_transfer, unmanaged_data
+from cloudless.cli.machines.host_maintenance import backup_transfer, unmanaged_data
 from cloudless.cli.machines.ssh import CommandResult
-from cloudless.core.backup import build_name
+from cloudless.core.backups.state import build_name
 from cloudless.rpc.v1.cluster_pb2 import Member
 from cloudless.rpc.v1.objects_pb2 import WorkloadRecord
 

@@ -19,7 +19,8 @@ from cloudless.cli.machines.upgrade import rolling_upgrade
 from cloudless.cli.machines.upgrade.cluster_state import ClusterState, Service
 from cloudless.cli.options import confirmation
 from cloudless.cli.options.client_options import Options
-from cloudless.client.operations.cluster import backups, upgrade
+from cloudless.client.operations.backups import state as backups
+from cloudless.client.operations.cluster import upgrade
 from cloudless.core.versions import level_of
 from cloudless.errors import StartupError
 from cloudless.rpc.v1.backup_pb2 import StoreBackupResponse

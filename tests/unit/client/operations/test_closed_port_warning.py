@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloudless.client.operations.routes import warn_about_closed_ports
+from cloudless.client.operations.network.routes import warn_about_closed_ports
 from cloudless.client.progress import reporting_to
 from cloudless.rpc.v1.network_pb2 import ExplainRouteResponse
 from cloudless.rpc.v1.objects_pb2 import WorkloadSpec

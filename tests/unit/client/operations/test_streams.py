@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloudless.client.operations.events import EventFeed
+from cloudless.client.operations.monitoring.events import EventFeed
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.exec import INPUT_BYTES, execute_command, start_command
 from cloudless.errors import HistoryUnavailable, Unavailable, WaitTimeout, outcome_of

@@ -290,7 +290,7 @@ async def test_devices_are_stored_from_their_feature_level_on_also_of_agents_tha
 async def test_agents_are_notified_once_when_cluster_growth_lengthens_the_heartbeat_period(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("cloudless.core.heartbeat_period.HEARTBEATS_PER_S_MAX", 1)
+    monkeypatch.setattr("cloudless.core.cluster.heartbeat_period.HEARTBEATS_PER_S_MAX", 1)
     async with serving() as (cluster, sessions):
         agent = Agent(sessions)
         stream = asyncio.create_task(agent.run())

@@ -2,14 +2,14 @@
 
 from dataclasses import replace
 
-from cloudless.coordinator.api.storage.artifacts import _may_download
+from cloudless.coordinator.api.artifacts.artifacts import _may_download
 from cloudless.core import keys
 from cloudless.core.model import Placement, Volume, VolumeRecord, VolumeStandby
 from cloudless.core.standbys.downloads import list_standby_downloads
 from tests.harness.builders import DOCKER, build_workload
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.agents.test_sessions import Agent, with_logins
-from tests.unit.core.what_if.scenario import DATA, with_database
+from tests.unit.core.monitoring.what_if.scenario import DATA, with_database
 
 
 def test_only_the_standby_node_may_download_the_files_of_the_group():

@@ -10,7 +10,7 @@ from cloudless.core.tasks.node_features import BE_REACHED
 from cloudless.errors import AgentUnreachable
 from tests.harness.builders import TestCluster, build_workload
 from tests.harness.virtual_time import virtually
-from tests.unit.core.naming.cluster import add_task
+from tests.unit.core.network.service_discovery.cluster import add_task
 
 
 class Closed:

@@ -21,10 +21,10 @@ from cloudless.client.operations.artifacts.artifact_inspection import read_archi
 from cloudless.client.operations.artifacts.artifact_push import list_pushed, push_folder, push_folder_tree, push_tree
 from cloudless.client.progress import reporting_to
 from cloudless.client.transport.sync_client import Client
+from cloudless.coordinator.api.artifacts.artifact_pushes import ArtifactPushHandler
+from cloudless.coordinator.api.artifacts.artifact_transfers import ArtifactTransfers
+from cloudless.coordinator.api.artifacts.artifacts import ArtifactHandlers
 from cloudless.coordinator.api.grpc_services import SERVICES
-from cloudless.coordinator.api.storage.artifact_pushes import ArtifactPushHandler
-from cloudless.coordinator.api.storage.artifact_transfers import ArtifactTransfers
-from cloudless.coordinator.api.storage.artifacts import ArtifactHandlers
 from cloudless.core import keys
 from cloudless.core.compose.convert.inputs_and_outputs import Folder
 from cloudless.core.compose.plan.inventory import Inventory

@@ -9,11 +9,11 @@ from uuid import uuid4
 
 import pytest
 
-from cloudless.coordinator.api.backups import BackupHandlers
+from cloudless.coordinator.api.backups.state import BackupHandlers
 from cloudless.coordinator.api.state_access import StateAccess
-from cloudless.coordinator.maintenance.backups import BackupCreator
+from cloudless.coordinator.backups.state.backups import BackupCreator
 from cloudless.coordinator.state.expiry_leases import RecordLeases, RollingLease
-from cloudless.core.backup import find_settings
+from cloudless.core.backups.state import find_settings
 from cloudless.errors import BackupError
 from cloudless.rpc.v1 import backup_pb2 as pb
 from cloudless.rpc.v1.objects_pb2 import BackupSettings

@@ -6,8 +6,8 @@ from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
-from cloudless.coordinator.api.cluster import ClusterHandlers as ClusterCalls
-from cloudless.coordinator.problems.monitor import ProblemMonitor
+from cloudless.coordinator.api.cluster.status import ClusterHandlers as ClusterCalls
+from cloudless.coordinator.monitoring.problems.monitor import ProblemMonitor
 from cloudless.core import keys
 from cloudless.core.model import LeaderRecord, TaskState
 from cloudless.core.orchestration.task_statistics import RESTARTS_MIN

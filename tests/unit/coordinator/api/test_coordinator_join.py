@@ -7,9 +7,9 @@ from typing import cast
 import pytest
 
 from cloudless.adapters.etcd.admin_client import EtcdAdmin
-from cloudless.coordinator.api.coordinator_join import Joiner, JoinHandler
-from cloudless.coordinator.membership.members import Members
-from cloudless.core.membership.membership_queries import joins_of
+from cloudless.coordinator.api.cluster.coordinator_join import Joiner, JoinHandler
+from cloudless.coordinator.cluster.membership.members import Members
+from cloudless.core.cluster.membership.membership_queries import joins_of
 from cloudless.errors import Unavailable
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.api.test_state_access import build_access

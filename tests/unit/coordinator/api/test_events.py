@@ -8,7 +8,7 @@ from typing import Any, cast
 
 import pytest
 
-from cloudless.coordinator.api.events import EventHandlers
+from cloudless.coordinator.api.monitoring.events import EventHandlers
 from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.errors import HistoryUnavailable
 from cloudless.rpc.v1 import common_pb2, event_pb2

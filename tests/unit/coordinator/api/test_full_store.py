@@ -14,8 +14,8 @@ from cloudless.coordinator.agents.heartbeats import HeartbeatTable
 from cloudless.coordinator.api.nodes import NodeHandlers
 from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.coordinator.api.workloads import WorkloadHandlers
-from cloudless.coordinator.peers.heartbeat_connections import HeartbeatPayload
-from cloudless.coordinator.peers.raft_progress import ProgressTable
+from cloudless.coordinator.cluster.peers.heartbeat_connections import HeartbeatPayload
+from cloudless.coordinator.cluster.peers.raft_progress import ProgressTable
 from cloudless.coordinator.state.expiry_leases import RecordLeases, RollingLease
 from cloudless.coordinator.state.idempotency_record_buffer import ATTEMPT_SHARE_S, UnrecordedRequests
 from cloudless.coordinator.state.transaction_commit import commit_changes

@@ -4,10 +4,10 @@ from inspect import signature
 from unittest.mock import MagicMock
 
 from cloudless.coordinator.agents.sessions import Sessions
+from cloudless.coordinator.api.backups.volumes.node_storage import NodeStorage
 from cloudless.coordinator.api.grpc_services import SERVICES
 from cloudless.coordinator.api.handler_table import HandlerTable
-from cloudless.coordinator.api.storage.node_storage import NodeStorage
-from cloudless.coordinator.peers.heartbeat_connections import Peers
+from cloudless.coordinator.cluster.peers.heartbeat_connections import Peers
 
 SERVED_BY_RUNTIME = {"GetFormation", "InspectCoordinator", "OpenTrialPorts", "ProbeTrialPorts"}
 

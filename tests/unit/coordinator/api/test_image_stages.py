@@ -15,7 +15,7 @@ from cloudless.agent.state.artifacts import GRACE_S, STAGE_RETENTION_S
 from cloudless.client.operations.artifacts import image_push, image_upload
 from cloudless.client.operations.artifacts.image_export import ExportedImage, LocalImage, save_blob
 from cloudless.client.operations.artifacts.image_push import ImagePusher
-from cloudless.coordinator.api.storage import image_stages
+from cloudless.coordinator.api.artifacts import image_stages
 from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import list_artifacts
 from cloudless.core.artifacts.docker_save_archive import SavedImage

@@ -6,11 +6,11 @@ from cloudless.coordinator.api.network.ingress import IngressHandlers
 from cloudless.coordinator.api.network.settings import NetworkSettingsHandlers
 from cloudless.coordinator.api.nodes import NodeHandlers
 from cloudless.core import keys
-from cloudless.core.external_access.node_network_status import NetworkNode
-from cloudless.core.external_access.route_checks import PortTrial, Verdict, check_certificate, check_firewalls
 from cloudless.core.model import NodeNetwork, NodeStatus, Reachability, TaskDesired, TaskObserved, TaskSpec, TaskState
 from cloudless.core.network.certificates.status import CertificateState, CertificateStatus
 from cloudless.core.network.certificates.tls_hosts import CertificateSource
+from cloudless.core.network.external_access.node_network_status import NetworkNode
+from cloudless.core.network.external_access.route_checks import PortTrial, Verdict, check_certificate, check_firewalls
 from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1 import network_pb2 as pb
 from cloudless.rpc.v1 import node_pb2

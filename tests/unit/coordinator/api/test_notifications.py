@@ -8,16 +8,16 @@ import pytest
 from cloudless.adapters.notifications.process import deliver
 from cloudless.adapters.notifications.worker import hide_url
 from cloudless.adapters.pki.encryption import ClusterKey
-from cloudless.coordinator.api.automation.notifications import NotificationHandlers
+from cloudless.coordinator.api.monitoring.notifications import NotificationHandlers
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
 from cloudless.coordinator.identity.secret_encryption import plan_secret_reencryption
 from cloudless.coordinator.identity.state_checksum_masking import format_digest
-from cloudless.coordinator.problems.monitor import ProblemMonitor
+from cloudless.coordinator.monitoring.problems.monitor import ProblemMonitor
 from cloudless.core import keys
 from cloudless.core.identity.authorization import Caller
 from cloudless.core.identity.key_rotation import keys_in_use
 from cloudless.core.model import ClusterRecord, EventRecord, NotificationStatus, Role
-from cloudless.core.notifications.destinations import DESTINATIONS_MAX, status_of
+from cloudless.core.monitoring.notifications.destinations import DESTINATIONS_MAX, status_of
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Unavailable
 from cloudless.rpc.v1 import notification_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions

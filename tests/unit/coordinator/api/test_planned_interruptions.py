@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.coordinator.api.plan_preview import ManifestChange, plan_manifests
+from cloudless.coordinator.api.dry_run import ManifestChange, plan_manifests
 from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.manifest import WorkloadManifest
 from cloudless.core.orchestration.revisions import change_spec
@@ -22,7 +22,7 @@ from tests.unit.core.orchestration.test_update_order import MOST_OF_A_NODE, Site
     ],
 )
 def test_only_a_service_whose_task_stops_first_is_interrupted(monkeypatch, spec, version, expected):
-    monkeypatch.setattr("cloudless.coordinator.api.plan_preview.may_see", lambda namespace: True)
+    monkeypatch.setattr("cloudless.coordinator.api.dry_run.may_see", lambda namespace: True)
     site = Site(**spec)
     site.put(labels={PROJECT_LABEL: "default"})
     view, updated = site.cluster.machine, replace(site.record.spec, command=("run", version))

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloudless.coordinator.api.automation.runs import RunHandlers
+from cloudless.coordinator.api.runs import RunHandlers
 from cloudless.core.identity.authorization import Caller
 from cloudless.core.model import Role
 from cloudless.errors import Conflict, Denied, InvalidSpec, NotFound

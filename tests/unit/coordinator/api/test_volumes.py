@@ -2,9 +2,9 @@
 
 import pytest
 
-from cloudless.coordinator.api.storage.volume_transfers import DiskUsage
-from cloudless.coordinator.api.storage.volume_undelete_handler import VolumeUndeleteHandler
-from cloudless.coordinator.api.storage.volumes import VolumeHandlers
+from cloudless.coordinator.api.volumes.volume_transfers import DiskUsage
+from cloudless.coordinator.api.volumes.volume_undelete_handler import VolumeUndeleteHandler
+from cloudless.coordinator.api.volumes.volumes import VolumeHandlers
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
 from cloudless.core import keys
 from cloudless.core.identity.authorization import Caller

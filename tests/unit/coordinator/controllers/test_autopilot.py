@@ -10,10 +10,10 @@ from typing import cast
 import pytest
 
 from cloudless.adapters.etcd.admin_client import EtcdAdmin, MemberRecentlyConnected
+from cloudless.coordinator.cluster.membership.members import SETTLING_S, Members
 from cloudless.coordinator.controllers.autopilot import Autopilot
-from cloudless.coordinator.membership.members import SETTLING_S, Members
 from cloudless.core import keys
-from cloudless.core.membership.membership_queries import autopilot_status_of, joins_of, replacements_of
+from cloudless.core.cluster.membership.membership_queries import autopilot_status_of, joins_of, replacements_of
 from cloudless.core.model import AutopilotRecord, CoordinatorRecord, JoinRecord, ReplacementRecord
 from cloudless.errors import CommitUncertain
 from cloudless.ports import Delete, Txn

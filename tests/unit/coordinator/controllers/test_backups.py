@@ -6,14 +6,14 @@ import asyncio
 
 import pytest
 
-from cloudless.coordinator.controllers.backups import BackupController
-from cloudless.coordinator.maintenance.backups import BackupResult, DigestRecorder
+from cloudless.coordinator.backups.state.backups import BackupResult, DigestRecorder
+from cloudless.coordinator.controllers.state_backups import BackupController
 from cloudless.coordinator.state.expiry_leases import RollingLease
 from cloudless.core import keys
-from cloudless.core.backup import Manifest, Part, find_status
+from cloudless.core.backups.state import Manifest, Part, find_status
 from cloudless.core.model import BackupSettings, BackupStatus, ClusterRecord, NodeSpec
-from cloudless.core.problems.backup_problems import find_backup_problems
-from cloudless.core.problems.coordinator_problems import Observations
+from cloudless.core.monitoring.problems.backup_problems import find_backup_problems
+from cloudless.core.monitoring.problems.coordinator_problems import Observations
 from cloudless.errors import CorruptBackup, Unavailable
 from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.controllers.test_controllers import Numbered

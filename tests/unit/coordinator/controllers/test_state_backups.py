@@ -8,11 +8,11 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from cloudless.coordinator.disaster_recovery import state_backups
+from cloudless.coordinator.backups.recovery import state_backups
 from cloudless.core import keys
-from cloudless.core.disaster_recovery.state_backups import get_status
+from cloudless.core.backups.recovery.state_backups import get_status
 from cloudless.core.model import BackupTargetRecord, ClusterRecord
-from cloudless.core.problems.recovery_problems import find_recovery_problems
+from cloudless.core.monitoring.problems.recovery_problems import find_recovery_problems
 from cloudless.errors import BackupError, CorruptBackup, TargetFull
 from tests.harness.virtual_time import running, virtually
 from tests.unit.coordinator.leading import CLOCK, leading

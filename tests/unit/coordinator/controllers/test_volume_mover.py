@@ -2,7 +2,7 @@
 
 import pytest
 
-from cloudless.coordinator.api.storage.volumes import VolumeHandlers
+from cloudless.coordinator.api.volumes.volumes import VolumeHandlers
 from cloudless.coordinator.controllers.volume_mover import ATTEMPTS_MAX, VolumeMover
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord

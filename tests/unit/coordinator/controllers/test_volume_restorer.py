@@ -6,18 +6,18 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloudless.coordinator.api.volume_backups.restores import RestoreHandlers
+from cloudless.coordinator.api.backups.volumes.restores import RestoreHandlers
 from cloudless.coordinator.controllers.volume_restorer import ATTEMPTS_MAX, VolumeRestorer
 from cloudless.core import keys
+from cloudless.core.backups.volumes.catalog import repository_key
 from cloudless.core.model import ClusterRecord, HeldVolume, RestorePhase, RestoreSource, VolumeRestore
-from cloudless.core.volume_backups.catalog import repository_key
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import AgentUnreachable, CorruptBackup, InvalidSpec, TargetUnreachable
 from cloudless.rpc.v1 import volume_restore_pb2 as pb
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.api.test_rollouts import CLOCK, TERM, running, serving
 from tests.unit.coordinator.api.test_volumes import NAME, begin
-from tests.unit.core.volumes.restores import TARGET, build_repository, snapshot
+from tests.unit.core.backups.restores.restores import TARGET, build_repository, snapshot
 
 
 class Restores:

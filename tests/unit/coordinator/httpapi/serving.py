@@ -14,10 +14,10 @@ import aiohttp
 from cloudless.adapters.clock_and_ids import RandomIds, SystemClock
 from cloudless.adapters.http.messages import HttpResponse
 from cloudless.adapters.http.server import HttpServer
-from cloudless.coordinator.api.endpoints import EndpointHandlers
-from cloudless.coordinator.api.events import EventHandlers
 from cloudless.coordinator.api.grpc_services import SERVICES
+from cloudless.coordinator.api.monitoring.events import EventHandlers
 from cloudless.coordinator.api.namespaces import NamespaceHandlers
+from cloudless.coordinator.api.network.service_discovery.endpoints import EndpointHandlers
 from cloudless.coordinator.api.nodes import NodeHandlers
 from cloudless.coordinator.api.rollouts.handlers import RolloutHandlers
 from cloudless.coordinator.api.scheduler_settings import SchedulerHandlers

@@ -15,7 +15,7 @@ from cloudless.adapters.etcd_process.supervisor import Phase
 from cloudless.adapters.http.messages import HttpRequest, HttpResponse
 from cloudless.adapters.http.server import HttpServer
 from cloudless.coordinator.httpapi.health import PAGES, build_pages
-from cloudless.core.election import ElectionRole
+from cloudless.core.cluster.election import ElectionRole
 from cloudless.errors import Unavailable
 from tests.unit.coordinator.httpapi.serving import stub
 

@@ -57,7 +57,7 @@ async def put_spec(served: Served, labels: dict[str, str]) -> int:
 
 
 async def test_a_sign_of_life_comes_as_often_as_asked(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("cloudless.coordinator.api.events.KEEPALIVE_S", NEVER_S)
+    monkeypatch.setattr("cloudless.coordinator.api.monitoring.events.KEEPALIVE_S", NEVER_S)
     async with serving() as served:
         async with served.session.get(f"{served.base}/v1/watch?signOfLifeS=0.2") as answer:
             events = events_of(answer)

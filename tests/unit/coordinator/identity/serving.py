@@ -15,8 +15,8 @@ from cloudless.adapters.clock_and_ids import RandomIds
 from cloudless.adapters.pki.certificate import hash_key, read_peer
 from cloudless.adapters.pki.cluster_key_store import KeyMaterial, Vault, generate_key_material
 from cloudless.adapters.pki.csr import build_csr, new_key
-from cloudless.coordinator.api.enrollment import EnrollmentHandlers
-from cloudless.coordinator.api.identity import IdentityAdmin
+from cloudless.coordinator.api.identity.enrollment import EnrollmentHandlers
+from cloudless.coordinator.api.identity.handlers import IdentityAdmin
 from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.coordinator.identity.audit import Auditor
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller

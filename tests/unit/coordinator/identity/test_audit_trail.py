@@ -3,7 +3,7 @@
 from contextlib import asynccontextmanager
 from itertools import count
 
-from cloudless.coordinator.api.events import AuditTrailHandler
+from cloudless.coordinator.api.monitoring.events import AuditTrailHandler
 from cloudless.coordinator.identity import audit_trail
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
 from cloudless.core import keys

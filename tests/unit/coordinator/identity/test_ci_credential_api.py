@@ -9,7 +9,7 @@ import pytest
 
 from cloudless.adapters.pki.ca_endorsements import follow_endorsements
 from cloudless.adapters.pki.csr import build_csr, new_key
-from cloudless.coordinator.api.ci_credentials import CiCredentialHandlers
+from cloudless.coordinator.api.identity.ci_credentials import CiCredentialHandlers
 from cloudless.coordinator.identity.authorizer import Authorizer
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.identity.last_use_recorder import LastUseRecorder

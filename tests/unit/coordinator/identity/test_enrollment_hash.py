@@ -1,6 +1,6 @@
 """An enrollment request can be retried on a coordinator of another release."""
 
-from cloudless.coordinator.api.enrollment import hash_enrollment
+from cloudless.coordinator.api.identity.enrollment import hash_enrollment
 from cloudless.core.identity.enrollment import EnrollmentRequest
 from cloudless.core.model import Role
 

@@ -343,7 +343,7 @@ def test_a_faulty_replacement_is_refused(tmp_path: Path, fields: dict[str, Any])
 
 @virtually
 async def test_no_watch_delivers_what_is_confidential(tmp_path: Path) -> None:
-    from cloudless.coordinator.api.events import _parse_kinds
+    from cloudless.coordinator.api.monitoring.events import _parse_kinds
     from cloudless.rpc.v1 import event_pb2
 
     assert not _parse_kinds(event_pb2.WatchRequest()) & {Kind.TOKEN, Kind.AUTHORITY}

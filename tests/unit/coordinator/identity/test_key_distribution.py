@@ -17,7 +17,7 @@ from cloudless.adapters.pki.coordinator_credentials import ensure_coordinator_cr
 from cloudless.adapters.pki.encryption import ClusterKey
 from cloudless.adapters.pki.etcd_files import EtcdFiles
 from cloudless.adapters.pki.identity_dir import IdentityDir
-from cloudless.coordinator.api.cluster_key import ClusterKeyHandlers
+from cloudless.coordinator.api.identity.cluster_key import ClusterKeyHandlers
 from cloudless.coordinator.controllers.certificate_authorities import CertificateController
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
 from cloudless.coordinator.identity.certificates import CertificateRenewer

@@ -23,9 +23,9 @@ from cloudless.adapters.pki.credentials import Credentials, build_credentials
 from cloudless.adapters.pki.csr import read_key
 from cloudless.adapters.pki.enrollment import CertificateRenewer, enroll
 from cloudless.adapters.pki.identity_dir import IdentityDir
-from cloudless.coordinator.api.ci_credentials import CiCredentialHandlers
-from cloudless.coordinator.api.enrollment import EnrollmentHandlers
-from cloudless.coordinator.api.identity import IdentityAdmin
+from cloudless.coordinator.api.identity.ci_credentials import CiCredentialHandlers
+from cloudless.coordinator.api.identity.enrollment import EnrollmentHandlers
+from cloudless.coordinator.api.identity.handlers import IdentityAdmin
 from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.coordinator.identity.audit import Auditor
 from cloudless.coordinator.identity.authorizer import Authorizer

@@ -16,8 +16,8 @@ from cloudless.coordinator.api.rollouts.handlers import RolloutHandlers
 from cloudless.coordinator.api.secrets.configs import ConfigHandlers
 from cloudless.coordinator.api.secrets.service import SecretHandlers
 from cloudless.coordinator.api.workloads import WorkloadHandlers
+from cloudless.coordinator.controllers.compose_projects import ComposeProjectController
 from cloudless.coordinator.controllers.garbage_collector import GarbageCollector
-from cloudless.coordinator.controllers.projects.compose_projects import ComposeProjectController
 from cloudless.coordinator.controllers.workload_scheduler import WorkloadScheduler
 from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import find_artifact

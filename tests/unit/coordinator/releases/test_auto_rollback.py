@@ -6,7 +6,7 @@ import pytest
 
 from cloudless.core import keys
 from cloudless.core.model import HeldVolume, TaskState, VolumeProtection, VolumeRecord
-from cloudless.core.problems.release_problems import find_release_problems
+from cloudless.core.monitoring.problems.release_problems import find_release_problems
 from cloudless.core.standbys.pending_releases import list_pending_releases
 from cloudless.core.state.releases import defaults_to_safe_releases, find_project
 from cloudless.rpc.v1 import workload_pb2

@@ -163,9 +163,7 @@ async def test_a_rollback_conflicts_with_a_migration_that_starts_after_its_plan(
         decisions.append(decision)
         return planner.Decision(project.releases[-1])
 
-    monkeypatch.setattr(
-        "cloudless.coordinator.controllers.projects.compose_projects.plan_auto_rollback", withhold_rollback
-    )
+    monkeypatch.setattr("cloudless.coordinator.controllers.compose_projects.plan_auto_rollback", withhold_rollback)
     async with run_shop(tmp_path, "0.12") as shop:
         await shop.up(service("web"), service("migrate", **JOB))
         migration = service("migrate", 2, "serve", placement={"nodeSelector": {"disk": "ssd"}}, **JOB)

@@ -8,12 +8,12 @@ from cloudless.core import keys
 from cloudless.core.manifest import redact_record
 from cloudless.core.model import NodeNetwork, TaskState
 from cloudless.core.model.network.service_fault import APPLICATION_ERROR, ServiceFault
-from cloudless.core.notifications.messages import Report, format_report
-from cloudless.core.orchestration.plan_preview import preview_workloads
+from cloudless.core.monitoring.notifications.messages import Report, format_report
+from cloudless.core.monitoring.problem_groups.grouping import group_by_cause
+from cloudless.core.monitoring.problems.coordinator_problems import Observations
+from cloudless.core.monitoring.problems.problem_list import WorkloadProblems, list_problems
+from cloudless.core.orchestration.dry_run import preview_workloads
 from cloudless.core.orchestration.revisions import change_spec
-from cloudless.core.problem_groups.grouping import group_by_cause
-from cloudless.core.problems.coordinator_problems import Observations
-from cloudless.core.problems.problem_list import WorkloadProblems, list_problems
 from cloudless.rpc.v1 import workload_pb2
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.identity.serving import context

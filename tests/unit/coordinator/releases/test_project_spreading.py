@@ -12,8 +12,8 @@ from cloudless.coordinator.controllers.cluster_initializer import ClusterRecordC
 from cloudless.core import keys
 from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.model import ClusterRecord, SchedulerRecord
+from cloudless.core.monitoring.what_if.balance import plan_balance
 from cloudless.core.scheduling import get_scheduler_settings
-from cloudless.core.what_if.balance import plan_balance
 from cloudless.rpc.v1 import cluster_pb2, workload_pb2
 from tests.harness.builders import build_node
 from tests.harness.virtual_time import virtually

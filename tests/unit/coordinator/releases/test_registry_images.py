@@ -23,8 +23,8 @@ from cloudless.core.compose.plan.manifests import as_stopped
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PULL_INTERVAL_ANNOTATION
 from cloudless.core.model import ImagePullPolicy, TaskState
 from cloudless.core.model.node import ARCH_LABEL
-from cloudless.core.problems.image_problems import find_mixed_versions
-from cloudless.core.problems.problem_list import find_suspects, find_workload_problems
+from cloudless.core.monitoring.problems.image_problems import find_mixed_versions
+from cloudless.core.monitoring.problems.problem_list import find_suspects, find_workload_problems
 from cloudless.core.tasks.node_features import FIELD_FEATURES, field_feature_of
 from cloudless.errors import InvalidSpec
 from cloudless.rpc.v1 import workload_pb2 as pb

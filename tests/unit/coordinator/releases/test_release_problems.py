@@ -1,9 +1,9 @@
 """Failed deployments are problems even without automatic release rollbacks."""
 
 from cloudless.core.model import TaskState
-from cloudless.core.problems.problem_list import find_suspects, find_workload_problems
-from cloudless.core.problems.release_problems import find_release_problems
-from cloudless.core.problems.workloads.causes import link_workload_causes
+from cloudless.core.monitoring.problems.problem_list import find_suspects, find_workload_problems
+from cloudless.core.monitoring.problems.release_problems import find_release_problems
+from cloudless.core.monitoring.problems.workloads.causes import link_workload_causes
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.releases.shop import run_shop

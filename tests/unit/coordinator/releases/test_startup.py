@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from cloudless.coordinator.controllers.projects.compose_projects import ACTIVE_DURATION_S, IDLE_PERIOD_S
+from cloudless.coordinator.controllers.compose_projects import ACTIVE_DURATION_S, IDLE_PERIOD_S
 from cloudless.core.compose.plan.manifests import as_stopped
 from cloudless.core.compose.releases import startup
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
@@ -83,7 +83,7 @@ async def test_the_leader_polls_less_often_while_a_start_stays_blocked(tmp_path,
         web = as_stopped(build_manifest("web", after=["db"]))
         await shop.up(as_stopped(DB), web, starts=["web"], wait_s=ACTIVE_DURATION_S + 5)
         planner = Mock(wraps=startup.plan_pending_start)
-        monkeypatch.setattr("cloudless.coordinator.controllers.projects.compose_projects.plan_pending_start", planner)
+        monkeypatch.setattr("cloudless.coordinator.controllers.compose_projects.plan_pending_start", planner)
         await CLOCK.sleep(3 * IDLE_PERIOD_S)
         assert planner.call_count == 3
         await shop.scale("db", 1)

@@ -5,12 +5,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloudless.coordinator.api.projects.protection import ProjectProtectionHandlers
+from cloudless.coordinator.api.protection import ProjectProtectionHandlers
 from cloudless.core import keys
 from cloudless.rpc.v1.project_protection_pb2 import CheckProtectionRequest, ProtectProjectRequest
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.standbys.test_protection_api import serving
-from tests.unit.core.project_protection.project import build_members
+from tests.unit.core.protection.project import build_members
 
 
 @pytest.mark.parametrize(("field", "is_remembered"), [("standbys_declined", True), ("no_standbys", False)])

@@ -6,17 +6,17 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloudless.coordinator.api.projects.protection import ProjectProtectionHandlers
-from cloudless.coordinator.api.storage.data_loss_warnings import find_spec_warnings
-from cloudless.coordinator.api.storage.volume_protection import ProtectionHandlers
-from cloudless.coordinator.api.storage.volumes import VolumeHandlers
+from cloudless.coordinator.api.protection import ProjectProtectionHandlers
+from cloudless.coordinator.api.standbys.volume_protection import ProtectionHandlers
+from cloudless.coordinator.api.volumes.data_loss_warnings import find_spec_warnings
+from cloudless.coordinator.api.volumes.volumes import VolumeHandlers
 from cloudless.coordinator.controllers.volume_protection import ProtectionController
 from cloudless.coordinator.metrics_collector import collect_standby_metrics
-from cloudless.coordinator.problems.monitor import ProblemMonitor
-from cloudless.coordinator.problems.route_dns_check import RouteDnsCheck
+from cloudless.coordinator.monitoring.problems.monitor import ProblemMonitor
+from cloudless.coordinator.monitoring.problems.route_dns_check import RouteDnsCheck
 from cloudless.core import keys
-from cloudless.core.problems.catalog import build_problem
-from cloudless.core.problems.standby_problems import find_standby_problems
+from cloudless.core.monitoring.problems.catalog import build_problem
+from cloudless.core.monitoring.problems.standby_problems import find_standby_problems
 from cloudless.core.volumes.standby_state import find_standby
 from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1 import volume_protection_pb2 as pb
@@ -26,7 +26,7 @@ from tests.harness.builders import build_node
 from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.standbys.protected_cluster import AUTO, DATA, LOG, MANUAL, NAME, protected_cluster
-from tests.unit.core.project_protection.project import build_members
+from tests.unit.core.protection.project import build_members
 
 DECLARED = DATA | {"protect": {"failover": "auto"}}
 

@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 from cloudless.core import keys
+from cloudless.core.backups.recovery.state_rewrite import StateRewrite, rewrite_record
 from cloudless.core.compose_labels import PROJECT_LABEL
-from cloudless.core.disaster_recovery.state_rewrite import StateRewrite, rewrite_record
 from cloudless.core.model import BackupRepository, ExecutorKind, HeldVolume, VolumeRecord
 from cloudless.core.standbys.standby_records import is_failing_over
 from cloudless.core.tasks.node_features import PROTECT_VOLUMES

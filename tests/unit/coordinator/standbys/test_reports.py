@@ -6,11 +6,11 @@ import pytest
 
 from cloudless.core import keys
 from cloudless.core.model import VolumeFailover
-from cloudless.core.problems.standby_problems import find_standby_problems
+from cloudless.core.monitoring.problems.standby_problems import find_standby_problems
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.standbys.protected_cluster import AUTO, DATA, LOG, protected_cluster
-from tests.unit.core.notifications.test_planner import problem
+from tests.unit.core.monitoring.notifications.test_planner import problem
 
 
 @virtually

@@ -3,7 +3,7 @@
 import pytest
 
 from cloudless.core.model import TaskState
-from cloudless.core.problems.node_contents import ContentsIndex
+from cloudless.core.monitoring.problems.node_contents import ContentsIndex
 from cloudless.core.standbys.runtime_moves import describe_runtime_move
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.leading import CLOCK

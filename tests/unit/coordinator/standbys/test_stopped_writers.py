@@ -7,8 +7,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from cloudless.agent.snapshots.files import StoredSnapshot
-from cloudless.agent.snapshots.final_replication import wait_for_replication
+from cloudless.agent.standbys.snapshots.files import StoredSnapshot
+from cloudless.agent.standbys.snapshots.final_replication import wait_for_replication
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord
 from tests.harness.virtual_time import eventually, virtually

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloudless.coordinator.api.storage import volume_undo
+from cloudless.coordinator.api.standbys import volume_undo
 from cloudless.coordinator.standbys.release_gate import DELAY_MAX_S
 from cloudless.core.model import SwitchPhase
 from cloudless.core.orchestration.status_summary import explain_workload

@@ -9,6 +9,7 @@ from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import VERSIONS_MAX, StoredArtifact, add_version, list_artifacts
 from cloudless.core.artifacts.references import pin_newest, require_pushed
 from cloudless.core.artifacts.replication import plan_replication
+from cloudless.core.backups.volumes.commands import advise_original_image
 from cloudless.core.model import (
     ArtifactKind,
     ArtifactRecord,
@@ -20,7 +21,6 @@ from cloudless.core.model import (
     VolumeRecord,
     VolumeSnapshot,
 )
-from cloudless.core.volume_backups.commands import advise_original_image
 from tests.harness.builders import DOCKER, TestCluster, build_malformed, build_node, build_running_task, build_workload
 
 DAY_MS = 86_400_000

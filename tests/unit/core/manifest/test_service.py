@@ -4,11 +4,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cloudless.core.external_access.endpoint_reservations import Field, list_claims
 from cloudless.core.manifest import diff_fields, redact_record, restore_redacted_values, same_task_template
 from cloudless.core.manifest.defaults import complete_spec
 from cloudless.core.manifest.serialization import write_spec
 from cloudless.core.model import RouteTls, ServicePort, WorkloadRecord
+from cloudless.core.network.external_access.endpoint_reservations import Field, list_claims
 from cloudless.core.tasks.task_template import with_template
 from cloudless.errors import InvalidSpec
 from tests.unit.core.manifest.samples import read

@@ -13,7 +13,7 @@ from cloudless.core.model import (
     TaskSpec,
     TaskState,
 )
-from cloudless.core.network.dns.record_table import build_table
+from cloudless.core.network.internal_dns.record_table import build_table
 from cloudless.core.network.map.local_task_endpoints import find_drain_s
 from cloudless.core.network.service_addresses import plan_addresses
 from cloudless.core.tasks.discovered_ports import PORTS_MAX, build_discovered, plan_new_ports

@@ -8,11 +8,11 @@ from ipaddress import IPv4Network
 import pytest
 
 from cloudless.core.model import ContainerSettings, Dns
-from cloudless.core.network.dns.docker_aliases import plan_aliases
-from cloudless.core.network.dns.docker_networks import choose_subnet
-from cloudless.core.network.dns.domains import upstream_name
-from cloudless.core.network.dns.record_table import build_table
-from cloudless.core.network.dns.resolver import build_resolver, merge_resolvers, put_dns_first
+from cloudless.core.network.internal_dns.docker_aliases import plan_aliases
+from cloudless.core.network.internal_dns.docker_networks import choose_subnet
+from cloudless.core.network.internal_dns.domains import upstream_name
+from cloudless.core.network.internal_dns.record_table import build_table
+from cloudless.core.network.internal_dns.resolver import build_resolver, merge_resolvers, put_dns_first
 from cloudless.core.text.setting_parsers import read_container_range
 from tests.mock_resolver import NAME_SERVER, map_of, service
 

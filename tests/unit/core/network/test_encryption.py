@@ -12,10 +12,10 @@ from cloudless.core.network.encryption.switching import plan_progress
 from cloudless.core.network.encryption.tunnel_plan import plan_stage, plan_tunnel, to_mapped
 from cloudless.core.network.map.service_map_builder import MapAssembly
 from cloudless.core.network.map.service_map_entry_builder import derive_entry, list_keys
+from cloudless.core.network.public_dns.node_addresses import list_healthy
 from cloudless.core.network.service_map import MappedNode, ServiceMap
-from cloudless.core.network.zones.node_addresses import list_healthy
-from cloudless.core.project_protection.summary import summarize_protection
-from tests.unit.core.problems.shop import Shop
+from cloudless.core.protection.summary import summarize_protection
+from tests.unit.core.monitoring.problems.shop import Shop
 
 
 def set_state(shop, state, **fields):

@@ -2,9 +2,9 @@
 
 from cloudless.adapters.name_server.query_resolver import DnsClient, RecordTable
 from cloudless.core.model import ContainerSettings, ExecutorKind, TaskDesired, TaskSpec, TaskState
-from cloudless.core.network.dns.clients import build_clients
-from cloudless.core.network.dns.docker_aliases import plan_aliases
-from cloudless.core.network.dns.docker_networks import bridge_name
+from cloudless.core.network.internal_dns.clients import build_clients
+from cloudless.core.network.internal_dns.docker_aliases import plan_aliases
+from cloudless.core.network.internal_dns.docker_networks import bridge_name
 from cloudless.core.network.kernel.egress import plan_egress
 from cloudless.core.network.kernel.host_network import Host, HostRoute
 from cloudless.core.network.network_membership import list_members

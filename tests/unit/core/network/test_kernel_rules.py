@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.core.network.dns.docker_networks import BRIDGE_PREFIX
+from cloudless.core.network.internal_dns.docker_networks import BRIDGE_PREFIX
 from cloudless.core.network.kernel.diagnostics import list_faults
 from cloudless.core.network.kernel.forwarding_rules import plan_forwards
 from cloudless.core.network.kernel.host_network import Host, HostRoute, Link, find_overlaps

@@ -13,9 +13,9 @@ from cloudless.adapters.name_server.process import _build_command
 from cloudless.adapters.name_server.query_resolver import DnsClient, RecordTable
 from cloudless.adapters.name_server.wire_format import Query
 from cloudless.core.model import ContainerSettings, Dns, NetworkAlias, NetworkNames, Route, TaskDesired, TaskSpec
-from cloudless.core.network.dns.docker_aliases import plan_aliases
-from cloudless.core.network.dns.record_table import build_table
-from cloudless.core.network.dns.resolver import build_resolver, merge_resolvers
+from cloudless.core.network.internal_dns.docker_aliases import plan_aliases
+from cloudless.core.network.internal_dns.record_table import build_table
+from cloudless.core.network.internal_dns.resolver import build_resolver, merge_resolvers
 from cloudless.core.network.network_membership import Member, list_networks
 from tests.mock_resolver import NAME_SERVER, map_of, service
 

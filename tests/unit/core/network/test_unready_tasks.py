@@ -9,8 +9,8 @@ import pytest
 from cloudless.core import keys
 from cloudless.core.compose_labels import NAME_ANNOTATION, ONE_OFF_ANNOTATION, PROJECT_LABEL, SERVICE_ANNOTATION
 from cloudless.core.model import Desired, Probe, ProbeKind, ServiceSpec, TaskState
-from cloudless.core.network.dns.domains import upstream_name
-from cloudless.core.network.dns.record_table import build_table
+from cloudless.core.network.internal_dns.domains import upstream_name
+from cloudless.core.network.internal_dns.record_table import build_table
 from cloudless.core.network.kernel.forwarding_rules import Target, plan_forwards
 from cloudless.core.network.kernel.host_network import Host
 from cloudless.core.network.map.compose_defaults import resolve_names

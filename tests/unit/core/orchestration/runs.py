@@ -7,13 +7,13 @@ from typing import Any
 
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, Run, TaskState
+from cloudless.core.monitoring.problems.problem_list import find_suspects, find_workload_problems
 from cloudless.core.orchestration import Explanation, explain_workload
 from cloudless.core.orchestration.rollout_operations import restart
 from cloudless.core.orchestration.runs.due_times import plan_due_runs
 from cloudless.core.orchestration.runs.manual_runs import plan_manual_run
 from cloudless.core.orchestration.runs.status import read_history
 from cloudless.core.plan import Change, PutRecord
-from cloudless.core.problems.problem_list import find_suspects, find_workload_problems
 from cloudless.core.state import StateMachine, Task
 from tests.harness.builders import build_workload
 from tests.unit.core.orchestration.rollouts import CAPACITY, REF, Stage

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.coordinator.api.storage.data_loss_warnings import (
+from cloudless.coordinator.api.volumes.data_loss_warnings import (
     find_replacement_warnings,
     find_scale_warnings,
     find_spec_warnings,
@@ -22,11 +22,11 @@ from cloudless.core.model import (
     Volume,
     WorkloadMode,
 )
+from cloudless.core.monitoring.problems.problem_list import find_suspects, find_workload_problems
 from cloudless.core.orchestration.node_downtime import runtime_key
 from cloudless.core.orchestration.rebalance import may_move
 from cloudless.core.orchestration.volumes.move_requests import plan_volume_move
 from cloudless.core.plan import Change, PutRecord
-from cloudless.core.problems.problem_list import find_suspects, find_workload_problems
 from cloudless.core.tasks.node_features import FIELDS_OF_0_4
 from cloudless.core.volumes.displacement_events import add_displacement_events
 from cloudless.core.volumes.image_volumes import keeps_image_volumes

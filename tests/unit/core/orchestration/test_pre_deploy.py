@@ -14,7 +14,7 @@ from cloudless.core.model import (
     StartAfter,
     TaskState,
 )
-from cloudless.core.orchestration.plan_preview import preview_workloads
+from cloudless.core.orchestration.dry_run import preview_workloads
 from cloudless.core.orchestration.revisions import renew_template
 from cloudless.core.orchestration.task_reaper import plan_reap
 from cloudless.core.orchestration.workload_planner import plan_workload

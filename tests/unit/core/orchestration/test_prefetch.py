@@ -19,8 +19,8 @@ from cloudless.core.model import (
     TaskState,
     WorkloadMode,
 )
+from cloudless.core.monitoring.problems.problem_list import find_suspects, find_workload_problems
 from cloudless.core.orchestration import explain_workload
-from cloudless.core.problems.problem_list import find_suspects, find_workload_problems
 from cloudless.core.registry_logins import find_logins_of_node
 from tests.unit.core.orchestration.test_placement_groups import STOP_FIRST, Groups
 from tests.unit.core.orchestration.test_volumes import DATA

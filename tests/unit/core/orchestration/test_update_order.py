@@ -20,8 +20,8 @@ from cloudless.core.model import (
     TaskState,
     Volume,
 )
-from cloudless.core.network.dns.domains import upstream_name
-from cloudless.core.network.dns.record_table import build_table
+from cloudless.core.network.internal_dns.domains import upstream_name
+from cloudless.core.network.internal_dns.record_table import build_table
 from cloudless.core.orchestration import explain_workload
 from cloudless.core.orchestration.rollout_operations import restart, undo
 from cloudless.core.orchestration.start_first.interruptions import predict_interruption

@@ -7,7 +7,7 @@ import pytest
 from cloudless.core import keys
 from cloudless.core.model import Resources
 from cloudless.core.scheduling import FreeCapacity
-from tests.unit.core.what_if.scenario import with_database
+from tests.unit.core.monitoring.what_if.scenario import with_database
 
 
 def with_standby():

@@ -5,20 +5,20 @@ from dataclasses import replace
 import pytest
 
 from cloudless.core import keys
+from cloudless.core.backups.restores.undo_requests import decide_undo
+from cloudless.core.backups.volume_clones import CloneOrder, plan_clones
+from cloudless.core.backups.volumes.snapshot_list import merge_listing
+from cloudless.core.backups.volumes.snapshot_tags import Snapshot, SnapshotTags, format_tags
 from cloudless.core.model import ClusterRecord, ContainerSettings, ExecutorKind, TaskState, Volume
 from cloudless.core.network.map.service_map_entry_builder import derive_service, list_affected_keys
-from cloudless.core.orchestration.restores.undo_requests import decide_undo
 from cloudless.core.tasks.hostnames import (
     INFERRED_HOSTNAME_ANNOTATION,
     INITIAL_HOSTNAMES_ANNOTATION,
     choose_container_hostname,
 )
 from cloudless.core.tasks.state_machine_types import LocalTask
-from cloudless.core.volume_backups.snapshot_list import merge_listing
-from cloudless.core.volume_backups.snapshot_tags import Snapshot, SnapshotTags, format_tags
-from cloudless.core.volume_clones import CloneOrder, plan_clones
 from tests.harness.builders import build_workload
-from tests.unit.core.volumes.restores import CAPACITY, DATA, NAME, TARGET, RestoreStage, snapshot
+from tests.unit.core.backups.restores.restores import CAPACITY, DATA, NAME, TARGET, RestoreStage, snapshot
 
 
 class ContainerStage(RestoreStage):

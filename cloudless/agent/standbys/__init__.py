@@ -1,0 +1,1 @@
+"""Store protected volumes in the node's Btrfs pool, and replicate their snapshots."""

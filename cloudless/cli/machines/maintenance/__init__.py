@@ -1,8 +1,0 @@
-"""Reboot and retire hosts. These modules combine SSH commands with `client.operations.maintenance`.
-
-An SSH host is accepted only if it has the node's certificate.
-
-During `node reboot`, the label `cloudless.io/reboot` records the previous cordon state, and makes the leader evict only
-stateless tasks. The file `/run/cloudless-planned-reboot` makes the agent resume the other tasks regardless of their
-restart policy.
-"""

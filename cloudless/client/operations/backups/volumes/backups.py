@@ -1,0 +1,151 @@
+"""Run, verify, list and delete the backups of volumes, and wait for these operations."""
+
+from __future__ import annotations
+
+from cloudless.client.operations.backups.volumes.backup_rows import BackupRow, build_row
+from cloudless.client.operations.backups.volumes.targets import list_targets
+from cloudless.client.operations.backups.volumes.transfer_progress import report_transfer
+from cloudless.client.operations.polling import wait_for
+from cloudless.client.operations.volumes.volume_lookup import list_volumes
+from cloudless.client.progress import report_step, warn
+from cloudless.client.transport import rpc_catalog as rpc
+from cloudless.client.transport.old_coordinator import require_version
+from cloudless.client.transport.sync_client import Client
+from cloudless.errors import BackupError, BackupVerificationFailed, Conflict
+from cloudless.rpc.v1 import volume_backup_pb2 as pb
+from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
+
+KEY_PENDING_WARNING = "the recovery key has not been saved yet; an admin must run `cloudless backup key`"
+
+
+def list_backups(
+    client: Client, namespace: str, volume: str = "", *, read: ReadOptions | None = None, include_recovery: bool = False
+) -> pb.ListVolumeBackupsResponse:
+    request = pb.ListVolumeBackupsRequest(
+        read=read, namespace=namespace, volume=volume, include_recovery=include_recovery
+    )
+    return client.call(rpc.LIST_VOLUME_BACKUPS, request)
+
+
+def list_eligible_volumes(client: Client, namespace: str) -> list[str]:
+    """Return the volumes of a namespace that can be backed up, and warn about the others."""
+    policies = list_backups(client, namespace).policies
+    disabled = {policy.volume for policy in policies if not (policy.enabled or policy.inherits)}
+    names = []
+    for volume in (other for other in list_volumes(client, namespace) if other.state != "COPY"):
+        if volume.drive or not volume.node_id:
+            warn(f"volume {volume.name} is skipped, because it is not stored on a node")
+        elif volume.name in disabled:
+            warn(f"volume {volume.name} is skipped, because its backups are disabled")
+        else:
+            names.append(volume.name)
+    return names
+
+
+def request_run(
+    client: Client, namespace: str, volume: str, *, verify: bool = False, request_id: str = ""
+) -> pb.RunVolumeBackupResponse:
+    """Request a backup, or a verification of the newest backup."""
+    options = WriteOptions(request_id=request_id)
+    request = pb.RunVolumeBackupRequest(options=options, namespace=namespace, volume=volume, verify=verify)
+    response = client.call(rpc.RUN_VOLUME_BACKUP, request)
+    if response.recovery_key_pending:
+        warn(KEY_PENDING_WARNING)
+    return response
+
+
+def wait_for_run(
+    client: Client, namespace: str, volume: str, run: pb.RunVolumeBackupResponse, timeout_s: float, *, verify: bool
+) -> BackupRow:
+    """Wait for `request_run`, and return the new or verified backup. Raises BackupError, Conflict or WaitTimeout."""
+    noun = "verification" if verify else "backup"
+    reported_errors: set[str] = set()
+
+    def poll() -> tuple[bool, pb.BackupRepositoryInfo, str]:
+        listed, requested = list_backups(client, namespace, volume).repositories, (run.repository_id, run.target)
+        matches = [info for info in listed if (info.repository.id, info.repository.target) == requested]
+        if not matches:
+            raise Conflict(f"the {noun} of volume {volume} did not finish, because its repository was deleted")
+        operation = matches[0].repository.verification if verify else matches[0].repository.backup
+        if operation.completed < run.request_number:
+            if operation.error and operation.error not in reported_errors:
+                reported_errors.add(operation.error)
+                warn(f"an earlier {noun} of volume {volume} failed: {operation.error}")
+            location = f" on node {operation.node_id}" if operation.node_id else ""
+            action = operation.phase + location if operation.phase else _explain_queued(matches[0], noun)
+            return False, matches[0], report_transfer(action, operation.done_bytes, operation.total_bytes)
+        if operation.error:
+            error_type = BackupVerificationFailed if verify else BackupError
+            raise error_type(f"the {noun} of volume {volume} failed: {operation.error}")
+        if matches[0].target_uploading and not verify:
+            return False, matches[0], report_transfer("storing pushed images and folders", 0, 0)
+        return True, matches[0], ""
+
+    with report_step(f"{noun} of volume {volume}"):
+        info = wait_for(poll, timeout_s, f"finished: the {noun} of volume {volume}")
+    if info.target_warning:
+        warn(info.target_warning)
+    if not (snapshots := info.repository.snapshots):
+        raise Conflict(f"the {noun} of volume {volume} has finished, but the backup has since been deleted")
+    return build_row(info, max(snapshots, key=lambda other: other.verified_at_ms if verify else other.captured_at_ms))
+
+
+def _explain_queued(info: pb.BackupRepositoryInfo, noun: str) -> str:
+    for other in ("backup", "verification", "pruning"):
+        if getattr(info.repository, other).phase:
+            return f"the {noun} is queued behind the {other} of this volume"
+    return f"the {noun} is queued until the leader has a free slot for it"
+
+
+def delete_backups(
+    client: Client, namespace: str, volume: str, *, backup_id: str, delete_all: bool, target: str, request_id: str = ""
+) -> int:
+    """Request the permanent deletion of backups, and return their number."""
+    request = pb.DeleteVolumeBackupsRequest(
+        options=WriteOptions(request_id=request_id),
+        namespace=namespace,
+        volume=volume,
+        id=backup_id,
+        all=delete_all,
+        target=target,
+    )
+    return client.call(rpc.DELETE_VOLUME_BACKUPS, request).backup_count
+
+
+def wait_backups_deleted(client: Client, namespace: str, volume: str, timeout_s: float) -> None:
+    """Wait until no backup of the volume is marked for deletion. Raises BackupError or WaitTimeout."""
+
+    def poll() -> tuple[bool, None, str]:
+        for info in list_backups(client, namespace, volume).repositories:
+            repository, pruning = info.repository, info.repository.pruning
+            if repository.deleting or any(snapshot.deleting for snapshot in repository.snapshots):
+                if pruning.error and pruning.completed >= pruning.requested:
+                    message = f"cannot delete the backups of volume {volume}: {pruning.error}"
+                    raise BackupError(message, hint="the deletion is retried in the background")
+                return False, None, f"removing the data from target {repository.target}"
+        return True, None, ""
+
+    wait_for(poll, timeout_s, f"deleted: the backups of volume {volume}")
+
+
+def delete_damaged_backups(client: Client, namespace: str, volume: str, target: str, request_id: str = "") -> int:
+    """Request the permanent deletion of a volume's damaged backups, and return their number."""
+    request = pb.DeleteVolumeBackupsRequest(
+        options=WriteOptions(request_id=request_id), namespace=namespace, volume=volume, damaged=True, target=target
+    )
+    return client.call(rpc.DELETE_VOLUME_BACKUPS, request).backup_count
+
+
+def delete_damaged_states(client: Client, target: str, request_id: str = "") -> int:
+    """Request the permanent deletion of a target's damaged cluster states and artifacts, and return their number."""
+    request = pb.DeleteDamagedStatesRequest(options=WriteOptions(request_id=request_id), target=target)
+    with require_version("0.12", "delete damaged backups", Conflict):
+        return client.call(rpc.DELETE_DAMAGED_STATES, request).snapshot_count
+
+
+def wait_states_deleted(client: Client, target: str, timeout_s: float) -> None:
+    def poll() -> tuple[bool, None, str]:
+        is_pending = any(info.deleting_count for info in list_targets(client) if info.name == target)
+        return not is_pending, None, "checking and removing the snapshots; `cloudless status` shows any failure"
+
+    wait_for(poll, timeout_s, f"deleted: the damaged snapshots in target {target}")

@@ -1,0 +1,1 @@
+"""Manage users, credentials, certificate authorities and the cluster key."""

@@ -1,0 +1,1 @@
+"""Read events, configure notifications and silences, and predict the effects of losing nodes."""

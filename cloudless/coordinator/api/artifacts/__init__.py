@@ -1,0 +1,1 @@
+"""The handlers for pushed images and folders."""

@@ -1,0 +1,1 @@
+"""The handlers for backups, restores and disaster recovery."""

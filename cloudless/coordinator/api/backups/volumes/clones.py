@@ -1,0 +1,51 @@
+"""Handle CloneVolume. The leader carries out a clone like a restore."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from cloudless.coordinator.api.backups.volumes.free_space import measure_free_space
+from cloudless.coordinator.api.handler_context import HandlerContext
+from cloudless.coordinator.api.state_access import WriteDecision, serialize_request, with_puts
+from cloudless.coordinator.api.volumes.volumes import parse_volume_ref
+from cloudless.coordinator.identity.caller import current_actor, may_see
+from cloudless.core.backups.volume_clones import CloneOrder, plan_clones
+from cloudless.core.name_patterns import NAME_PATTERN
+from cloudless.core.state.cluster_view import View
+from cloudless.core.state.preview_catalog import find_preview
+from cloudless.core.volumes.names import is_valid_name
+from cloudless.errors import Denied, InvalidSpec, Problem
+from cloudless.rpc.v1 import volume_restore_pb2 as pb
+
+
+class CloneHandler:
+    def __init__(self, context: HandlerContext) -> None:
+        self._access = context.access
+        self._dialer = context.dialer
+
+    async def CloneVolume(self, request: pb.CloneVolumeRequest, context: Any) -> pb.CloneVolumeResponse:
+        source_namespace, name = parse_volume_ref(request)
+        namespace = request.new_namespace or source_namespace
+        if not (NAME_PATTERN.fullmatch(namespace) and is_valid_name(request.new_name)):
+            raise InvalidSpec([Problem("target", "its namespace and name may contain only a-z, 0-9, '-' and '.'")])
+        if not may_see(namespace):
+            raise Denied(f"user {current_actor()} has no access to namespace {namespace}")
+        order = CloneOrder(
+            id=self._access.ids.new(),
+            source_namespace=source_namespace,
+            namespace=namespace,
+            names={name: request.new_name},
+            free_bytes=await measure_free_space(self._access.view, self._dialer),
+            now_ms=self._access.clock.wall_ms(),
+        )
+
+        def decide(view: View) -> WriteDecision:
+            if find_preview(view, namespace):
+                hint = "an admin must name the volume in `cloudless preview enable`"
+                raise Denied(f"cannot clone a volume into {namespace}, because it is a preview", hint=hint)
+            change = plan_clones(view, order)
+            event = self._access.event("VolumeRestoring", f"volume/{namespace}/{request.new_name}", change.reason)
+            return WriteDecision(with_puts(change, event), {"order": order.id})
+
+        written = await self._access.write(request.options, serialize_request(request), decide, context)
+        return pb.CloneVolumeResponse(header=self._access.header(written.revision), **written.answer)

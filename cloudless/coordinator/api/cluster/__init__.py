@@ -1,0 +1,1 @@
+"""The handlers for the status, members and upgrades of the control plane."""

@@ -1,0 +1,1 @@
+"""The handlers for enrollment, users, credentials and keys."""

@@ -1,0 +1,1 @@
+"""The handlers for events, notifications, silences, resource usage and what-if analysis."""

@@ -1,0 +1,119 @@
+"""Handle the RPCs of ProjectProtectionService. Any coordinator can serve them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import asdict, replace
+from typing import Any
+
+from cloudless.coordinator.api.handler_context import HandlerContext
+from cloudless.coordinator.api.monitoring.what_if import PLANS_PER_REPORT
+from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
+from cloudless.coordinator.identity.caller import allowed_namespaces, current_actor
+from cloudless.core import feature_gates, keys
+from cloudless.core.backups.volumes import catalog
+from cloudless.core.backups.volumes.requests import require_not_paused
+from cloudless.core.identity.privileges import get_namespace_settings
+from cloudless.core.plan import Change, PutRecord
+from cloudless.core.protection import standby_plan
+from cloudless.core.protection.host_loss import assess_hosts
+from cloudless.core.protection.outcomes import HOST, UNKNOWN, FailureOutcome, build_outcome
+from cloudless.core.protection.summary import summarize_protection
+from cloudless.core.protection.total_loss import find_project_target
+from cloudless.core.standbys.groups import list_namespace_groups
+from cloudless.core.standbys.protection_requests import compute_max_loss_s, estimate_downtime_s
+from cloudless.core.state import View
+from cloudless.core.state.cluster_view import record_unchanged, require_level
+from cloudless.core.text.schedules import describe_cron
+from cloudless.errors import TooLarge, Unavailable
+from cloudless.rpc.v1 import project_protection_pb2 as pb
+from cloudless.rpc.v1.common_pb2 import ReadOptions
+
+
+class ProjectProtectionHandlers:
+    def __init__(self, context: HandlerContext) -> None:
+        self._access = context.access
+        self._members = context.members
+        self._planner = context.planner
+        self._dns_check = context.dns_check
+
+    async def ProtectProject(self, request: pb.ProtectProjectRequest, context: Any) -> pb.ProtectProjectResponse:
+        if request.dry_run:
+            decision = self._decide(await self._access.read_view(ReadOptions(), context), request)
+            return pb.ProtectProjectResponse(header=self._access.header(), **decision.answer)
+        content = serialize_request(request)
+        written = await self._access.write(request.options, content, lambda view: self._decide(view, request), context)
+        return pb.ProtectProjectResponse(header=self._access.header(written.revision), **written.answer)
+
+    async def CheckProtection(self, request: pb.CheckProtectionRequest, context: Any) -> pb.CheckProtectionResponse:
+        view, namespace = await self._access.read_view(request.read, context), request.namespace or "default"
+        standby_plan.require_project(view, namespace)
+        voter_count = self._count_voters()
+        hosts = [] if request.skip_hosts else await self._assess_hosts(view, namespace)
+        summary = summarize_protection(view, namespace, hosts, voter_count, self._access.clock.wall_ms())
+        return pb.CheckProtectionResponse(header=self._access.header(), **asdict(summary))
+
+    async def _assess_hosts(self, view: View, namespace: str) -> list[FailureOutcome]:
+        members, shows_reasons = self._members.views(), not allowed_namespaces()
+        resolved = await self._dns_check.resolve_routes(namespace)
+
+        def assess(state: View) -> list[FailureOutcome]:
+            now_ms = self._access.clock.wall_ms()
+            return list(assess_hosts(state, namespace, members, now_ms, shows_reasons=shows_reasons, resolved=resolved))
+
+        cost = PLANS_PER_REPORT * (len(view.tasks) + len(view.nodes)) * len(view.nodes)
+        try:
+            return await self._planner.make(view, cost, current_actor(), assess)
+        except TooLarge:
+            reason = "the analysis exceeded its time limit; run `cloudless cluster what-if --lose NODE`"
+            return [build_outcome(HOST, "Loss of one host", [(UNKNOWN, reason)])]
+
+    def _decide(self, view: View, request: pb.ProtectProjectRequest) -> WriteDecision:
+        namespace, now_ms = request.namespace or "default", self._access.clock.wall_ms()
+        standby_plan.require_project(view, namespace)
+        require_level(view, "protected projects", feature_gates.PROJECT_PROTECTION)
+        require_not_paused(view, f"protect project {namespace}")
+        obstacle = standby_plan.check_cluster_size(self._count_voters())
+        existing = get_namespace_settings(view, namespace)
+        if request.HasField("standbys_declined"):
+            existing = replace(existing, standbys_declined=request.standbys_declined)
+        if request.no_standbys or existing.standbys_declined:
+            obstacle = "new standbys are turned off until you pass --standbys, and any existing standbys are kept"
+        excluded = standby_plan.merge_exclusions(view, namespace, existing.excluded_volumes, request.exclude)
+        settings = None if obstacle else standby_plan.INHERITED_SETTINGS
+        record = replace(existing, protected_at_ms=now_ms, volume_protection=settings, excluded_volumes=excluded)
+        key, reason = keys.namespace(namespace), f"protect project {namespace} with{'out' * bool(obstacle)} standbys"
+        puts = (PutRecord(key, record), self._access.event("ProjectProtected", f"namespace/{namespace}", reason))
+        change = Change(puts=puts, preconditions=(record_unchanged(view, key),), reason=reason)
+        standbys = {"obstacle": obstacle} if obstacle else _describe_standbys(view, namespace, excluded)
+        return WriteDecision(change, _describe_backups(view, namespace) | standbys)
+
+    def _count_voters(self) -> int:
+        if not (count := sum(not member.learner for member in self._members.views())):
+            raise Unavailable("the coordinator has not read the list of etcd members yet", hint="try again")
+        return count
+
+
+def _describe_backups(view: View, namespace: str) -> dict[str, Any]:
+    target, key = find_project_target(view, namespace), catalog.find_recovery_key(view)
+    names = sorted(name for group in list_namespace_groups(view, namespace) for name in group.names)
+    names = [name for name in names if not standby_plan.has_disabled_backups(view, namespace, name)]
+    policies = ((name, catalog.resolve_policy(view, namespace, name)) for name in names)
+    return {
+        "target": target.name if target is not None else "",
+        "recovery_key_saved": key is not None and key.confirmed,
+        "backup_volumes": names,
+        "backup_schedules": {name: describe_cron(policy.schedule, policy.time_zone) for name, policy in policies},
+    }
+
+
+def _describe_standbys(view: View, namespace: str, excluded: Sequence[str]) -> dict[str, Any]:
+    existing = (group.protection for group in standby_plan.list_needed_groups(view, namespace))
+    settings = [standby_plan.INHERITED_SETTINGS, *filter(None, existing)]
+    return {
+        "standbys": [asdict(standby) for standby in standby_plan.plan_standbys(view, namespace, excluded)],
+        "interval_s": max(other.interval_s for other in settings),
+        "max_loss_s": max(map(compute_max_loss_s, settings)),
+        "downtime_s": max(map(estimate_downtime_s, settings)),
+        "stop_after_s": min(other.stop_after_s for other in settings),
+    }

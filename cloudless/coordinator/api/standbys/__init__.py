@@ -1,0 +1,1 @@
+"""The handlers for protected volumes, their failovers and their undo snapshots."""

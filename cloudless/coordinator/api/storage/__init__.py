@@ -1,1 +1,0 @@
-"""API handlers for persistent volumes and for pushed images and folders."""

@@ -1,0 +1,1 @@
+"""The handlers for persistent volumes."""

@@ -1,0 +1,238 @@
+"""Back up the cluster state to every target on a schedule and after volume backups, and record the results.
+
+A recovery cannot start without the state, so the state never waits for the much larger artifacts. The leader starts
+the uploads, but they only add data, so they continue and record their results after its term. Maintenance deletes
+data, and ends with the term.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable, Collection, Coroutine
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from loguru import logger
+
+from cloudless.coordinator.backups.recovery.staging import staging_directory
+from cloudless.coordinator.backups.recovery.state_maintenance import maintain_target
+from cloudless.coordinator.backups.recovery.state_uploader import StateUploader
+from cloudless.coordinator.state.cluster_state_replica import Replica
+from cloudless.coordinator.state.group_commit import Committer
+from cloudless.coordinator.state.transaction_commit import commit_changes
+from cloudless.core import keys
+from cloudless.core.backups.recovery import state_backups as schedule
+from cloudless.core.backups.recovery.state_checks import record_check, record_failed_check
+from cloudless.core.backups.volumes import catalog
+from cloudless.core.backups.volumes.checks import ALL_DATA, select_subset
+from cloudless.core.model import BackupTargetRecord, StateBackupStatus
+from cloudless.core.plan import Change, PutRecord
+from cloudless.core.state.cluster_view import record_unchanged
+from cloudless.errors import BackupError, CloudlessError, CorruptBackup, NotFound, Unavailable
+from cloudless.ports import Clock
+
+POLL_PERIOD_S = 5.0
+UNRECORDED_DELAY_S = 300.0
+"""The pause after a result could not be stored, for example because etcd is full. The backup then still looks due."""
+ERROR_LENGTH_MAX = 1_000
+MAINTENANCE_DELAY_S = 30.0
+"""How long a term must last before maintenance starts. Otherwise, frequent elections would let it block all uploads."""
+WRITE_ATTEMPTS = 12
+
+
+@dataclass(slots=True)
+class _Uploads:
+    """Numbers the uploads to one target, so that callers can share an upload that started after their call."""
+
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    started: int = 0
+    finished: int = 0
+    error: CloudlessError | None = None
+    artifacts: asyncio.Task[None] | None = None
+
+
+class StateBackups:
+    """The leader's controller for the backups of the cluster state. `committer` must not be fenced by a term."""
+
+    def __init__(
+        self, replica: Replica, committer: Committer, uploader: StateUploader, clock: Clock, data_dir: Path
+    ) -> None:
+        self._committer = committer
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._replica = replica
+        self._uploader = uploader
+        self._clock = clock
+        self._spool = data_dir / "backups"
+        self._uploads: defaultdict[str, _Uploads] = defaultdict(_Uploads)
+
+    async def run(self, term: int, committer: Committer) -> None:
+        view, maintain_from_s = self._replica.machine, self._clock.monotonic_s() + MAINTENANCE_DELAY_S
+        running: dict[str, asyncio.Task[None]] = {}
+        async with asyncio.TaskGroup() as group:
+            while True:
+                running = {name: task for name, task in running.items() if not task.done()}
+                for target in () if catalog.is_paused(view) else catalog.list_targets(view):
+                    if target.name not in running:
+                        work = self._run_due(target, self._clock.monotonic_s() >= maintain_from_s)
+                        running[target.name] = group.create_task(work, name="state-backup")
+                await self._delete_unused_statuses(committer)
+                await self._clock.sleep(POLL_PERIOD_S)
+
+    async def save(self, target_name: str) -> None:
+        """Return once the target has a cluster state that is newer than this call. Raises BackupError or NotFound."""
+        if catalog.is_paused(self._replica.machine):
+            raise BackupError("backups are paused", hint="run `cloudless cluster resume`")
+        target, uploads = catalog.get_target(self._replica.machine, target_name), self._uploads[target_name]
+        await asyncio.shield(self._start(self._share_upload(target, uploads.started)))
+        if uploads.error is not None:  # The details can name other namespaces, so only the problem shows them.
+            raise BackupError(
+                f"the cluster state could not be stored in target {target_name}",
+                hint="an admin can see the reason with `cloudless status`",
+            ) from uploads.error
+
+    async def close(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def _start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        task = asyncio.create_task(work, name="state-upload")
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    async def _run_due(self, target: BackupTargetRecord, may_maintain: bool) -> None:
+        view, uploads = self._replica.machine, self._uploads[target.name]
+        status, now_ms = schedule.get_status(view, target), self._clock.wall_ms()
+        if uploads.lock.locked():
+            return
+        if schedule.is_backup_due(view, status, now_ms):
+            with suppress(BackupError, NotFound):  # the status has the error
+                await self.save(target.name)
+        elif uploads.artifacts is not None and not uploads.artifacts.done():
+            return
+        elif schedule.are_artifacts_due(status, now_ms):
+            uploads.artifacts = self._start(self._complete_state(target, status.missing_artifacts))
+            return
+        elif (
+            may_maintain and schedule.is_maintenance_due(status, now_ms) and not schedule.is_uploading_artifacts(status)
+        ):
+            async with uploads.lock:
+                await self._maintain(target)
+        else:
+            return
+        if schedule.get_status(view, target) == status:
+            await self._clock.sleep(UNRECORDED_DELAY_S)
+
+    async def _share_upload(self, target: BackupTargetRecord, started_before: int) -> None:
+        uploads = self._uploads[target.name]
+        async with uploads.lock:
+            if uploads.finished <= started_before:
+                uploads.started += 1
+                uploads.error = await self._upload_state(target)
+                uploads.finished = uploads.started
+
+    async def _upload_state(self, target: BackupTargetRecord) -> CloudlessError | None:
+        """Record any failure in the target's status, but return it only if the state was not stored."""
+        volumes_hash = schedule.hash_volumes(self._replica.machine)
+        try:
+            async with staging_directory(self._spool / f".target-{target.name}") as work_dir:
+                state, missing = await self._uploader.upload_state(target, work_dir)
+        except CloudlessError as error:
+            await self._update(target, schedule.record_backup, await self._handle_failure(target, error))
+            return error
+        if schedule.records_progress(self._replica.machine):
+            await self._update(target, schedule.record_state, state, volumes_hash, missing)
+        else:  # The status cannot list the missing artifacts for a separate upload.
+            await self._update(target, schedule.record_backup, await self._upload_artifacts(target, missing))
+        return None
+
+    async def _complete_state(self, target: BackupTargetRecord, missing: Collection[str]) -> None:
+        """Upload the missing artifacts under a lease. The upload stops if the target is deleted or relocated."""
+        async with asyncio.TaskGroup() as group:
+            upload = group.create_task(self._upload_artifacts(target, missing), name="artifact-upload")
+            while not upload.done():
+                if not self._is_current(target):
+                    upload.cancel()
+                    return
+                await self._update(target, schedule.renew_upload_lease)
+                await asyncio.wait({upload}, timeout=schedule.UPLOAD_LEASE_MS / 3000)
+        await self._update(target, schedule.finish_artifact_upload, upload.result())
+
+    async def _upload_artifacts(self, target: BackupTargetRecord, missing: Collection[str]) -> str:
+        """Return the message of the first error, if any."""
+        on_stored = partial(self._update, target, schedule.record_stored_artifact)
+        try:
+            async with staging_directory(self._spool / f".artifacts-{target.name}") as work_dir:
+                await self._uploader.upload_artifacts(target, missing, work_dir, on_stored)
+        except CloudlessError as error:
+            return await self._handle_failure(target, error)
+        return ""
+
+    async def _handle_failure(self, target: BackupTargetRecord, error: CloudlessError) -> str:
+        """Request a check if the error indicates damage, and return the message for the status."""
+        logger.warning("cannot back up the cluster state and images to target {}: {}", target.name, error)
+        if isinstance(error, CorruptBackup):
+            await self._update(target, schedule.request_maintenance)
+        return str(error)[:ERROR_LENGTH_MAX]
+
+    async def _maintain(self, target: BackupTargetRecord) -> None:
+        view, now_ms = self._replica.machine, self._clock.wall_ms()
+        status, prune = schedule.get_status(view, target), catalog.can_prune(view, target.name)
+        subset = ALL_DATA if status.error or status.artifact_error else select_subset(target, status.check_count)
+        generation, skipped = catalog.get_generation(view), schedule.list_skipped_periods(view.cluster)
+        open_path = partial(self._uploader.repositories.open_path, target, generation=generation, pruning=True)
+        try:
+            async with staging_directory(self._spool / f".target-{target.name}") as work_dir:
+                damaged_ids = await maintain_target(
+                    open_path,
+                    work_dir,
+                    now_ms,
+                    prune=prune,
+                    subset=subset,
+                    deleting_ids=status.deleting_ids,
+                    generation=generation,
+                    skipped=skipped,
+                )
+        except CloudlessError as error:
+            logger.warning("cannot check and prune the cluster state in target {}: {}", target.name, error)
+            await self._update(target, partial(record_failed_check, view), str(error)[:ERROR_LENGTH_MAX])
+        else:
+            await self._update(target, partial(record_check, view), damaged_ids)
+
+    async def _update(
+        self, target: BackupTargetRecord, transition: Callable[..., StateBackupStatus], *args: Any
+    ) -> None:
+        """Store `transition(status, now_ms, *args)`. If that keeps failing, the work stays due and is repeated."""
+        view, key = self._replica.machine, keys.state_backup(target.name)
+        for attempt in range(WRITE_ATTEMPTS):
+            status = schedule.get_status(view, target)
+            updated = transition(status, self._clock.wall_ms(), *args)
+            change = Change(
+                puts=(PutRecord(key, updated),),
+                preconditions=(record_unchanged(view, key),),
+                reason=f"record the backup of the cluster state to target {target.name}",
+            )
+            if updated == status or not self._is_current(target):
+                return
+            with suppress(Unavailable):
+                if not await commit_changes(self._committer, self._replica, (change,)):
+                    return
+            await self._clock.sleep(min(attempt, POLL_PERIOD_S))
+
+    def _is_current(self, target: BackupTargetRecord) -> bool:
+        current = catalog.find_target(self._replica.machine, target.name)
+        return current is not None and current.url == target.url
+
+    async def _delete_unused_statuses(self, committer: Committer) -> None:
+        view = self._replica.machine
+        changes = [
+            Change(deletes=(entry.key,), reason=f"backup target {name} was deleted")
+            for (name,), entry in view.entries_of(StateBackupStatus).items()
+            if catalog.find_target(view, name) is None
+        ]
+        await commit_changes(committer, self._replica, changes)

@@ -1,0 +1,156 @@
+"""Upload the cluster state and the artifacts that it refers to, and read everything back."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from cloudless.adapters.restic.repository import Repository
+from cloudless.adapters.state_backups.file_format import write_backup
+from cloudless.coordinator.backups.recovery.staging import ReadArtifact, stage_artifact, staging_directory
+from cloudless.coordinator.backups.state.backups import BackupCreator
+from cloudless.coordinator.backups.volumes.repositories import Repositories
+from cloudless.core import feature_gates
+from cloudless.core.artifacts.replica_placement import list_reachable
+from cloudless.core.backups.recovery import target_layout as layout
+from cloudless.core.backups.recovery.state_backups import (
+    RetainedVersion,
+    get_status,
+    list_retained_versions,
+    records_progress,
+)
+from cloudless.core.backups.recovery.volume_sources import map_backup_times, map_repository_paths
+from cloudless.core.backups.volumes.catalog import get_generation
+from cloudless.core.backups.volumes.snapshot_tags import Snapshot
+from cloudless.core.model import BackupTargetRecord
+from cloudless.core.state import View
+from cloudless.core.state.cluster_view import feature_level_of
+from cloudless.core.versions import has_reached
+from cloudless.errors import BackupError, CloudlessError, RepositoryMissing
+from cloudless.offline.backup_verification import require_free_space
+from cloudless.offline.target_restore import download_state
+from cloudless.rpc.v1.artifact_pb2 import ArtifactRef
+
+
+@dataclass(frozen=True, slots=True)
+class StateUploader:
+    view: View
+    creator: BackupCreator
+    repositories: Repositories
+    read_artifact: ReadArtifact
+
+    async def upload_state(self, target: BackupTargetRecord, work_dir: Path) -> tuple[Snapshot, list[str]]:
+        """Return the new state, and the keys of its artifacts that were not found in the target."""
+        generation = get_generation(self.view)
+        await self._initialize(target, generation)
+        state_dir = work_dir / layout.STATE_DIR
+        state_dir.mkdir(mode=0o700)
+        async with self.creator.collect(prove=True) as parts:
+            await asyncio.to_thread(write_backup, state_dir / layout.STATE_FILE, parts.manifest, parts.content(), None)
+        if get_generation(self.view) != generation:  # The state may contain a key that replaces a leaked one.
+            generation = get_generation(self.view)
+            await self._initialize(target, generation)
+        repository = self.repositories.open_states(target, generation)
+        retained = list_retained_versions(self.view)
+        digests = {namespace: [entry.version.digest for entry in entries] for namespace, entries in retained.items()}
+        (state_dir / layout.ARTIFACT_LIST_FILE).write_text(json.dumps(digests))
+        if records_progress(self.view):
+            (state_dir / layout.VOLUME_TIMES_FILE).write_text(json.dumps(map_backup_times(self.view)))
+        if has_reached(feature_level_of(self.view), feature_gates.RECOVERY_POINTS):
+            (state_dir / layout.VOLUME_PATHS_FILE).write_text(json.dumps(map_repository_paths(self.view, target.name)))
+        free_ports = self.view.cluster is not None and self.view.cluster.common_ports_freed
+        tags = layout.format_state_tags(target.name, retained, free_ports=free_ports)
+        snapshot = await repository.back_up(state_dir, tags, parts.manifest.created_at_ms)
+        await download_state(repository, snapshot, work_dir)
+        missing: list[str] = []
+        for namespace, entries in retained.items():
+            stored: set[str] = set()
+            with suppress(BackupError):  # `upload_artifacts` lists the repository again and reports the error.
+                stored = await self._list_stored(target, namespace)
+            missing += (entry.key for entry in entries if entry.version.digest not in stored and self._is_needed(entry))
+        return snapshot, missing
+
+    async def upload_artifacts(
+        self,
+        target: BackupTargetRecord,
+        keys: Collection[str],
+        work_dir: Path,
+        on_stored: Callable[[str], Awaitable[None]],
+    ) -> None:
+        """Upload these versions, starting with those in use. Raises the first error after trying all of them."""
+        retained = (entry for entries in list_retained_versions(self.view).values() for entry in entries)
+        pending = sorted((entry for entry in retained if entry.key in keys), key=lambda entry: not entry.live)
+        stored: dict[str, set[str]] = {}
+        errors: list[CloudlessError] = []
+        unreadable: set[str] = set()
+        generation = get_generation(self.view)
+        for entry in filter(self._is_needed, pending):
+            if (namespace := entry.artifact.record.namespace) in unreadable:
+                continue
+            try:
+                if namespace not in stored:
+                    stored[namespace] = await self._list_or_initialize(target, namespace)
+                if entry.version.digest not in stored[namespace]:
+                    await self._upload_artifact(self._open_artifacts(target, namespace), entry, work_dir)
+                    stored[namespace].add(entry.version.digest)
+                if get_generation(self.view) != generation:
+                    return
+                await on_stored(entry.key)
+            except CloudlessError as error:
+                errors.append(error)
+                if namespace not in stored:
+                    unreadable.add(namespace)
+        if errors:
+            raise errors[0]
+
+    async def _initialize(self, target: BackupTargetRecord, generation: int) -> None:
+        """Create the repository of the state. A recovery finds it by counting, so the earlier ones must exist too."""
+        await self.repositories.open_states(target, generation).initialize()
+        await self.repositories.require_newest(target, generation)
+        for earlier in range(generation):
+            with suppress(BackupError):
+                await self.repositories.open_states(target, earlier).initialize()
+
+    def _is_needed(self, entry: RetainedVersion) -> bool:
+        return entry.live or bool(list_reachable(self.view, entry.version))
+
+    def _open_artifacts(self, target: BackupTargetRecord, namespace: str) -> Repository:
+        return self.repositories.open_artifacts(target, namespace, get_generation(self.view))
+
+    async def _list_stored(self, target: BackupTargetRecord, namespace: str) -> set[str]:
+        snapshots = await self._open_artifacts(target, namespace).list_snapshots()
+        damaged_ids = get_status(self.view, target).damaged_ids
+        return set(layout.index_artifacts(snapshot for snapshot in snapshots if snapshot.id not in damaged_ids))
+
+    async def _list_or_initialize(self, target: BackupTargetRecord, namespace: str) -> set[str]:
+        with suppress(RepositoryMissing):
+            return await self._list_stored(target, namespace)
+        await self._open_artifacts(target, namespace).initialize()
+        return set()
+
+    async def _upload_artifact(self, repository: Repository, entry: RetainedVersion, work_dir: Path) -> None:
+        require_free_space(work_dir, 2 * entry.version.size_bytes)  # etcd needs the same disk
+        async with staging_directory(work_dir / layout.ARTIFACT_DIR) as directory:
+            file_count = await self._stage(entry, directory)
+            snapshot = await repository.back_up(
+                directory, layout.format_artifact_tags(entry.version.digest, file_count)
+            )
+        async with staging_directory(work_dir / "verification") as directory:
+            await repository.restore(snapshot.id, directory)
+
+    async def _stage(self, entry: RetainedVersion, directory: Path) -> int:
+        ref = ArtifactRef(namespace=entry.artifact.record.namespace, digest=entry.version.digest)
+        reason = "no reachable node has a copy"
+        for node_id in list_reachable(self.view, entry.version):
+            try:
+                return await stage_artifact(self.read_artifact, node_id, ref, directory)
+            except CloudlessError as error:
+                reason = error.message
+        raise BackupError(
+            f"cannot back up {entry.artifact.title} in namespace {ref.namespace}: {reason}",
+            hint="bring back a node that has a copy, or push it again",
+        )

@@ -1,0 +1,1 @@
+"""Create and verify backups of the cluster state, and copy them between the coordinators."""

@@ -1,0 +1,136 @@
+"""The dependencies of a running job, and its writes to the repository records."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from cloudless.coordinator.backups.volumes.agent_calls import BackupAgents
+from cloudless.coordinator.backups.volumes.coordinator_steps import CoordinatorSteps
+from cloudless.coordinator.backups.volumes.repositories import Repositories
+from cloudless.coordinator.state.cluster_state_replica import Replica
+from cloudless.coordinator.state.group_commit import Committer
+from cloudless.coordinator.state.transaction_commit import commit_changes
+from cloudless.core import feature_gates
+from cloudless.core.backoff import compute_backoff
+from cloudless.core.backups.volumes.catalog import find_repository, plan_repository_update
+from cloudless.core.backups.volumes.planner import Job
+from cloudless.core.backups.volumes.suspicious_backups import list_shrinkage_events
+from cloudless.core.backups.volumes.transitions import get_status, update_status
+from cloudless.core.model import BackupAttempt, BackupRepository, VolumeProfile, VolumeRecord
+from cloudless.core.state import View
+from cloudless.core.state.cluster_view import feature_level_of
+from cloudless.core.versions import has_reached
+from cloudless.errors import NotFound
+from cloudless.ports import Clock, IdGenerator
+from cloudless.rpc.v1 import agent_backup_pb2 as pb
+
+WRITE_DELAY_MIN_S = 0.05
+WRITE_DELAY_MAX_S = 5.0
+PHASE_LENGTH_MAX = 32
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BackupDependencies:
+    """`save_state` stores the cluster state in the named target, so that a recovery finds the new backups."""
+
+    replica: Replica
+    repositories: Repositories
+    agents: BackupAgents
+    coordinator_steps: CoordinatorSteps
+    clock: Clock
+    ids: IdGenerator
+    fetch_profiles: Callable[[Sequence[VolumeRecord], float], Awaitable[Mapping[str, VolumeProfile]]] | None = None
+    save_state: Callable[[str], Awaitable[None]] | None = None
+
+
+@dataclass(slots=True)
+class JobContext:
+    """`attempt` is stored only if the job `is_adoptable`."""
+
+    dependencies: BackupDependencies
+    committer: Committer
+    job: Job
+    term: int
+    attempt: BackupAttempt
+    is_adoptable: bool
+    _progress: dict[str, Any] = field(default_factory=dict)
+
+    @property
+    def view(self) -> View:
+        return self.dependencies.replica.machine
+
+    @property
+    def records_origins(self) -> bool:
+        return has_reached(feature_level_of(self.view), feature_gates.BACKUP_ORIGINS)
+
+    def now_ms(self) -> int:
+        return self.dependencies.clock.wall_ms()
+
+    async def update(
+        self, record: BackupRepository, transition: Callable[..., BackupRepository], *args: Any, **kwargs: Any
+    ) -> BackupRepository:
+        """Apply an idempotent transition to the current version of a record, and return the stored result.
+
+        The write is repeated until the term ends. A job therefore never proceeds without its record, and a full etcd
+        database does not cause repeated freezes. Raises NotFound if the record was removed.
+        """
+        failures = 0
+        while (current := find_repository(self.view, record.namespace, record.id)) is not None:
+            updated = transition(current, *args, **kwargs)
+            reason = f"update the {self.job.operation.value} status of volume {record.volume}"
+            change = replace(plan_repository_update(self.view, [updated], reason), routine=True)
+            if self.records_origins:
+                events = list_shrinkage_events(self.view, current, updated, self.now_ms())
+                change = replace(change, puts=(*change.puts, *events))
+            if updated == current or not await commit_changes(self.committer, self.dependencies.replica, [change]):
+                return updated
+            failures += 1
+            await self.dependencies.clock.sleep(compute_backoff(failures, WRITE_DELAY_MIN_S, WRITE_DELAY_MAX_S))
+        raise NotFound(f"repository {record.id} of volume {record.volume} was removed")
+
+    def has_completed(self, step: str) -> bool:
+        return step in self.attempt.completed_steps
+
+    async def start_step(self, step: str, *, node_id: str = "", coordinator_id: str = "") -> None:
+        await self.update_attempt(
+            step=step, node_id=node_id, coordinator_id=coordinator_id, step_confirmed=False, failed_calls=0
+        )
+
+    def confirm_step(self) -> None:
+        self.attempt = replace(self.attempt, step_confirmed=True, failed_calls=0)
+
+    async def complete_steps(self, *steps: str, **fields: Any) -> None:
+        await self.update_attempt(completed_steps=(*self.attempt.completed_steps, *steps), **fields)
+
+    async def update_attempt(self, **fields: Any) -> None:
+        self.attempt = replace(self.attempt, **fields)
+        await self.store_progress()
+
+    async def bind_to_term(self) -> None:
+        """Make the rest of the job end with the term, and count as an interruption if it does."""
+        self.is_adoptable = False
+        await self.store_progress()
+
+    async def start_phase(self, phase: str, node_id: str = "") -> None:
+        self._progress = {"phase": phase, "node_id": node_id, "done_bytes": 0, "total_bytes": 0}
+        await self.store_progress()
+
+    def on_progress(self, progress: pb.AgentBackupProgress) -> None:
+        self.confirm_step()
+        self._progress.update(
+            phase=progress.phase[:PHASE_LENGTH_MAX], done_bytes=progress.done_bytes, total_bytes=progress.total_bytes
+        )
+
+    async def store_progress(self) -> None:
+        """The first record is written last, so a job cannot be adopted before all of its records name it."""
+        for record in reversed(self.job.repositories):
+            await self.update(record, self._apply_progress, record)
+
+    def _apply_progress(self, current: BackupRepository, planned: BackupRepository) -> BackupRepository:
+        operation, attempt = self.job.operation, None
+        if self.is_adoptable:
+            shared = self.attempt if planned is self.job.repositories[0] else BackupAttempt(id=self.attempt.id)
+            attempt = replace(shared, requested=get_status(planned, operation).requested, volume_id=planned.volume_id)
+        return update_status(current, operation, attempt=attempt, **self._progress)

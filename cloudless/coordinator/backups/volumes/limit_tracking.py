@@ -1,0 +1,87 @@
+"""Measure volumes after each backup attempt, count freeze timeouts, and add the remedy to the error of a limit."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+from cloudless.coordinator.backups.volumes.job_context import JobContext
+from cloudless.core.backups.methods import copy_limits
+from cloudless.core.backups.methods.copy_limits import Limit
+from cloudless.core.backups.methods.method_advice import (
+    Profiles,
+    advise,
+    get_freeze_timeout_s,
+    predict_freeze_s,
+    select_profiles,
+)
+from cloudless.core.backups.volumes import catalog, freeze_timeouts, methods
+from cloudless.core.model import VolumeRecord
+from cloudless.core.reason_codes import ReasonCode
+from cloudless.errors import FreezeTimeout, InsufficientDiskSpace
+
+PROFILE_TIMEOUT_S = 60.0
+
+
+@asynccontextmanager
+async def track_limits(context: JobContext) -> AsyncIterator[None]:
+    """Wrap the part of a backup job that calls the agent and records its snapshots."""
+    view, records = context.view, context.job.repositories
+    volumes = [volume for record in records if (volume := catalog.find_source_volume(view, record))]
+    if not volumes or not methods.has_methods(view):
+        yield
+        return
+    hashes = {record.id: freeze_timeouts.hash_settings(view, record) for record in records}
+    try:
+        yield
+    except FreezeTimeout as error:
+        profiles = await _update_profiles(context, volumes)
+        is_too_large = _is_too_large(context, volumes, profiles)
+        for record in records:
+            settings_hash = hashes[record.id]
+            await context.update(
+                record, freeze_timeouts.record_timeout, record, settings_hash, is_too_large=is_too_large
+            )
+        hint = advise(view, volumes, profiles, Limit.FREEZE)
+        raise FreezeTimeout(error.message, hint=hint).with_reason(ReasonCode.BACKUP_LIMIT) from error
+    except InsufficientDiskSpace as error:
+        profiles = await _update_profiles(context, volumes)
+        policy = catalog.resolve_policy(view, volumes[0].namespace, volumes[0].name)
+        if methods.is_captured_alone(policy) or not copy_limits.find_space_shortage(select_profiles(volumes, profiles)):
+            raise
+        hint = advise(view, volumes, profiles, Limit.SPACE)
+        raise InsufficientDiskSpace(error.message, hint=hint).with_reason(ReasonCode.BACKUP_LIMIT) from error
+    await _update_profiles(context, volumes)
+
+
+def _is_too_large(context: JobContext, volumes: list[VolumeRecord], profiles: Profiles) -> bool:
+    """The estimate assumes a busy database, so the freeze of the last backup can refute it."""
+    timeout_s = get_freeze_timeout_s(context.view, volumes)
+    last_s = [record.snapshots[-1].freeze_s for record in context.job.repositories if record.snapshots]
+    was_short = 0 < max(last_s, default=0) <= copy_limits.FREEZE_WARNING_SHARE * timeout_s
+    return not was_short and predict_freeze_s(context.view, volumes, profiles) > timeout_s
+
+
+async def _update_profiles(context: JobContext, volumes: list[VolumeRecord]) -> Profiles:
+    """Store and return the new profiles. The stored profiles remain if the node does not respond."""
+    fetch, records = context.dependencies.fetch_profiles, context.job.repositories
+    profiles = {record.volume_id: record.profile for record in records if record.profile is not None}
+    if fetch is not None and not context.has_completed("measure"):  # a measurement can outlast every term
+        await context.complete_steps("measure")
+        for volume_id, profile in (await fetch(volumes, PROFILE_TIMEOUT_S)).items():
+            profiles[volume_id] = replace(profile, staging_bytes=profile.staging_bytes + _sum_verified_bytes(context))
+    for record in records:
+        await context.update(record, replace, profile=profiles.get(record.volume_id))
+    return profiles
+
+
+def _sum_verified_bytes(context: JobContext) -> int:
+    """Return the space that running verifications may occupy on the job's node, which is only temporarily in use."""
+    return sum(
+        other.snapshots[-1].size_bytes
+        for other in catalog.list_repositories(context.view)
+        if other.snapshots
+        and other.verification.phase not in ("", "reading")
+        and other.verification.node_id == context.job.node_id
+    )

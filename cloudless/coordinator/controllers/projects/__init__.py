@@ -1,1 +1,0 @@
-"""The controllers for the releases and previews of projects."""

@@ -1,0 +1,1 @@
+"""Decision logic for backups of volumes and of the cluster state, for restores, and for disaster recovery."""

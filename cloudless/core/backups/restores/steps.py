@@ -1,0 +1,211 @@
+"""Plan the steps of active restores. The plan depends only on the cluster state, so any leader can continue it.
+
+::
+
+    requested ─► a node is chosen ─► its agent restores a new directory ─► tasks stop ─► one change switches the volumes
+              └► error or cancellation: the volumes are unchanged and the new directories are deleted
+
+An agent reports a directory only when it is complete, so a bad backup never stops a task. The previous directory is
+never deleted and becomes a copy. Tasks on an unreachable node do not delay the switch, because they can write only to
+that copy. They stop when their node returns.
+
+An undo repeats the last two steps with the previous directories. It deletes nothing, even if it is aborted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from cloudless.core import keys
+from cloudless.core.backups.restores.destination import choose_destination
+from cloudless.core.backups.restores.disk_space import UNMEASURED
+from cloudless.core.backups.restores.previous_data import get_previous_data
+from cloudless.core.model import RestorePhase, VolumeRecord, VolumeRestore
+from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.state.cluster_view import View
+from cloudless.core.volumes.deletions import schedule_deletion
+from cloudless.core.volumes.restore_state import find_restore, is_data_available, is_undoing, mark_failed
+from cloudless.core.volumes.status import find_tasks_using
+from cloudless.core.volumes.volume_lookup import StoredVolume, find_copies, monotonic_timestamp_ms
+from cloudless.errors import Conflict
+
+
+@dataclass(frozen=True, slots=True)
+class RestorePlan:
+    """The changes to commit, and the volumes whose backups agents must download."""
+
+    changes: tuple[Change, ...] = ()
+    downloads: tuple[StoredVolume, ...] = ()
+
+
+def find_active_restores(view: View) -> dict[tuple[str, str], list[StoredVolume]]:
+    """Group the volumes that are being restored by namespace and request. Each group is sorted by name."""
+    restores: dict[tuple[str, str], list[StoredVolume]] = {}
+    for _, stored in sorted(view.entries_of(VolumeRecord).items()):
+        record = stored.record
+        if (restore := find_restore(record)) is not None:
+            restores.setdefault((record.namespace, restore.order), []).append(StoredVolume(record, stored.mod_revision))
+    return restores
+
+
+def get_restore(volume: StoredVolume) -> VolumeRestore:
+    assert volume.record.restore is not None, "expected a restore request in the volume's record"
+    return volume.record.restore
+
+
+def has_assignment_due(view: View) -> bool:
+    """Return whether the next plan updates a restore without a node. Only such a plan needs the free disk space."""
+    waiting = (volumes for volumes in find_active_restores(view).values() if not get_restore(volumes[0]).node_id)
+    return any(_assign_node(view, volumes, UNMEASURED) is not None for volumes in waiting)
+
+
+def plan_restores(view: View, free_bytes: Mapping[str, int] = UNMEASURED) -> RestorePlan:
+    changes: list[Change] = []
+    downloads: list[StoredVolume] = []
+    assignment: Change | None = None
+    for volumes in find_active_restores(view).values():
+        restore = get_restore(volumes[0])
+        missing = [volume for volume in volumes if not _is_downloaded(view, volume)]
+        if restore.phase is RestorePhase.UNDOING:
+            changes += filter(None, [_plan_undo(view, volumes)])
+        elif not restore.node_id:
+            assignment = assignment or _assign_node(view, volumes, free_bytes)  # Each choice affects the next choice.
+        elif error := _check_destination(view, restore, is_complete=not missing):
+            changes.append(abort_restore(view, volumes, error))
+        elif missing:
+            downloads += missing
+        elif restore.phase is RestorePhase.DOWNLOADING:
+            changes.append(_start_switch(view, volumes))
+        elif not any(_is_in_use(view, volume.record) for volume in volumes):
+            changes.append(_switch_volumes(view, volumes))
+    return RestorePlan((*changes, *filter(None, [assignment])), tuple(downloads))
+
+
+def abort_restore(view: View, volumes: Sequence[StoredVolume], error: str) -> Change:
+    """Return the change that marks a restore as failed and deletes its new directories, which no task has used."""
+    failed = [replace(volume, record=mark_failed(volume.record, error)) for volume in volumes]
+    if is_undoing(volumes[0].record):
+        return write_records(failed, f"the restore of volume {_join_names(volumes)} was not undone: {error}")
+    change = write_records(failed, f"volume {_join_names(volumes)} was not restored: {error}")
+    return schedule_deletion(view, {restore.id: restore.node_id for restore in map(get_restore, volumes)}, change)
+
+
+def record_progress(volume: StoredVolume, restored_bytes: int, message: str) -> Change:
+    reason = f"volume {volume.record.name}: {restored_bytes >> 20} MiB restored"
+    return replace(update_restores([volume], reason, restored_bytes=restored_bytes, message=message), routine=True)
+
+
+def write_records(volumes: Sequence[StoredVolume], reason: str) -> Change:
+    """Return the change that stores the records, on the condition that their revisions are still current."""
+    by_key = {keys.volume(volume.record.namespace, volume.record.name): volume for volume in volumes}
+    return Change(
+        puts=tuple(PutRecord(key, volume.record) for key, volume in by_key.items()),
+        preconditions=tuple(Precondition(key, volume.mod_revision) for key, volume in by_key.items()),
+        reason=reason,
+    )
+
+
+def update_restores(volumes: Sequence[StoredVolume], reason: str, **fields: Any) -> Change:
+    updated = [
+        replace(volume, record=replace(volume.record, restore=replace(get_restore(volume), **fields)))
+        for volume in volumes
+    ]
+    return write_records(updated, reason)
+
+
+def _assign_node(view: View, volumes: Sequence[StoredVolume], free_bytes: Mapping[str, int]) -> Change | None:
+    """Return the change that records the chosen node or a new reason to wait, or None if nothing has changed."""
+    sources = {volume.record.name: get_restore(volume).source for volume in volumes}
+    try:
+        node = choose_destination(view, volumes[0].record.namespace, sources, free_bytes)
+    except Conflict as error:
+        is_known = get_restore(volumes[0]).message == error.message
+        return None if is_known else update_restores(volumes, error.message, message=error.message)
+    reason = f"restore volume {_join_names(volumes)} on node {node.id}"
+    return update_restores(volumes, reason, node_id=node.id, agent_id=node.agent_id, message="")
+
+
+def _start_switch(view: View, volumes: Sequence[StoredVolume]) -> Change:
+    node = view.nodes[get_restore(volumes[0]).node_id]
+    if not node.schedulable and any(_is_in_use(view, volume.record) for volume in volumes):
+        error = f"node {node.id} was cordoned or drained during the restore, so the tasks would not start again"
+        return abort_restore(view, volumes, error)
+    reason = f"volume {_join_names(volumes)} was downloaded; stopping its tasks"
+    return update_restores(volumes, reason, phase=RestorePhase.SWITCHING, message="")
+
+
+def _switch_volumes(view: View, volumes: Sequence[StoredVolume]) -> Change:
+    switched = []
+    for volume in volumes:
+        restore = replace(get_restore(volume), phase=RestorePhase.COMPLETED, displaced_id=volume.record.id)
+        restore = replace(restore, restored_bytes=restore.source.size_bytes)
+        switched.append(_use_directory(view, volume, restore, restore.id, restore.node_id, restore.agent_id))
+    return _write_switch(view, switched, "was restored")
+
+
+def _plan_undo(view: View, volumes: Sequence[StoredVolume]) -> Change | None:
+    """Return the change that completes or aborts an undo, or None while the tasks are stopping."""
+    try:
+        copies = get_previous_data(view, [volume.record for volume in volumes])
+    except Conflict as error:
+        return abort_restore(view, volumes, error.message)
+    if any(_is_in_use(view, volume.record) for volume in volumes):
+        return None
+    switched = []
+    for volume, copy in zip(volumes, copies, strict=True):
+        restore = replace(get_restore(volume), phase=RestorePhase.UNDONE, displaced_id=volume.record.id)
+        switched.append(_use_directory(view, volume, restore, copy.held.id, copy.node_id, copy.agent_id))
+    return _write_switch(view, switched, "was returned to its previous data")
+
+
+def _use_directory(
+    view: View, volume: StoredVolume, restore: VolumeRestore, directory_id: str, node_id: str, agent_id: str
+) -> StoredVolume:
+    record = volume.record
+    hostnames = restore.displaced_hostnames if restore.phase is RestorePhase.UNDONE else restore.source.hostnames
+    switched = replace(
+        record,
+        id=directory_id,
+        node_id=node_id,
+        agent_id=agent_id,
+        created_at_ms=monotonic_timestamp_ms(view, record.namespace, record.name, volume, restore.ordered_at_ms),
+        released_at_ms=0,
+        move=None,
+        switch=None,
+        replaced_id="",
+        restore=replace(restore, displaced_hostnames=record.hostnames),
+        hostnames={**record.hostnames, **hostnames},
+    )
+    return replace(volume, record=switched)
+
+
+def _write_switch(view: View, switched: Sequence[StoredVolume], result: str) -> Change:
+    node = view.nodes[switched[0].record.node_id]
+    change = write_records(switched, f"volume {_join_names(switched)} {result} on node {node.id}")
+    same_disk = Precondition(keys.node_info(node.id), node.info_revision)
+    return replace(change, preconditions=(*change.preconditions, same_disk))
+
+
+def _check_destination(view: View, restore: VolumeRestore, *, is_complete: bool) -> str:
+    """Return why a restore must be aborted, or "". A download to an offline node is retried by the controller."""
+    node = view.nodes.get(restore.node_id)
+    if node is None or node.info is None:
+        return f"node {restore.node_id} was removed"
+    if node.info.agent_id != restore.agent_id:
+        return f"the data disk of node {node.id} has been replaced"
+    return f"node {node.id} is offline" if is_complete and not node.reachable else ""
+
+
+def _is_downloaded(view: View, volume: StoredVolume) -> bool:
+    restore, copies = get_restore(volume), find_copies(view, volume.record.namespace, volume.record.name)
+    return any((copy.held.id, copy.node_id) == (restore.id, restore.node_id) for copy in copies)
+
+
+def _is_in_use(view: View, record: VolumeRecord) -> bool:
+    return is_data_available(view, record) and bool(find_tasks_using(view, record.id, record.node_id))
+
+
+def _join_names(volumes: Sequence[StoredVolume]) -> str:
+    return ", ".join(volume.record.name for volume in volumes)

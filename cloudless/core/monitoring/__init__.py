@@ -1,0 +1,1 @@
+"""Detect, predict and report problems, and summarize the use of resources."""

@@ -1,0 +1,179 @@
+"""Report failed releases and rollouts. After a rollback, the problem remains as a warning until the next deployment."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+
+from cloudless.core.compose_labels import SERVICE_ANNOTATION
+from cloudless.core.model import (
+    AutoRollback,
+    AutoRollbackState,
+    ComposeProjectRecord,
+    ReleaseStatus,
+    ReleaseSummary,
+    RolloutPhase,
+    RolloutRecord,
+    WorkloadRecord,
+)
+from cloudless.core.monitoring.cluster_problem import ERROR, WARNING, ClusterProblem
+from cloudless.core.monitoring.problem_actions import ProblemAction, build_action
+from cloudless.core.monitoring.problems.catalog import build_problem
+from cloudless.core.orchestration.revisions import find_rollout
+from cloudless.core.orchestration.rollout import UNDONE_BY_USER
+from cloudless.core.state.cluster_view import View
+from cloudless.core.state.releases import (
+    find_project,
+    find_release,
+    find_reverted,
+    get_failed_workload,
+    is_compose_service,
+    list_projects,
+)
+from cloudless.core.tasks.task_template import same_task_template
+
+FAILED, ROLLED_BACK = "failed", "rolled-back"
+
+
+def find_release_problems(view: View, may_see: Callable[[str], bool]) -> Iterator[ClusterProblem]:
+    covered: set[str] = set()
+    for project in list_projects(view):
+        if may_see(project.namespace) and (problem := _find_release_problem(view, project)):
+            covered.update(problem.workloads)
+            yield problem
+    rollouts = (entry.record for entry in view.entries_of(RolloutRecord).values())
+    refs = [(r.namespace, r.workload) for r in rollouts if _has_failed(r)]
+    for ref in sorted(refs):
+        is_listed = ref in view.workloads and may_see(ref[0]) and "/".join(ref) not in covered
+        if is_listed and (problem := _find_rollout_problem(view, view.workloads[ref].record)):
+            yield problem
+
+
+def build_rollback_action(record: WorkloadRecord) -> ProblemAction:
+    if is_compose_service(record):
+        return build_action("compose rollback", record.namespace, arguments=f"-p {record.namespace}")
+    return build_action("workload rollout undo", record.namespace, record.name)
+
+
+def _find_release_problem(view: View, project: ComposeProjectRecord) -> ClusterProblem | None:
+    namespace, newest = project.namespace, project.releases[-1]
+    failed = find_reverted(project) or newest
+    is_undecided = newest.auto_rollback is not None and newest.auto_rollback.state is AutoRollbackState.MONITORING
+    if failed is newest and (newest.status is not ReleaseStatus.FAILED or is_undecided):
+        return None
+    if not (affected := _list_affected(view, namespace, failed)):
+        return None
+    outcome, reason = _describe_outcome(view, project, failed, affected)
+    fix, actions = _suggest_fix(project, affected[0], may_roll_back=failed is newest and reason == FAILED)
+    return build_problem(
+        "release-failed",
+        f"{namespace}/{failed.number}",
+        f"release {failed.number} of {namespace} failed{outcome}",
+        fix,
+        severity=ERROR if reason == FAILED else WARNING,
+        since_ms=failed.created_at_ms,
+        reason=reason,
+        actions=actions,
+        workloads=(f"{namespace}/{record.name}" for record in affected),
+    )
+
+
+def _list_affected(view: View, namespace: str, failed: ReleaseSummary) -> list[WorkloadRecord]:
+    """Return the services that may have failed, except those that a user has stopped."""
+    records = (view.workloads[ref].record for ref in sorted(ref for ref in view.workloads if ref[0] == namespace))
+    services = [record for record in records if is_compose_service(record) and not record.deleted_at_ms]
+    name = get_failed_workload(failed)
+    changed = {change.service for change in failed.changes}
+    named = [record for record in services if record.name == name]
+    suspected = [record for record in services if record.annotations.get(SERVICE_ANNOTATION, record.name) in changed]
+    return [record for record in named or suspected or services if record.spec.replicas]
+
+
+def _describe_outcome(
+    view: View, project: ComposeProjectRecord, failed: ReleaseSummary, affected: Sequence[WorkloadRecord]
+) -> tuple[str, str]:
+    """Return the rest of the problem's message, and its reason code."""
+    newest = project.releases[-1]
+    cause = "; ".join((failed.reason, *(failed.auto_rollback or AutoRollback()).notes))
+    if failed is not newest:
+        outcome = f" and was rolled back to release {newest.restored_number}: {cause}"
+        if newest.status is ReleaseStatus.FAILED:
+            return f"{outcome}; the rollback has failed too: {newest.reason}", FAILED
+        return outcome, ROLLED_BACK
+    for record in affected:
+        rollout, number = _find_current_rollout(view, record), _find_release_number(view, project, record)
+        if rollout is not None and rollout.rollback_of and number != newest.number:
+            target = f"release {number}" if number else "its previous version"
+            reason = FAILED if rollout.phase is RolloutPhase.FAILED else ROLLED_BACK
+            return f", and {record.name} was rolled back to {target}: {rollout.cause}", reason
+    if len(project.releases) == 1:
+        return f": {cause}", FAILED
+    return f" and has not been rolled back: {cause}", FAILED
+
+
+def _find_release_number(view: View, project: ComposeProjectRecord, record: WorkloadRecord) -> int:
+    """Return the newest release that contains the workload's current template, or 0."""
+    for summary in reversed(project.releases):
+        release = find_release(view, project.namespace, summary.number)
+        services = release.services if release else ()
+        if any(other.name == record.name and same_task_template(other.spec, record.spec) for other in services):
+            return summary.number
+    return 0
+
+
+def _suggest_fix(
+    project: ComposeProjectRecord, service: WorkloadRecord, *, may_roll_back: bool
+) -> tuple[str, list[ProblemAction]]:
+    logs = build_action("compose logs", project.namespace, arguments=f"-p {project.namespace} --since 24h")
+    fix, undo = f"Run {logs} to find the cause. Then deploy a corrected version", build_rollback_action(service)
+    rollback = project.releases[-1].auto_rollback or AutoRollback(state=AutoRollbackState.SKIPPED)
+    if may_roll_back and rollback.state is AutoRollbackState.WAITING:
+        return f"{fix}. If no data is being migrated, run {undo} to stop waiting.", [logs, undo]
+    is_safe = rollback.state is AutoRollbackState.SKIPPED and not rollback.is_partial
+    if may_roll_back and is_safe and len(project.releases) > 1:
+        return f"{fix}, or run {undo}.", [logs, undo]
+    return f"{fix}.", [logs]
+
+
+def _has_failed(rollout: RolloutRecord) -> bool:
+    return rollout.phase is RolloutPhase.FAILED or (rollout.rollback_of > 0 and rollout.cause != UNDONE_BY_USER)
+
+
+def _find_current_rollout(view: View, record: WorkloadRecord) -> RolloutRecord | None:
+    stored = find_rollout(view, record)
+    return stored.record if stored is not None and stored.record.rollout == record.rollout_generation else None
+
+
+def _find_rollout_problem(view: View, record: WorkloadRecord) -> ClusterProblem | None:
+    rollout, name = _find_current_rollout(view, record), f"{record.namespace}/{record.name}"
+    if rollout is None or record.deleted_at_ms or not record.spec.replicas:
+        return None
+    is_restored = rollout.phase is not RolloutPhase.FAILED
+    if is_restored and record.failed_pre_deploy_run:
+        return None  # `pre-deploy-failed` reports this rollback.
+    project = find_project(view, record.namespace) if is_compose_service(record) else None
+    if is_restored and project is not None and project.releases[-1].created_at_ms > rollout.started_at_ms:
+        return None
+    actions = [build_action("workload logs", record.namespace, record.name)]
+    fix = f"Run {actions[0]} to find the cause. Then deploy a corrected version"
+    if is_restored:
+        actions.append(build_action("workload restart", record.namespace, record.name))
+        outcome = (
+            f"{rollout.rollback_of} failed and was rolled back to generation {rollout.generation}: {rollout.cause}"
+        )
+        fix += f". To keep the restored version and end this warning, run {actions[1]}"
+    else:
+        outcome = f"{rollout.generation} has failed: {rollout.reason}"
+        if not rollout.rollback_of:
+            actions.append(build_action("workload rollout undo", record.namespace, record.name))
+            fix += f", or run {actions[1]}"
+    return build_problem(
+        "rollout-failed",
+        name,
+        f"the update of {name} to generation {outcome}",
+        f"{fix}.",
+        severity=WARNING if is_restored else ERROR,
+        since_ms=rollout.started_at_ms,
+        reason=ROLLED_BACK if is_restored else FAILED,
+        actions=actions,
+        workloads=[name],
+    )

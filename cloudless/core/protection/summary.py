@@ -1,0 +1,143 @@
+"""Summarize what a project survives and what remains unprotected. The CLI and the console show the same text."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from ipaddress import ip_address
+
+from cloudless.core.backups.volumes.placement import list_assignments
+from cloudless.core.cluster.seeds.addresses import is_ip
+from cloudless.core.identity.privileges import get_namespace_settings
+from cloudless.core.model import ExecutorKind, RestartCondition, WorkloadRecord
+from cloudless.core.model.network.encryption import ENFORCING, ON
+from cloudless.core.monitoring.notifications.destinations import is_paused, list_destinations, status_of
+from cloudless.core.monitoring.what_if.name_outcomes import find_managing_zone
+from cloudless.core.network.encryption.tunnel_status import get_tunnel
+from cloudless.core.network.external_access.routes import list_routes
+from cloudless.core.network.settings import encryption_of
+from cloudless.core.protection.backup_deletion import list_deletion_risks
+from cloudless.core.protection.outcomes import (
+    CRASH,
+    NO,
+    PARTLY,
+    UNKNOWN,
+    YES,
+    FailureOutcome,
+    Finding,
+    build_outcome,
+)
+from cloudless.core.protection.services import list_services, list_unready
+from cloudless.core.protection.standby_plan import KEEP, check_cluster_size, plan_standbys
+from cloudless.core.protection.total_loss import assess_total_loss, assess_upload
+from cloudless.core.state.cluster_view import View
+from cloudless.core.volumes.inherited_protection import list_project_workloads
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProtectionSummary:
+    """`project_protection.proto` describes the fields."""
+
+    failures: tuple[FailureOutcome, ...]
+    unprotected: tuple[str, ...]
+    upload: str
+    unready_workloads: tuple[str, ...]
+
+
+def summarize_protection(
+    view: View, namespace: str, hosts: Iterable[FailureOutcome], voter_count: int, now_ms: int
+) -> ProtectionSummary:
+    findings = list(_assess_crashes(view, namespace)) or [(YES, "every service restarts automatically")]
+    crash = build_outcome(CRASH, "Crash of a service", findings)
+    return ProtectionSummary(
+        failures=(crash, *hosts, assess_total_loss(view, namespace, now_ms)),
+        unprotected=(
+            *_list_standby_gaps(view, namespace, voter_count),
+            *_list_backup_gaps(view, namespace, now_ms),
+            *list_deletion_risks(view, namespace, now_ms),
+            *_list_notification_gaps(view, namespace),
+            *_list_dns_gaps(view, namespace),
+            *_list_encryption_gaps(view),
+            *_list_external_dependencies(list_project_workloads(view, namespace)),
+            "files that a container writes outside its volumes are lost with the container",
+        ),
+        upload=assess_upload(view, namespace),
+        unready_workloads=tuple(list_unready(view, namespace)),
+    )
+
+
+def _assess_crashes(view: View, namespace: str) -> Iterator[Finding]:
+    for record in list_services(view, namespace):
+        policy = record.spec.restart_policy
+        if policy.condition is RestartCondition.NEVER:
+            yield NO, f"service {record.name} is not restarted; set a restart policy, such as `restart: always`"
+        elif policy.condition is RestartCondition.ON_FAILURE and policy.max_retries:
+            yield PARTLY, f"service {record.name} has a restart limit of {policy.max_retries}"
+    if unready := list_unready(view, namespace):
+        yield UNKNOWN, f"these services are not ready now: {', '.join(unready)}"
+
+
+def _list_standby_gaps(view: View, namespace: str, voter_count: int) -> Iterator[str]:
+    if obstacle := check_cluster_size(voter_count):
+        yield obstacle
+        return
+    settings = get_namespace_settings(view, namespace)
+    advice = f"run `cloudless protect {namespace}{' --standbys' if settings.standbys_declined else ''}`"
+    if settings.volume_protection is None:
+        yield f"later volumes get no standby; {advice}"
+    for standby in plan_standbys(view, namespace, settings.excluded_volumes):
+        if standby.action != KEEP:
+            reason = standby.reason or advice
+            yield f"volume {', '.join(standby.volumes)} has no automatic failover: {reason}"
+
+
+def _list_backup_gaps(view: View, namespace: str, now_ms: int) -> Iterator[str]:
+    assignments = list_assignments(view, now_ms, namespace)
+    if names := [entry.volume.name for entry in assignments if not (entry.policy.enabled and entry.repository)]:
+        yield f"these volumes have no scheduled backups: {', '.join(names)}"
+    for entry in assignments:
+        if entry.repository is not None and (entry.repository.backup.error or entry.repository.verification.error):
+            yield f"the last backup or verification of volume {entry.volume.name} failed; see `cloudless backup status`"
+
+
+def _list_notification_gaps(view: View, namespace: str) -> Iterator[str]:
+    destinations = list_destinations(view)
+    working = [other for other in destinations if not status_of(view, other.name).last_error]
+    if is_paused(view):
+        yield "notifications are paused until you run `cloudless cluster resume`"
+    elif all(other.heartbeat for other in destinations):
+        yield f"problems send no notification; run `cloudless protect {namespace} --notify URL`"
+    elif all(other.heartbeat for other in working):
+        yield "notifications cannot be delivered; see `cloudless notify list`"
+    if not any(other.heartbeat for other in working):
+        yield "an outage of all hosts sends no notification; run `cloudless notify add NAME URL --heartbeat`"
+
+
+def _list_dns_gaps(view: View, namespace: str) -> Iterator[str]:
+    hosts = {entry.host for entry in list_routes(view) if entry.workload.namespace == namespace}
+    if hosts and all(find_managing_zone(view, host, namespace, ()) for host in hosts):
+        return
+    services = [record.spec.service for record in list_project_workloads(view, namespace)]
+    if any(service.routes or any(port.published for port in service.ports) for service in services):
+        yield "DNS records that point to a lost host are not changed; use `cloudless dns add` or a load balancer"
+
+
+def _list_encryption_gaps(view: View) -> Iterator[str]:
+    hosts = {node.info.address.rpartition(":")[0].strip("[]") for node in view.nodes.values() if node.info}
+    is_public = len(hosts) > 1 and any(is_ip(host) and ip_address(host).is_global for host in sorted(hosts))
+    if is_public and encryption_of(view).state != ON:
+        yield "traffic between the hosts' public addresses is unencrypted; run `cloudless network set --encryption on`"
+    elif is_public and (pending := [n.id for n in view.nodes.values() if n.info and get_tunnel(n).stage != ENFORCING]):
+        yield f"encryption is on, but these nodes do not enforce it: {', '.join(sorted(pending))}; check their agents"
+
+
+def _list_external_dependencies(workloads: Sequence[WorkloadRecord]) -> Iterator[str]:
+    containers = [record.spec for record in workloads if record.spec.executor is ExecutorKind.DOCKER]
+    if images := sorted({spec.image for spec in containers if not spec.image_digest}):
+        yield f"these images are not backed up, so a new host needs their registry: {', '.join(images)}"
+    if names := [record.name for record in workloads if record.spec.executor is ExecutorKind.PROCESS]:
+        yield f"these services run programs that must be installed on each host: {', '.join(names)}"
+    for record in workloads:
+        for mount in (mount for mount in record.spec.volumes if mount.on_drive or mount.host_path):
+            subject = f"the external volume at {mount.mount_path}" if mount.on_drive else f"host path {mount.host_path}"
+            yield f"{subject} of service {record.name} is neither replicated nor backed up"

@@ -1,0 +1,107 @@
+"""Undoing a restore switches all of its volumes back, and never deletes data."""
+
+from dataclasses import replace
+
+import pytest
+
+from cloudless.core import keys
+from cloudless.core.backups.recovery.volume_sources import find_restored_backup
+from cloudless.core.backups.restores.backup_selection import select_newest
+from cloudless.core.backups.restores.undo_requests import decide_undo
+from cloudless.core.backups.volumes.catalog import list_volumes_with_data
+from cloudless.core.model import ClusterRecord, RestorePhase, VolumeProtection
+from cloudless.core.volumes.lifecycle_operations import delete
+from cloudless.errors import Conflict
+from tests.unit.core.backups.restores.restores import RestoreStage, snapshot
+from tests.unit.core.backups.restores.test_restores import LOG, REF, cancel
+from tests.unit.core.orchestration.test_volumes import DATA
+
+
+def restore(**options):
+    stage = RestoreStage.backed_up(volumes=(DATA, LOG))
+    stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.12"))
+    previous = stage.only().desired
+    stage.request(**options)
+    stage.finish()
+    return stage, previous
+
+
+def undo(stage, **options):
+    decision = decide_undo(stage.view, *REF, **options)
+    stage.store(*filter(None, [decision.change]))
+    return decision
+
+
+@pytest.mark.parametrize("node_id", ["n0", "n1", "n2"])
+def test_all_volumes_switch_back_after_their_task_has_stopped(node_id):
+    stage, previous = restore(node_id=node_id)
+    restored_id = stage.volume().id
+    stage.set_backups(snapshot("of-restored-data", 2_000))
+    undo(stage)
+    for act in (stage.advance, stage.plan, stage.advance):
+        act()
+        assert (stage.volume().id, undo(stage).change) == (restored_id, None)
+    with pytest.raises(Conflict, match="before a restore"):
+        stage.request()
+    stage.finish()
+    assert (stage.only().desired.volume_ids, stage.only().desired.node_id) == (previous.volume_ids, previous.node_id)
+    assert (stage.states(), undo(stage).change) == (["IN_USE", "COPY"] * 2, None)
+    assert select_newest(stage.view, *REF)[0].snapshot.id == "first0"
+    assert find_restored_backup(stage.view, stage.volume()) is None
+    assert stage.request().change is not None
+
+
+def test_the_protection_is_kept():
+    stage, _ = restore()
+    stage.scale(0)
+    for volume in list_volumes_with_data(stage.view):
+        stage.cluster.put(keys.volume("default", volume.name), replace(volume, protection=VolumeProtection()))
+    undo(stage)
+    stage.advance()
+    assert (stage.volume().restore.phase, stage.volume().protection) == (RestorePhase.UNDONE, VolumeProtection())
+
+
+@pytest.mark.parametrize("is_canceled", [True, False])
+def test_an_aborted_undo_keeps_all_data_and_can_be_repeated(is_canceled):
+    stage, previous = restore()
+    restored_ids = stage.only().desired.volume_ids
+    undo(stage)
+    stage.go_on()
+    if is_canceled:
+        cancel(stage)
+    else:
+        stage.silence(previous.node_id)
+        stage.advance()
+        stage.return_of(previous.node_id)
+    stage.finish()
+    assert (stage.only().desired.volume_ids, stage.states()) == (restored_ids, ["IN_USE", "COPY"] * 2)
+    assert not stage.view.nodes[previous.node_id].spec.deleted_volumes
+    undo(stage)
+    stage.finish()
+    assert stage.only().desired.volume_ids == previous.volume_ids
+
+
+def test_a_partial_undo_must_be_requested_explicitly():
+    stage, previous = restore()
+    restored_ids = stage.only().desired.volume_ids
+    stage.store(delete(stage.view, "default", "web.log.0", 0, volume_id=previous.volume_ids["log"]).change)
+    with pytest.raises(Conflict, match=r"web\.log\.0 was deleted"):
+        undo(stage)
+    assert "web.log.0 keeps" in undo(stage, only=True).warnings[0]
+    stage.finish()
+    assert stage.only().desired.volume_ids == {**restored_ids, "data": previous.volume_ids["data"]}
+
+
+def test_no_task_is_stopped_on_a_cordoned_node():
+    stage, previous = restore()
+    stage.cluster.set_node_spec(previous.node_id, cordoned=True)
+    with pytest.raises(Conflict, match="would not start again"):
+        undo(stage)
+
+
+@pytest.mark.parametrize(("level", "error"), [("0.11", "feature level"), ("0.12", "no completed restore")])
+def test_an_undo_needs_the_feature_level_and_a_restore(level, error):
+    stage = RestoreStage.backed_up()
+    stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
+    with pytest.raises(Conflict, match=error):
+        undo(stage)

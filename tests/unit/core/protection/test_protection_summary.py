@@ -1,0 +1,110 @@
+"""The summary claims that a project survives a failure only if nothing that the project needs is lost."""
+
+import pytest
+
+from cloudless.core import keys, model
+from cloudless.core.backups.recovery.state_backups import is_backup_due
+from tests.harness.builders import build_workload
+from tests.unit.core.monitoring.what_if.scenario import DATA, NOW_MS
+from tests.unit.core.protection.project import SAVED_MS, Project
+
+ROUTED = model.ServiceSpec(routes=(model.Route(hosts=("shop.test",)),))
+HOST_PATH = model.Volume(name="files", mount_path="/files", host_path="/srv/files")
+NO_RESTART = model.RestartPolicy(condition=model.RestartCondition.NEVER)
+
+
+def build_protected(**spec):
+    project = Project().add_database(**spec).inherit().back_up()
+    project.protect()
+    return project
+
+
+def test_an_unprotected_project_survives_only_a_crash_and_the_loss_of_other_hosts():
+    summary = Project().add_database().summarize()
+    assert [(failure.title, failure.survives) for failure in summary.failures] == [
+        ("Crash of a service", "yes"),
+        ("Loss of h1", "no"),
+        ("Loss of h2 or h3", "yes"),
+        ("Loss of all hosts", "no"),
+    ]
+    for risk in ("data has no automatic failover", "no scheduled backups: data", "problems send no notification"):
+        assert risk in " ".join(summary.unprotected)
+
+
+def test_a_protected_project_survives_everything_but_dns_is_not_covered():
+    summary = build_protected(service=ROUTED).summarize()
+    assert ({failure.survives for failure in summary.failures}, summary.upload) == ({"yes"}, "stored")
+    assert "84 s in the worst case" in summary.failures[1].details[-1]
+    assert any("DNS records" in risk for risk in summary.unprotected)
+
+
+@pytest.mark.parametrize(
+    ("spec", "failure", "expected"),
+    [
+        ({"restart_policy": NO_RESTART}, "crash", "no: service db is not restarted"),
+        ({"volumes": (DATA, HOST_PATH)}, "h1", "partly: service db loses its data"),
+        ({"volumes": (DATA, HOST_PATH)}, "all-hosts", "partly: service db loses its data"),
+        ({"image_pull_policy": model.ImagePullPolicy.NEVER}, "h1", "unknown: service db starts only if"),
+        ({"image_pull_policy": model.ImagePullPolicy.NEVER}, "all-hosts", "partly: the image of db"),
+        ({"image": "shop", "image_digest": "sha256:" + 64 * "a"}, "h1", "no: these services stay down: db"),
+    ],
+)
+def test_the_settings_of_a_service_limit_the_result(spec, failure, expected):
+    assert build_protected(**spec).survives(failure).startswith(expected)
+
+
+@pytest.mark.parametrize("standby", [{"lag_s": 600}, {"snapshot_id": ""}, {"failover": model.FailoverMode.MANUAL}])
+def test_a_standby_that_would_not_be_promoted_does_not_count(standby):
+    project = Project().add_database()
+    project.protect(**standby)
+    assert project.survives("h1") == "no: these services stay down: db"
+
+
+def test_the_only_proxy_and_the_only_coordinator_are_single_points_of_failure():
+    project = build_protected(service=ROUTED)
+    project.put(keys.NETWORK, model.NetworkRecord(proxy_labels={"edge": "yes"}))
+    project.set_node_spec("h3", labels={"edge": "yes"})
+    assert project.survives("h3").startswith("no: no remaining node runs the proxy")
+    assert project.survives("h2", voters=["h2"]) == "no: these services stay down: db"
+    assert "needs three servers" in project.summarize(["h2"]).unprotected[0]
+
+
+def test_a_service_that_is_down_does_not_survive_but_a_completed_job_is_ignored():
+    project = build_protected()
+    project.deploy("migrate", restart_policy=NO_RESTART)
+    project.report(*project.machine.tasks_of("default", "migrate"), model.TaskState.COMPLETED)
+    assert project.survives("crash").startswith("yes")
+    project.add_workload(build_workload("web"))
+    assert project.survives("h3") == project.survives("crash") == "unknown: these services are not ready now: web"
+
+
+@pytest.mark.parametrize(
+    ("target", "expected", "upload"),
+    [
+        ({"missing_artifacts": ("default/a",)}, "partly: 1 pushed image", "pending"),
+        ({"saved_at_ms": 0, "attempted_at_ms": 0}, "no: this cluster has no record", "pending"),
+        ({"error": "refused"}, "unknown: the last upload", "failing"),
+        ({"url": "/backups"}, "unknown: target shop is a directory", "stored"),
+    ],
+)
+def test_the_contents_of_the_target_limit_the_result(target, expected, upload):
+    project = build_protected().back_up(**target)
+    assert project.survives("all-hosts").startswith(expected)
+    assert project.summarize().upload == upload
+
+
+def test_a_new_secret_is_reported_as_missing_and_stored_after_a_quiet_period():
+    project, versions = (
+        build_protected(),
+        (model.SecretVersion(number=1, sealed=b"", sealed_with="", created_at_ms=NOW_MS),),
+    )
+    project.put(keys.secret("default", "key"), model.SecretRecord(namespace="default", name="key", versions=versions))
+    assert project.survives("all-hosts").startswith("partly: the latest changes")
+    assert [is_backup_due(project.machine, project.status, NOW_MS + ms) for ms in (1000, 60_000)] == [False, True]
+
+
+def test_protect_retries_a_failed_upload_once():
+    project = build_protected().back_up(failures=9, error="refused").inherit(protected_at_ms=SAVED_MS + 1)
+    assert is_backup_due(project.machine, project.status, NOW_MS)
+    project.back_up(failures=10, error="refused", attempted_at_ms=SAVED_MS + 2)
+    assert not is_backup_due(project.machine, project.status, NOW_MS)
