@@ -42,7 +42,7 @@ class CloudlessError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Problem:
+class FieldViolation:
     """A validation error for one field of a request.
 
     `field` is the path of the field, such as `spec.replicas`. `message` describes the error and the expected value.
@@ -67,9 +67,9 @@ class UserError(CloudlessError):
     """
 
     code = "user-error"
-    problems: tuple[Problem, ...] = ()
+    problems: tuple[FieldViolation, ...] = ()
 
-    def __init__(self, message: str, *, hint: str = "", problems: Iterable[Problem] = ()) -> None:
+    def __init__(self, message: str, *, hint: str = "", problems: Iterable[FieldViolation] = ()) -> None:
         super().__init__(message, hint=hint)
         self.problems = tuple(problems)
 
@@ -81,9 +81,9 @@ class InvalidSpec(UserError):
     """
 
     code = "invalid-spec"
-    problems: tuple[Problem, ...] = ()  # an error that is received without details bypasses the constructor
+    problems: tuple[FieldViolation, ...] = ()  # an error that is received without details bypasses the constructor
 
-    def __init__(self, problems: tuple[Problem, ...] | list[Problem], *, hint: str = "") -> None:
+    def __init__(self, problems: tuple[FieldViolation, ...] | list[FieldViolation], *, hint: str = "") -> None:
         super().__init__("; ".join(map(str, problems)) or "invalid", hint=hint, problems=problems)
 
 
@@ -305,7 +305,7 @@ class BadSettings(StartupError):
 
     code = "bad-settings"
 
-    def __init__(self, problems: tuple[Problem, ...] | list[Problem], *, hint: str = "") -> None:
+    def __init__(self, problems: tuple[FieldViolation, ...] | list[FieldViolation], *, hint: str = "") -> None:
         self.problems = tuple(problems)
         super().__init__("; ".join(str(p) for p in self.problems), hint=hint)
 

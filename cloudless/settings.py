@@ -44,7 +44,7 @@ from cloudless.core.text.setting_parsers import (
     read_text,
     seconds_reader,
 )
-from cloudless.errors import BadSettings, Problem
+from cloudless.errors import BadSettings, FieldViolation
 
 COORDINATOR_DATA_DIR = Path("/var/lib/cloudless")
 AGENT_DATA_DIR = Path("/var/lib/cloudless-agent")
@@ -326,11 +326,11 @@ def read_coordinator_settings(environ: Mapping[str, str] | None = None) -> Coord
     values, problems = _parse_settings(environ, _COORDINATOR, _AGENT)
     _require(values, problems, "node_id", "NODE_ID")
     if values.get("bootstrap") and values.get("bootstrap_expect"):
-        problems.append(Problem("CLOUDLESS_BOOTSTRAP", "cannot be combined with CLOUDLESS_BOOTSTRAP_EXPECT"))
+        problems.append(FieldViolation("CLOUDLESS_BOOTSTRAP", "cannot be combined with CLOUDLESS_BOOTSTRAP_EXPECT"))
     expect = values.get("bootstrap_expect", 0)
     if expect and not _can_resolve_to_count(values.get("join_addresses", ()), expect):
         problems.append(
-            Problem(
+            FieldViolation(
                 "CLOUDLESS_RAFT_JOIN_ADDR",
                 f"must list all {expect} coordinators (see CLOUDLESS_BOOTSTRAP_EXPECT), including this one. "
                 "Alternatively, use a DNS name that resolves to all coordinators: dns+NAME:PORT or srv+NAME",
@@ -340,7 +340,7 @@ def read_coordinator_settings(environ: Mapping[str, str] | None = None) -> Coord
     timeout_min = round(3 * period, 6)  # in floating point, 3 * 0.2 is slightly more than 0.6
     if timeout < timeout_min:
         problems.append(
-            Problem("CLOUDLESS_NODE_TIMEOUT", f"must be at least three heartbeat periods ({timeout_min:g} s)")
+            FieldViolation("CLOUDLESS_NODE_TIMEOUT", f"must be at least three heartbeat periods ({timeout_min:g} s)")
         )
     listening = {name: values.get(name, "0.0.0.0:0") for name in ("bind_address", "http_address", "metrics_address")}
     _require_loopback(values, problems, listening, environ)
@@ -377,10 +377,10 @@ def read_agent_settings(environ: Mapping[str, str] | None = None) -> AgentSettin
     _require(values, problems, "node_id", "NODE_ID")
     _require(values, problems, "coordinators", "COORDINATOR_ADDR")
     if values.get("proxy_http_port", 0) == values.get("proxy_https_port"):
-        problems.append(Problem(f"{PREFIX}PROXY_HTTPS_PORT", f"must be different from {PREFIX}PROXY_HTTP_PORT"))
+        problems.append(FieldViolation(f"{PREFIX}PROXY_HTTPS_PORT", f"must be different from {PREFIX}PROXY_HTTP_PORT"))
     if "memory_mb" in values and "memory_reserve_mb" in values:
         problem = f"cannot be combined with {PREFIX}MEMORY_MB, which sets the exact amount of memory for tasks"
-        problems.append(Problem(f"{PREFIX}MEMORY_RESERVE_MB", problem))
+        problems.append(FieldViolation(f"{PREFIX}MEMORY_RESERVE_MB", problem))
     listening = {name: values.get(name, "0.0.0.0:0") for name in ("listen_address", "metrics_address")}
     _require_loopback(values, problems, listening, environ)
     if problems:
@@ -425,7 +425,7 @@ def read_token(text: str, file: Path | None) -> str:
     try:
         return decode_text(file.read_bytes()).strip()
     except (OSError, ValueError) as error:
-        raise BadSettings([Problem("CLOUDLESS_JOIN_TOKEN_FILE", f"cannot read {file}: {error}")]) from error
+        raise BadSettings([FieldViolation("CLOUDLESS_JOIN_TOKEN_FILE", f"cannot read {file}: {error}")]) from error
 
 
 def _normalize_environment(environ: Mapping[str, str] | None) -> dict[str, str]:
@@ -436,10 +436,10 @@ def _parse_settings(
     environ: Mapping[str, str],
     parsers: dict[str, tuple[str, Callable[[str], Any]]],
     other_role_parsers: Mapping[str, Any],
-) -> tuple[dict[str, Any], list[Problem]]:
+) -> tuple[dict[str, Any], list[FieldViolation]]:
     values: dict[str, Any] = {}
     variable_by_field: dict[str, str] = {}
-    problems: list[Problem] = []
+    problems: list[FieldViolation] = []
     for name in sorted(environ):
         if not name.startswith(PREFIX):
             continue
@@ -447,22 +447,24 @@ def _parse_settings(
         if short_name in _RESERVED:
             if environ[name].strip().lower() not in ("", "false", "0", "no"):
                 problems.append(
-                    Problem(name, "is not supported in this version because the cluster issues its own certificates")
+                    FieldViolation(
+                        name, "is not supported in this version because the cluster issues its own certificates"
+                    )
                 )
             continue
         if short_name not in parsers:
             if short_name not in other_role_parsers and short_name not in _SHARED:
-                problems.append(Problem(name, _describe_unknown_setting(short_name, parsers)))
+                problems.append(FieldViolation(name, _describe_unknown_setting(short_name, parsers)))
             continue
         field_name, parse = parsers[short_name]
         try:
             value = parse(environ[name].strip())
         except ValueError as error:
-            problems.append(Problem(name, f"{error}, not {environ[name]!r}"))
+            problems.append(FieldViolation(name, f"{error}, not {environ[name]!r}"))
             continue
         if field_name in values and values[field_name] != value:
             problems.append(
-                Problem(
+                FieldViolation(
                     name,
                     f"conflicts with {variable_by_field[field_name]}, which is an alias of this setting; set only "
                     "one of them",
@@ -485,12 +487,12 @@ def known_settings(role: str = "") -> frozenset[str]:
     return frozenset(PREFIX + short_name for short_name in names_by_role[role])
 
 
-def find_unknown_settings(environ: Mapping[str, str]) -> tuple[Problem, ...]:
+def find_unknown_settings(environ: Mapping[str, str]) -> tuple[FieldViolation, ...]:
     """Return a validation error for each unrecognized `CLOUDLESS_*` environment variable."""
     known, environ = {**_COORDINATOR, **_AGENT, **dict.fromkeys(_SHARED | _RESERVED)}, _normalize_environment(environ)
     names = sorted(name[len(PREFIX) :] for name in environ if name.startswith(PREFIX))
     return tuple(
-        Problem(PREFIX + short_name, _describe_unknown_setting(short_name, known))
+        FieldViolation(PREFIX + short_name, _describe_unknown_setting(short_name, known))
         for short_name in names
         if short_name not in known
     )
@@ -503,9 +505,9 @@ def _describe_unknown_setting(short_name: str, known: Mapping[str, Any]) -> str:
     return f"is not a known setting; did you mean {PREFIX}{nearest[0]}?" if nearest else "is not a known setting"
 
 
-def _require(values: dict[str, Any], problems: list[Problem], field_name: str, short_name: str) -> None:
+def _require(values: dict[str, Any], problems: list[FieldViolation], field_name: str, short_name: str) -> None:
     if not values.get(field_name) and not any(problem.field == PREFIX + short_name for problem in problems):
-        problems.append(Problem(PREFIX + short_name, "must be set"))
+        problems.append(FieldViolation(PREFIX + short_name, "must be set"))
 
 
 def _set_default_identity_dir(values: dict[str, Any], data_dir: Path) -> None:
@@ -513,7 +515,10 @@ def _set_default_identity_dir(values: dict[str, Any], data_dir: Path) -> None:
 
 
 def _require_loopback(
-    values: dict[str, Any], problems: list[Problem], listen_addresses: Mapping[str, str], environ: Mapping[str, str]
+    values: dict[str, Any],
+    problems: list[FieldViolation],
+    listen_addresses: Mapping[str, str],
+    environ: Mapping[str, str],
 ) -> None:
     """Report a validation error if a listener uses a non-loopback address without TLS.
 
@@ -524,7 +529,7 @@ def _require_loopback(
     exposed_addresses = [address for address in listen_addresses.values() if not _is_loopback(address)]
     if exposed_addresses:
         problems.append(
-            Problem(
+            FieldViolation(
                 "CLOUDLESS_TLS_ENABLED",
                 f"must be true to listen on non-loopback addresses ({', '.join(sorted(set(exposed_addresses)))}); to "
                 "allow unencrypted traffic on a trusted private network, set CLOUDLESS_ALLOW_PLAIN_NETWORK=true",

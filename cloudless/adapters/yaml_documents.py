@@ -23,7 +23,7 @@ import yaml
 
 from cloudless.core.text.unquoted_scalar import UnquotedScalar
 from cloudless.core.text.yaml_diagnostics import is_compose_text, locate_yaml_error
-from cloudless.errors import InvalidSpec, Problem, TooLarge
+from cloudless.errors import FieldViolation, InvalidSpec, TooLarge
 
 TEXT_BYTES_MAX = 1 << 20
 DEPTH_MAX = 32
@@ -123,11 +123,11 @@ def load_documents(text: str) -> list[object]:
     except yaml.YAMLError as error:
         raise InvalidSpec([_describe_error(text, error)]) from error
     except (ValueError, RecursionError, OverflowError) as error:
-        raise InvalidSpec([Problem("", f"not valid YAML: {error}")]) from error
+        raise InvalidSpec([FieldViolation("", f"not valid YAML: {error}")]) from error
     if any(isinstance(document, str) for document in documents):
         line, cause = locate_yaml_error(text)
         if cause:
-            raise InvalidSpec([Problem("", cause, line=line)])
+            raise InvalidSpec([FieldViolation("", cause, line=line)])
     return documents
 
 
@@ -260,20 +260,22 @@ def _limit_error(limit: str, event: Any) -> InvalidSpec:
         f"the manifest has more than {limit} (limit reached on line {event.start_mark.line + 1}); split it into "
         "smaller manifests and apply them separately"
     )
-    return InvalidSpec([Problem("", message, line=event.start_mark.line + 1)])
+    return InvalidSpec([FieldViolation("", message, line=event.start_mark.line + 1)])
 
 
 def _yaml_error(problem: str, node: Any) -> yaml.YAMLError:
     return yaml.MarkedYAMLError(problem=problem, problem_mark=node.start_mark)
 
 
-def _describe_error(text: str, error: yaml.YAMLError) -> Problem:
+def _describe_error(text: str, error: yaml.YAMLError) -> FieldViolation:
     if is_compose_text(text):  # Compose allows aliases, merge keys and tags, which manifests do not.
-        return Problem("", "this file is a Compose file; use `cloudless compose up` to run its services as workloads")
+        return FieldViolation(
+            "", "this file is a Compose file; use `cloudless compose up` to run its services as workloads"
+        )
     mark = getattr(error, "problem_mark", None)
     line, cause = locate_yaml_error(text, mark.line + 1) if mark else locate_yaml_error(text)
     message = f"not valid YAML: {_format_error(error)}" + (f"; {cause}" if cause else "")
-    return Problem("", message, line=mark.line + 1 if mark else line)
+    return FieldViolation("", message, line=mark.line + 1 if mark else line)
 
 
 def _format_error(error: yaml.YAMLError) -> str:

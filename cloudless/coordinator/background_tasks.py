@@ -32,7 +32,7 @@ from cloudless.coordinator.controllers.cluster_initializer import ClusterRecordC
 from cloudless.coordinator.controllers.compose_projects import ComposeProjectController
 from cloudless.coordinator.controllers.console_hosts import ConsoleHostController
 from cloudless.coordinator.controllers.controller import Controller, run_controllers
-from cloudless.coordinator.controllers.etcd_maintenance import MaintenanceController
+from cloudless.coordinator.controllers.etcd_maintenance import EtcdMaintenanceController
 from cloudless.coordinator.controllers.event_recorder import EventRecorder
 from cloudless.coordinator.controllers.garbage_collector import GarbageCollector
 from cloudless.coordinator.controllers.image_digests import ImageDigestController
@@ -191,7 +191,7 @@ def _list_controllers(components: Components) -> tuple[Controller, ...]:
         GarbageCollector(replica, clock, components.backoff),
         ReliabilityController(replica, clock),
         components.autopilot,
-        MaintenanceController(components.maintenance, components.quota, clock),
+        EtcdMaintenanceController(components.maintenance, components.quota, clock),
         recorder,
         components.audit_trail,
         AddressController(replica, clock, recorder.record),

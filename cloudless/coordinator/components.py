@@ -37,7 +37,7 @@ from cloudless.coordinator.backups.volumes.repositories import Repositories
 from cloudless.coordinator.cluster.bootstrap.startup_mode import Formation
 from cloudless.coordinator.cluster.election.failover_trace import FailoverTrace
 from cloudless.coordinator.cluster.election.leadership import Lead, Leadership, LeadershipSettings
-from cloudless.coordinator.cluster.etcd_maintenance.compaction import StoreMaintenance
+from cloudless.coordinator.cluster.etcd_maintenance.compaction import EtcdMaintenance
 from cloudless.coordinator.cluster.etcd_maintenance.quota import QuotaMonitor
 from cloudless.coordinator.cluster.membership.address_book import AddressBook
 from cloudless.coordinator.cluster.membership.member_restart import MemberRestarter
@@ -219,7 +219,7 @@ class Components:
         )
         self.member_restart = MemberRestarter(own_id, self.supervisor, self.members, hand_over, self.clock)
         self.quota = QuotaMonitor(self.members, self.clock, self.settings.etcd_quota_mb << 20)
-        self.maintenance = StoreMaintenance(
+        self.maintenance = EtcdMaintenance(
             own_id,
             self.store,
             self.admin,

@@ -17,7 +17,7 @@ from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.state.preview_catalog import get_project
 from cloudless.core.tasks.image_name import find_registry, registry_of
 from cloudless.core.text.field_reader import quote
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 LOGINS_MAX = 1_000
 PASSWORD_BYTES_MAX = 16 * 1024
@@ -38,7 +38,7 @@ def parse_registry(text: str) -> str:
     if registry := find_registry(text):
         return registry
     requirement = "must be a registry host as used in image names, such as ghcr.io, docker.io or registry.local:5000"
-    raise InvalidSpec([Problem("registry", f"{requirement}, not {quote(text)}" if text else requirement)])
+    raise InvalidSpec([FieldViolation("registry", f"{requirement}, not {quote(text)}" if text else requirement)])
 
 
 def find_login(view: View, namespace: str, registry: str) -> StoredLogin | None:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 
-from cloudless.errors import Conflict, Denied, InvalidSpec, Problem, UserError
+from cloudless.errors import Conflict, Denied, FieldViolation, InvalidSpec, UserError
 
 
 class ValidationErrors:
@@ -17,7 +17,7 @@ class ValidationErrors:
 
     def __init__(self) -> None:
         self._errors: list[UserError] = []
-        self._problems: list[Problem] = []
+        self._problems: list[FieldViolation] = []
 
     def __len__(self) -> int:
         return len(self._errors)
@@ -25,7 +25,7 @@ class ValidationErrors:
     def add(self, error: UserError, workload: str = "", field: str = "") -> None:
         """Record an error. `workload` (`namespace/name`) and `field` apply if the error does not specify them."""
         self._errors.append(error)
-        for problem in error.problems or [Problem(field, error.message, reason_code=error.reason_code)]:
+        for problem in error.problems or [FieldViolation(field, error.message, reason_code=error.reason_code)]:
             self._problems.append(replace(problem, workload=problem.workload or workload))
 
     @contextmanager

@@ -21,7 +21,7 @@ from cloudless.core.backups.recovery.state_rewrite import StateRewrite, rewrite_
 from cloudless.core.backups.recovery.state_selection import StoredState, rank_states
 from cloudless.core.backups.state import Manifest
 from cloudless.core.backups.volumes.snapshot_list import merge_listing
-from cloudless.core.backups.volumes.snapshot_tags import Snapshot
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.text.recovery_keys import explain_malformed_key
 from cloudless.core.versions import has_reached, level_of
 from cloudless.errors import BackupError, CorruptBackup, NotFound, RepositoryMissing, WrongKey
@@ -42,7 +42,7 @@ class DownloadedState:
     snapshot_id: str = ""
 
 
-async def download_state(repository: Repository, snapshot: Snapshot, directory: Path) -> DownloadedState:
+async def download_state(repository: Repository, snapshot: ResticSnapshot, directory: Path) -> DownloadedState:
     """Download one backup of the cluster state into `directory`, and verify its checksums. Raises BackupError."""
     path = directory / layout.STATE_DIR / layout.STATE_FILE
     await asyncio.to_thread(shutil.rmtree, path.parent, ignore_errors=True)
@@ -103,7 +103,7 @@ async def find_volume_times(source: RecoverySource, state: DownloadedState) -> d
 
 
 async def _find_backup_time_ms(source: RecoverySource, paths: list[str]) -> int:
-    listed: list[Snapshot] = []
+    listed: list[ResticSnapshot] = []
     for path in paths:
         with suppress(RepositoryMissing):
             listed += await source.open_path(path).list_snapshots()
@@ -134,7 +134,7 @@ async def _list_states(source: RecoverySource, warn: Callable[[str], None]) -> l
     return states
 
 
-async def _list_selected(repository: Repository, state_id: str) -> list[Snapshot]:
+async def _list_selected(repository: Repository, state_id: str) -> list[ResticSnapshot]:
     if not state_id:
         return await repository.list_snapshots()
     with suppress(NotFound):  # The selected state is in another generation.

@@ -16,7 +16,7 @@ from google.protobuf import json_format
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 DEPTH_MAX = 16
 PROBLEMS_MAX = 20
@@ -39,9 +39,9 @@ def load_object(raw: bytes) -> dict[str, Any]:
     try:
         value = json.loads(raw, object_pairs_hook=_reject_duplicate_keys, parse_constant=_reject_constant)
     except (ValueError, RecursionError) as error:  # also covers invalid UTF-8 and numbers with thousands of digits
-        raise InvalidSpec([Problem("body", f"is not valid JSON: {_truncate(str(error))}")]) from error
+        raise InvalidSpec([FieldViolation("body", f"is not valid JSON: {_truncate(str(error))}")]) from error
     if not isinstance(value, dict):
-        raise InvalidSpec([Problem("body", "must be a JSON object")])
+        raise InvalidSpec([FieldViolation("body", "must be a JSON object")])
     return value
 
 
@@ -122,21 +122,23 @@ def _type_name(field: FieldDescriptor) -> str:
     return "int64" if field.cpp_type in (field.CPPTYPE_INT64, field.CPPTYPE_UINT64) else "int32"
 
 
-def _fill(message: Message, values: Mapping[str, Any], path: str, depth: int) -> Iterator[Problem]:
+def _fill(message: Message, values: Mapping[str, Any], path: str, depth: int) -> Iterator[FieldViolation]:
     seen_names: dict[str, str] = {}
     for name, value in values.items():
         field_path, field = path + name[:DISPLAY_LENGTH_MAX], find_field(message.DESCRIPTOR, name)
         if field is None:
-            yield Problem(field_path, _describe_unknown_field(message.DESCRIPTOR, name))
+            yield FieldViolation(field_path, _describe_unknown_field(message.DESCRIPTOR, name))
         elif field.name in seen_names:
-            yield Problem(field_path, f"is the same field as {seen_names[field.name]}; specify only one of them")
+            yield FieldViolation(field_path, f"is the same field as {seen_names[field.name]}; specify only one of them")
         else:
             seen_names[field.name] = name
             if value is not None:
                 yield from _set_field(message, field, value, field_path, depth)
 
 
-def _set_field(message: Message, field: FieldDescriptor, value: Any, field_path: str, depth: int) -> Iterator[Problem]:
+def _set_field(
+    message: Message, field: FieldDescriptor, value: Any, field_path: str, depth: int
+) -> Iterator[FieldViolation]:
     if field.message_type is None or is_map(field):
         try:
             if not _has_valid_booleans(field, value):
@@ -144,17 +146,17 @@ def _set_field(message: Message, field: FieldDescriptor, value: Any, field_path:
             json_format.ParseDict({field.json_name: value}, message)
         # protobuf raises OverflowError for huge numbers and SystemError for an unpaired surrogate.
         except (json_format.ParseError, OverflowError, SystemError):
-            yield Problem(field_path, describe_expected_type(field))
+            yield FieldViolation(field_path, describe_expected_type(field))
         return
     items = [(field_path, value)]
     if field.is_repeated:
         if not isinstance(value, list):
-            yield Problem(field_path, describe_expected_type(field))
+            yield FieldViolation(field_path, describe_expected_type(field))
             return
         items = [(f"{field_path}[{index}]", item) for index, item in enumerate(value)]
     for item_path, item in items:
         if not isinstance(item, dict) or not depth:
-            yield Problem(item_path, "must be an object" if depth else "is nested too deeply")
+            yield FieldViolation(item_path, "must be an object" if depth else "is nested too deeply")
             continue
         field_value = getattr(message, field.name)
         nested = field_value.add() if field.is_repeated else field_value

@@ -23,7 +23,7 @@ from cloudless.core.manifest.unsupported_fields import reject_unsupported
 from cloudless.core.model import ExecutorKind, WorkloadMode, WorkloadSpec
 from cloudless.core.scheduling.required_features import needed_features
 from cloudless.core.tasks.network_drives import MOUNT
-from cloudless.core.text.field_reader import Fields, Problems
+from cloudless.core.text.field_reader import Fields, FieldViolations
 from cloudless.errors import InvalidSpec, NotFound
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from cloudless.rpc.v1.secret_pb2 import SetConfigRequest
@@ -59,7 +59,7 @@ class Document:
 def documents(path: Path) -> list[Document]:
     found = []
     for document in load_documents(path.read_text(encoding="utf-8")):
-        problems, refused = Problems(), Problems()
+        problems, refused = FieldViolations(), FieldViolations()
         spec = read_spec(Fields(document["spec"], "spec", problems))  # type: ignore[index, call-overload]
         assert not problems.found()
         reject_unsupported(spec, refused)

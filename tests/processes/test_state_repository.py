@@ -11,7 +11,7 @@ from cloudless.adapters.restic.repository import Repository
 from cloudless.adapters.state_backups.file_format import write_backup
 from cloudless.cli.local_admin.state_restore import fetch_state
 from cloudless.cli.machines.recovery_source import check_source, read_source
-from cloudless.coordinator.backups.recovery.state_maintenance import maintain_target
+from cloudless.coordinator.backups.recovery.target_maintenance import maintain_target
 from cloudless.core.backups.recovery import state_backups
 from cloudless.core.backups.recovery import target_layout as layout
 from cloudless.core.backups.state import Part, RetentionPolicy

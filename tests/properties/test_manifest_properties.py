@@ -59,7 +59,7 @@ from cloudless.core.model import (
     WorkloadSpec,
     WorkloadTerm,
 )
-from cloudless.core.text.field_reader import Fields, Problems
+from cloudless.core.text.field_reader import Fields, FieldViolations
 from cloudless.errors import InvalidSpec
 from tests.name_strategies import NAME, names
 
@@ -413,7 +413,7 @@ def test_a_specification_written_as_manifest_reads_back_the_same(spec: WorkloadS
         json.loads(json.dumps(written)),
         load_documents(yaml.dump(written, Dumper=yaml.CSafeDumper))[0],
     ):
-        problems = Problems()
+        problems = FieldViolations()
         assert read_spec(Fields(decoded, "spec", problems)) == spec
         assert problems.found() == ()
 
@@ -424,7 +424,7 @@ def test_a_record_written_as_manifest_reads_back_the_same_or_is_refused_for_what
     spec: WorkloadSpec, namespace: str, name: str, labels: dict[str, str]
 ) -> None:
     record = WorkloadRecord(namespace=namespace, name=name, uid="u", spec=spec, labels=labels)
-    problems = Problems()
+    problems = FieldViolations()
     reject_unsupported(spec, problems)
     if problems.found():
         with pytest.raises(InvalidSpec) as refused:

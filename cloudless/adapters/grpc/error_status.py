@@ -19,8 +19,8 @@ from cloudless.errors import (
     CloudlessError,
     CommitUncertain,
     Compacted,
+    FieldViolation,
     InvalidSpec,
-    Problem,
     Unavailable,
     UserError,
     error_with_code,
@@ -64,7 +64,7 @@ def _truncate(text: str, bytes_max: int) -> str:
     return raw[: bytes_max - 3].decode("utf-8", "ignore") + "…"
 
 
-def _truncate_problems(problems: Sequence[Problem]) -> list[pb.Problem]:
+def _truncate_problems(problems: Sequence[FieldViolation]) -> list[pb.Problem]:
     """Truncate a list of validation errors so that it fits in a gRPC status. A final entry reports how many problems
     were omitted.
     """
@@ -119,7 +119,7 @@ def _from_detail(detail: pb.ErrorDetail) -> CloudlessError:
     error_type = error_with_code(detail.code)
     received = detail.problems or detail.manifest_problems
     problems = [
-        Problem(problem.field, problem.message, problem.workload, problem.reason_code, problem.line)
+        FieldViolation(problem.field, problem.message, problem.workload, problem.reason_code, problem.line)
         for problem in received
     ]
     if issubclass(error_type, InvalidSpec):

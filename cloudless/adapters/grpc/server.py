@@ -28,7 +28,7 @@ from cloudless.adapters.grpc.channel import MESSAGE_BYTES_MAX
 from cloudless.adapters.grpc.error_status import to_status
 from cloudless.adapters.grpc.stream_reauthorization import OpenStreams
 from cloudless.core.cluster.seeds.grpc_address_metadata import COORDINATORS_KEY, build_address_update
-from cloudless.errors import CloudlessError, InvalidSpec, PortInUse, Problem
+from cloudless.errors import CloudlessError, FieldViolation, InvalidSpec, PortInUse
 from cloudless.observability import tracing
 from cloudless.observability.log_fields import bind
 from cloudless.ports import Credentials, CredentialSource
@@ -351,7 +351,7 @@ class GrpcServer:
             yield
         except codec.Malformed as error:
             record(InvalidSpec.code)
-            await context.abort_with_status(to_status(InvalidSpec([Problem("", str(error))]), self._own_id))
+            await context.abort_with_status(to_status(InvalidSpec([FieldViolation("", str(error))]), self._own_id))
         except CloudlessError as error:
             record(error.code)
             await context.abort_with_status(to_status(error, self._own_id))
@@ -403,7 +403,7 @@ def _start_span(name: str, context: Any) -> tracing.Span:
 
 def _require_parsed(request: Any) -> Any:
     if isinstance(request, _UnparsableRequest):
-        raise InvalidSpec([Problem("", f"the request cannot be parsed: {request.reason}")])
+        raise InvalidSpec([FieldViolation("", f"the request cannot be parsed: {request.reason}")])
     return request
 
 

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import TypeVar
 
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1.exec_pb2 import CopyTaskFilesRequest, ExecTaskRequest, ForwardPortRequest
 
 FIRST_MESSAGE_TIMEOUT_S = 10.0
@@ -24,4 +24,4 @@ async def read_start_message(requests: AsyncIterator[Request]) -> Request:
             first = await anext(requests)
         if first.WhichOneof("body") == "start":
             return first
-    raise InvalidSpec([Problem("start", "the first message of the stream must set the `start` field")])
+    raise InvalidSpec([FieldViolation("start", "the first message of the stream must set the `start` field")])

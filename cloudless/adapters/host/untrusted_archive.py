@@ -26,7 +26,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from cloudless.adapters.host.artifact_files import sanitize_mode
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 CHUNK_BYTES = 1 << 20
 HOLE_BYTES = 64 << 10
@@ -221,4 +221,4 @@ def _apply_metadata(member: tarfile.TarInfo, path: Path) -> None:
 
 
 def _archive_error(message: str) -> InvalidSpec:
-    return InvalidSpec([Problem("archive", message)])
+    return InvalidSpec([FieldViolation("archive", message)])

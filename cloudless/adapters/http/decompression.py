@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import zlib
 
-from cloudless.errors import InvalidSpec, Problem, TooLarge
+from cloudless.errors import FieldViolation, InvalidSpec, TooLarge
 
 _GZIP_OR_ZLIB = zlib.MAX_WBITS | 32
 _RAW_DEFLATE = -zlib.MAX_WBITS
@@ -20,7 +20,7 @@ def decompress_body(body: bytes, encoding: str, length_max: int) -> bytes:
     encoding = encoding.strip().lower()
     if encoding in _UNSUPPORTED_ENCODINGS:
         raise InvalidSpec(
-            [Problem("Content-Encoding", f"the encoding {encoding} is not supported; use gzip or deflate")]
+            [FieldViolation("Content-Encoding", f"the encoding {encoding} is not supported; use gzip or deflate")]
         )
     if encoding not in ("gzip", "deflate") or not body:
         return body
@@ -31,7 +31,7 @@ def decompress_body(body: bytes, encoding: str, length_max: int) -> bytes:
     except zlib.error as error:
         raise InvalidSpec(
             [
-                Problem(
+                FieldViolation(
                     "body",
                     f"cannot decompress the request body: invalid {encoding} data; check the Content-Encoding header",
                 )
@@ -40,5 +40,7 @@ def decompress_body(body: bytes, encoding: str, length_max: int) -> bytes:
     if len(decompressed) > length_max:
         raise TooLarge(f"the request body is larger than {length_max >> 20} MiB after decompression")
     if not decompressor.eof:
-        raise InvalidSpec([Problem("body", f"the request body is truncated: the {encoding} stream is incomplete")])
+        raise InvalidSpec(
+            [FieldViolation("body", f"the request body is truncated: the {encoding} stream is incomplete")]
+        )
     return decompressed

@@ -31,7 +31,7 @@ from cloudless.adapters.http.messages import (
 )
 from cloudless.adapters.http.websocket import HEARTBEAT_S, MESSAGE_BYTES_MAX, TextSocket
 from cloudless.core.cluster.seeds.addresses import join_address, split_address
-from cloudless.errors import InvalidSpec, PortInUse, Problem, TooLarge
+from cloudless.errors import FieldViolation, InvalidSpec, PortInUse, TooLarge
 
 BODY_BYTES_MAX = 2 << 20
 """The same limit as for gRPC: twice the size of the largest manifest."""
@@ -229,7 +229,7 @@ def _to_http_request(request: web.Request) -> HttpRequest:
             raise TooLarge(f"the request body is larger than {BODY_BYTES_MAX >> 20} MiB") from error
         except TimeoutError as error:
             raise InvalidSpec(
-                [Problem("body", f"the request body was not received within {BODY_MAX_S:g} s")]
+                [FieldViolation("body", f"the request body was not received within {BODY_MAX_S:g} s")]
             ) from error
 
     return HttpRequest(

@@ -13,7 +13,7 @@ from dataclasses import asdict
 
 from cloudless.adapters.worker_process import start_worker
 from cloudless.core.monitoring.notifications.messages import Message
-from cloudless.errors import InvalidSpec, Problem, Unavailable
+from cloudless.errors import FieldViolation, InvalidSpec, Unavailable
 
 TIMEOUT_S = 30.0
 START_TIMEOUT_S = 90.0
@@ -25,7 +25,7 @@ async def identify_service(url: str) -> str:
     response = await _run_worker({"action": "identify", "url": url}, TIMEOUT_S, TIMEOUT_S)
     if "error" in response:
         raise InvalidSpec(
-            [Problem("url", response["error"])],
+            [FieldViolation("url", response["error"])],
             hint="see docs/guides/notifications.md for the URL formats; for a generic webhook, use jsons://HOST/PATH",
         )
     return response["service"]

@@ -25,7 +25,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from cloudless.adapters.pki.server_certificates import describe_chain, to_key_pem
 from cloudless.core.model import CertificateChain
 from cloudless.core.text.encodings import find_encoding
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 CHAIN_BYTES_MAX = 24 * 1024
 RSA_BITS = range(2048, 8192 + 1)
@@ -229,4 +229,4 @@ def _validate_leaf(first: x509.Certificate, chain: CertificateChain) -> None:
 
 
 def _field_error(field: str, message: str) -> InvalidSpec:
-    return InvalidSpec([Problem(field, message)])
+    return InvalidSpec([FieldViolation(field, message)])

@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 from cloudless.adapters.pki.certificate import hash_key
-from cloudless.errors import BadCredentials, InvalidSpec, Problem
+from cloudless.errors import BadCredentials, FieldViolation, InvalidSpec
 
 CSR_BYTES_MAX = 8 << 10
 
@@ -70,16 +70,22 @@ def build_csr(key: ec.EllipticCurvePrivateKey) -> str:
 def read_csr(pem: str, field: str = "csr_pem") -> ec.EllipticCurvePublicKey:
     """Verify the signature of a certificate signing request and return its public key. Raises InvalidSpec."""
     if len(pem) > CSR_BYTES_MAX:
-        raise InvalidSpec([Problem(field, f"the certificate signing request must not exceed {CSR_BYTES_MAX} bytes")])
+        raise InvalidSpec(
+            [FieldViolation(field, f"the certificate signing request must not exceed {CSR_BYTES_MAX} bytes")]
+        )
     try:
         request = x509.load_pem_x509_csr(pem.encode("ascii", "replace"))
         key, is_signature_valid = request.public_key(), request.is_signature_valid
     except (ValueError, TypeError, UnsupportedAlgorithm, InvalidSignature) as error:
-        raise InvalidSpec([Problem(field, "the value is not a PEM certificate request")]) from error
+        raise InvalidSpec([FieldViolation(field, "the value is not a PEM certificate request")]) from error
     if not is_signature_valid:
         raise InvalidSpec(
-            [Problem(field, "the signature of the certificate signing request does not match the request's public key")]
+            [
+                FieldViolation(
+                    field, "the signature of the certificate signing request does not match the request's public key"
+                )
+            ]
         )
     if not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):
-        raise InvalidSpec([Problem(field, "the certificate signing request must contain an ECDSA P-256 key")])
+        raise InvalidSpec([FieldViolation(field, "the certificate signing request must contain an ECDSA P-256 key")])
     return key

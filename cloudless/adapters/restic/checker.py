@@ -17,7 +17,7 @@ from loguru import logger
 
 from cloudless.adapters.restic.evidence import SHORT_ID_LENGTH, Evidence, find_unavailable_pack, is_failed_read
 from cloudless.adapters.restic.failures import build_error, build_inconclusive_error
-from cloudless.adapters.restic.output import JsonOutput, RepairPreview
+from cloudless.adapters.restic.output import JsonOutput, RepairDryRun
 from cloudless.adapters.restic.process import Outcome
 from cloudless.errors import CorruptBackup
 
@@ -125,11 +125,11 @@ class Checker:
                 shutil.rmtree(directory, ignore_errors=True)
 
     async def _list_damaged(self) -> frozenset[str]:
-        preview, arguments = RepairPreview(), ("repair", "snapshots", "--dry-run", "--no-lock")
-        outcome = await self.attempt(*arguments, on_output=preview.read, on_error=self._reject_failed_read)
+        dry_run, arguments = RepairDryRun(), ("repair", "snapshots", "--dry-run", "--no-lock")
+        outcome = await self.attempt(*arguments, on_output=dry_run.read, on_error=self._reject_failed_read)
         if outcome.exit_code:
             raise build_error(self.location, outcome.exit_code, outcome.messages)
-        return frozenset(preview.damaged_ids)
+        return frozenset(dry_run.damaged_ids)
 
     def _reject_failed_read(self, message: str, truncated: Collection[str] = ()) -> None:
         if is_failed_read(message) and find_unavailable_pack(message) not in truncated:

@@ -10,7 +10,7 @@ from datetime import datetime
 from typing import Any
 
 from cloudless.adapters.restic.array_parser import ArrayParser
-from cloudless.core.backups.volumes.snapshot_tags import Snapshot
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 
 OnProgress = Callable[[int], None]
 """Receives the number of bytes that have been processed so far."""
@@ -40,7 +40,7 @@ class SnapshotListing:
 
     def __init__(self) -> None:
         self._parser = ArrayParser("[", "]")
-        self.snapshots: list[Snapshot] = []
+        self.snapshots: list[ResticSnapshot] = []
 
     async def read(self, chunk: bytes) -> None:
         self.snapshots += map(_parse_snapshot, self._parser.feed(chunk))
@@ -50,7 +50,7 @@ class SnapshotListing:
         return self._parser.is_complete
 
 
-class RepairPreview:
+class RepairDryRun:
     """Collects the abbreviated IDs of the snapshots that `repair snapshots --dry-run` would change."""
 
     def __init__(self) -> None:
@@ -64,8 +64,8 @@ class RepairPreview:
             self.damaged_ids.append(self._current_id)
 
 
-def build_snapshot(snapshot_id: str, time_ms: int, tags: tuple[str, ...], summary: dict[str, Any]) -> Snapshot:
-    return Snapshot(
+def build_snapshot(snapshot_id: str, time_ms: int, tags: tuple[str, ...], summary: dict[str, Any]) -> ResticSnapshot:
+    return ResticSnapshot(
         id=snapshot_id,
         time_ms=time_ms,
         tags=tags,
@@ -75,7 +75,7 @@ def build_snapshot(snapshot_id: str, time_ms: int, tags: tuple[str, ...], summar
     )
 
 
-def _parse_snapshot(document: dict[str, Any]) -> Snapshot:
+def _parse_snapshot(document: dict[str, Any]) -> ResticSnapshot:
     time_ms = round(datetime.fromisoformat(document["time"]).timestamp() * 1000)
     tags = tuple(map(sys.intern, document.get("tags") or ()))
     # `restic repair snapshots` removes lost data from a snapshot, but keeps the summary of the original.

@@ -30,7 +30,7 @@ from cloudless.adapters.restic.output import JsonOutput, OnProgress, SnapshotLis
 from cloudless.adapters.restic.process import Command, Outcome, run_restic
 from cloudless.adapters.restic.source_races import SourceRaces
 from cloudless.core.backups.volumes.repository_access import RepositoryAccess
-from cloudless.core.backups.volumes.snapshot_tags import Snapshot
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.errors import BackupError, NotFound, RepositoryMissing, TargetFull, WrongKey
 
 SNAPSHOT_HOST = "cloudless"
@@ -104,7 +104,7 @@ class Repository:
             await self._reopen(self._access.password)._remove("key", "remove", key_id)
             removed_ids.add(key_id)
 
-    async def list_snapshots(self, expected_ids: Iterable[str] = ()) -> list[Snapshot]:
+    async def list_snapshots(self, expected_ids: Iterable[str] = ()) -> list[ResticSnapshot]:
         """Return all snapshots whose own file is intact, oldest first.
 
         A listing can be incomplete without an error, so the absence of an expected snapshot is confirmed by a read.
@@ -115,7 +115,7 @@ class Repository:
             raise build_inconclusive_error(self._access.location, f"the listing omits snapshot {found[0].id[:8]}")
         return listed
 
-    async def get_snapshot(self, snapshot_id: str) -> Snapshot:
+    async def get_snapshot(self, snapshot_id: str) -> ResticSnapshot:
         """Return one snapshot. Raises NotFound."""
         if snapshots := await self._read_snapshots(_require_id(snapshot_id), skip_invalid=False):
             return snapshots[0]
@@ -131,7 +131,7 @@ class Repository:
         time_ms: int = 0,
         on_progress: OnProgress | None = None,
         parent_id: str = "",
-    ) -> Snapshot:
+    ) -> ResticSnapshot:
         """Save a file or directory as `/<name>` in a new snapshot.
 
         Without a parent, every file is read, because a write through mmap can leave its timestamps unchanged. Only new
@@ -141,7 +141,7 @@ class Repository:
 
     async def back_up_live(
         self, path: Path, tags: Sequence[str], time_ms: int, on_progress: OnProgress, parent_id: str = ""
-    ) -> Snapshot:
+    ) -> ResticSnapshot:
         """Like `back_up`, but omit the files that vanish. A file that cannot be read still fails the backup."""
         races, output = SourceRaces(), JsonOutput(on_progress)
         return await self._save(
@@ -156,7 +156,7 @@ class Repository:
 
     async def back_up_output(
         self, command: Sequence[str], name: str, tags: Sequence[str], time_ms: int, is_waiting: Callable[[], bool]
-    ) -> Snapshot:
+    ) -> ResticSnapshot:
         """Save the output of a command as `/<name>`. restic creates no snapshot if the command fails."""
         source = ("--force", "--stdin-from-command", f"--stdin-filename={name}", "--", *command)
         return await self._save(source, tags, time_ms, JsonOutput(), is_waiting=is_waiting)
@@ -169,7 +169,7 @@ class Repository:
         output: JsonOutput,
         accepts: Callable[[int], bool] = lambda exit_code: False,
         **settings: Any,
-    ) -> Snapshot:
+    ) -> ResticSnapshot:
         time_ms = time_ms or time.time_ns() // 1_000_000
         timestamp = f"{datetime.fromtimestamp(time_ms / 1000, UTC):%Y-%m-%d %H:%M:%S.%f}"
         options = ["--json", "--no-scan", f"--host={SNAPSHOT_HOST}", f"--time={timestamp}"]
@@ -255,7 +255,7 @@ class Repository:
                 return str(key["id"])
         raise build_inconclusive_error(self._access.location, "the listing omits the key that is in use")
 
-    async def _read_snapshots(self, *snapshot_ids: str, skip_invalid: bool = True) -> list[Snapshot]:
+    async def _read_snapshots(self, *snapshot_ids: str, skip_invalid: bool = True) -> list[ResticSnapshot]:
         listing = SnapshotListing()
         guard = partial(self._reject_skipped_snapshot, skip_invalid=skip_invalid)
         arguments = ("snapshots", "--json", "--no-lock", *snapshot_ids)

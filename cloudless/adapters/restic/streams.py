@@ -15,14 +15,14 @@ from pathlib import Path
 from cloudless.adapters.restic.environment import open_memory_file
 from cloudless.adapters.restic.pipes import PipeWriter, Write, run_together
 from cloudless.adapters.restic.repository import Repository
-from cloudless.core.backups.volumes.snapshot_tags import Snapshot
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 
 _COPY_IF_CONFIRMED = 'cat "$1" && read -r token <"$2" && [ "$token" = "$3" ]'
 
 
 async def back_up_stream(
     repository: Repository, produce: Callable[[Write], Awaitable[None]], name: str, tags: Sequence[str], time_ms: int
-) -> Snapshot:
+) -> ResticSnapshot:
     """Save what `produce` writes as `/<name>`. There is no snapshot unless `produce` returns normally."""
     token = secrets.token_hex(16)
     read_fd, write_fd = os.pipe()

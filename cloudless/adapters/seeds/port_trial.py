@@ -13,7 +13,7 @@ from contextlib import closing
 
 from cloudless.core.cluster.seeds.addresses import split_address
 from cloudless.core.cluster.seeds.common_ports import UNCOMMON_PORTS, port_of
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 
 GREETING = b"cloudless port test\n"
 PROBE_TIMEOUT_S = 3.0
@@ -55,7 +55,9 @@ async def probe_trial_listeners(addresses: Iterable[str]) -> dict[str, str]:
     """
     unique = list(dict.fromkeys(addresses))
     if len(unique) > ADDRESSES_MAX or any(port_of(address) not in UNCOMMON_PORTS.values() for address in unique):
-        raise InvalidSpec([Problem("addresses", f"must be at most {ADDRESSES_MAX} new addresses of coordinators")])
+        raise InvalidSpec(
+            [FieldViolation("addresses", f"must be at most {ADDRESSES_MAX} new addresses of coordinators")]
+        )
     errors = await asyncio.gather(*map(_probe, unique))
     return {address: error for address, error in zip(unique, errors, strict=True) if error}
 

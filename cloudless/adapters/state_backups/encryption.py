@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from cloudless.core.text.encodings import find_encoding
-from cloudless.errors import CorruptBackup, InvalidSpec, Problem, WrongKey
+from cloudless.errors import CorruptBackup, FieldViolation, InvalidSpec, WrongKey
 
 AES_GCM = "aes-256-gcm"
 NONE = "none"
@@ -104,7 +104,7 @@ def normalize_secret(raw: bytes) -> bytes:
     if len(secret) < SECRET_LENGTH_MIN:
         raise InvalidSpec(
             [
-                Problem(
+                FieldViolation(
                     "key",
                     f"the backup key must be at least {SECRET_LENGTH_MIN} characters long, but it has "
                     f"{len(secret)} characters",

@@ -21,7 +21,7 @@ from cloudless.core.artifacts.index_encoding import (
     rechunk,
 )
 from cloudless.core.name_patterns import NAME_PATTERN
-from cloudless.errors import CloudlessError, InvalidSpec, NotFound, Problem, TemporaryError, Unavailable
+from cloudless.errors import CloudlessError, FieldViolation, InvalidSpec, NotFound, TemporaryError, Unavailable
 from cloudless.rpc.v1 import artifact_pb2 as pb
 
 SERVICE = pb.DESCRIPTOR.services_by_name["AgentArtifactService"]
@@ -113,7 +113,7 @@ class AgentArtifacts:
         if positions != sorted(set(positions)) or max(positions, default=-1) >= len(blobs):
             raise InvalidSpec(
                 [
-                    Problem(
+                    FieldViolation(
                         "blobs.positions",
                         f"`blobs.positions` must be in ascending order and contain only values less than {len(blobs)}",
                     )
@@ -139,5 +139,7 @@ class AgentArtifacts:
 
 def _parse_ref(ref: pb.ArtifactRef) -> ArtifactRef:
     if not NAME_PATTERN.fullmatch(ref.namespace) or not DIGEST_PATTERN.fullmatch(ref.digest):
-        raise InvalidSpec([Problem("artifact", "the artifact reference must contain a namespace and a SHA-256 digest")])
+        raise InvalidSpec(
+            [FieldViolation("artifact", "the artifact reference must contain a namespace and a SHA-256 digest")]
+        )
     return ArtifactRef(ref.namespace, ref.digest)

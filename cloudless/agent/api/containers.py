@@ -15,7 +15,7 @@ from cloudless.adapters.grpc.start_message import read_start_message
 from cloudless.agent.api.missing_task import build_missing_task_error
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import TaskState
-from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
 from cloudless.rpc.v1 import exec_pb2 as pb
 
 CopyRequests = AsyncIterator[pb.CopyTaskFilesRequest]
@@ -81,7 +81,7 @@ async def _open_container(runner: TaskRunner, task_id: str, action: str) -> Asyn
 async def _receive_archive(engine: Engine, name: str, status: archives.PathStatus, requests: CopyRequests) -> None:
     request = await anext(requests, pb.CopyTaskFilesRequest())
     if not request.HasField("extract"):
-        raise InvalidSpec([Problem("extract", "must be the second message of an upload")])
+        raise InvalidSpec([FieldViolation("extract", "must be the second message of an upload")])
     directory = status.path if status.is_directory else dirname(normpath(status.path))
     chunks = _read_chunks(requests)
     await archives.extract_archive(engine, name, directory, chunks, as_container_user=request.extract.as_task_user)

@@ -21,7 +21,7 @@ from cloudless.adapters.host.disk_stats import measure_space
 from cloudless.agent.backups.repository_files import RepositoryFiles
 from cloudless.agent.state.disk_shortages import MARGIN_MAX_MB, find_inode_shortage, find_space_shortage
 from cloudless.core.backups.volumes.storage_nodes import DIRECTORY_NAME
-from cloudless.errors import InvalidSpec, NotFound, Problem, TargetFailed, TargetFull, TargetUnreachable
+from cloudless.errors import FieldViolation, InvalidSpec, NotFound, TargetFailed, TargetFull, TargetUnreachable
 from cloudless.rpc.v1 import node_storage_pb2 as pb
 
 SERVICE = pb.DESCRIPTOR.services_by_name["AgentStorageService"]
@@ -55,7 +55,7 @@ class AgentStorage:
                 hint="try again in a minute",
             )
         if min(request.operation.offset, request.operation.size_bytes) < 0:
-            raise InvalidSpec([Problem("operation", "the offset and the size must not be negative")])
+            raise InvalidSpec([FieldViolation("operation", "the offset and the size must not be negative")])
         responses = self._run(RepositoryFiles(self._root, request.path), request)
         loop = asyncio.get_running_loop()
         try:
@@ -102,7 +102,7 @@ class AgentStorage:
             case Operation.DELETE:
                 files.delete(operation.file_type, operation.name)
             case _:
-                raise InvalidSpec([Problem("operation.kind", "is not supported by this agent")])
+                raise InvalidSpec([FieldViolation("operation.kind", "is not supported by this agent")])
 
     def _write_chunk(self, files: RepositoryFiles, operation: Operation, is_maintenance: bool) -> None:
         if operation.upload_id in self._completed_uploads:  # the response was lost in a leader change

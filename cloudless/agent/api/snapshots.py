@@ -29,7 +29,7 @@ from cloudless.agent.standbys.snapshots.store import SnapshotStore
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import HeldVolume
-from cloudless.errors import Conflict, InsufficientDiskSpace, InvalidSpec, Problem, TemporaryError, Unavailable
+from cloudless.errors import Conflict, FieldViolation, InsufficientDiskSpace, InvalidSpec, TemporaryError, Unavailable
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_snapshot_pb2 as pb
 
@@ -117,7 +117,7 @@ class AgentSnapshots:
     async def ReceiveSnapshot(self, requests: AsyncIterator[pb.ReceiveSnapshotRequest], context: Any) -> Progress:
         first = await read_request(requests)
         if first is None or not first.HasField("start"):
-            raise InvalidSpec([Problem("start", "the first message of the stream must set the `start` field")])
+            raise InvalidSpec([FieldViolation("start", "the first message of the stream must set the `start` field")])
         start, snapshot = first.start, _decode(first.start.snapshot)
         self._require_disk(start.agent_id)
 

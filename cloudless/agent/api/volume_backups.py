@@ -22,7 +22,7 @@ from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.backups.volumes.presets import PRESETS
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.volumes.names import is_valid_name
-from cloudless.errors import InvalidSpec, Problem, Unavailable
+from cloudless.errors import FieldViolation, InvalidSpec, Unavailable
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
 from cloudless.rpc.v1.volume_restore_pb2 import ExportVolumeResponse
 
@@ -80,7 +80,7 @@ class AgentBackups:
         self._require_ready()
         volume = request.volume
         if not all(map(NAME_PATTERN.fullmatch, (volume.id, volume.namespace))) or not is_valid_name(volume.name):
-            raise InvalidSpec([Problem("volume", "must have a valid ID, namespace and name")])
+            raise InvalidSpec([FieldViolation("volume", "must have a valid ID, namespace and name")])
         key = ("restore", volume.id)
         return self._operations.stream(key, partial(self._downloader.restore, request), pb.RestoreSnapshotResponse)
 
@@ -94,12 +94,12 @@ class AgentBackups:
             raise Unavailable("this node has not loaded its list of volumes yet")
 
 
-def _validate_backup(request: pb.BackUpVolumesRequest) -> list[Problem]:
+def _validate_backup(request: pb.BackUpVolumesRequest) -> list[FieldViolation]:
     problems = []
     if not request.volumes or not all(is_valid_name(source.volume_name) for source in request.volumes):
-        problems.append(Problem("volumes", "must list at least one volume, each with a valid name"))
+        problems.append(FieldViolation("volumes", "must list at least one volume, each with a valid name"))
     if not _RUN_ID.fullmatch(request.run_id):
-        problems.append(Problem("run_id", "must consist of 1 to 128 letters, digits or the characters _.:-"))
+        problems.append(FieldViolation("run_id", "must consist of 1 to 128 letters, digits or the characters _.:-"))
     if (request.dump_command or request.method in PRESETS) and len(request.volumes) > 1:
-        problems.append(Problem("dump_command", "requires exactly one volume"))
+        problems.append(FieldViolation("dump_command", "requires exactly one volume"))
     return problems

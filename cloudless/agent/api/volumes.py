@@ -30,7 +30,7 @@ from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import HeldVolume
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.volumes.names import is_claim, is_valid_name
-from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem, TemporaryError, Unavailable
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound, TemporaryError, Unavailable
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
@@ -118,7 +118,7 @@ class AgentVolumes:
         self._require_ready()
         restored = codec.from_message(request.restored, HeldVolume)
         if not NAME_PATTERN.fullmatch(restored.id) or not is_valid_name(restored.name):
-            raise InvalidSpec([Problem("restored", "cannot restore the volume: invalid volume ID or name")])
+            raise InvalidSpec([FieldViolation("restored", "cannot restore the volume: invalid volume ID or name")])
         try:
             if self._images is not None and self._trash.has(request.volume_id):
                 await self._images.ledger.redirect(request.volume_id, restored.id)
@@ -155,7 +155,7 @@ class AgentVolumes:
         if not all(map(NAME_PATTERN.fullmatch, (volume.id, volume.namespace))):
             raise InvalidSpec(
                 [
-                    Problem(
+                    FieldViolation(
                         "begin",
                         "the first message of a volume transfer must contain a valid volume ID and namespace in the "
                         "`begin` field",

@@ -18,7 +18,7 @@ from cloudless.adapters.volume_backups.clock_steps import ClockSteps
 from cloudless.adapters.volume_backups.freeze import Operation
 from cloudless.adapters.volume_backups.staging_copy import require_short_freeze
 from cloudless.agent.backups.capture import CapturedVolume
-from cloudless.core.backups.volumes.snapshot_tags import Snapshot, SnapshotTags, format_tags, require_complete
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot, SnapshotTags, format_tags, require_complete
 from cloudless.errors import BackupError, CloudlessError, FreezeTimeout
 
 DRAFT_TIME_MS = 1000
@@ -36,7 +36,7 @@ class InPlaceUpload:
     report: Callable[[int], None]
     can_delete: bool
     draft_id: str = ""
-    backup: Snapshot | None = None
+    backup: ResticSnapshot | None = None
 
     async def scan(self, resources: ExitStack) -> ChangeMarks:
         assert self.volume.source is not None

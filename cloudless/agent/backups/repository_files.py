@@ -15,7 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from cloudless.adapters.host.durable_files import remove_durably, sync_directory
-from cloudless.errors import Denied, InvalidSpec, Problem, RepositoryMissing, TargetFailed
+from cloudless.errors import Denied, FieldViolation, InvalidSpec, RepositoryMissing, TargetFailed
 
 ABANDONED_AFTER_S = 600
 """The time without a new chunk after which an upload is deleted."""
@@ -141,4 +141,4 @@ def _create_directory(path: Path) -> None:
 
 def _require_match(field: str, value: str, pattern: str) -> None:
     if not re.fullmatch(pattern, value):
-        raise InvalidSpec([Problem(field, f"must match the pattern {pattern}")])
+        raise InvalidSpec([FieldViolation(field, f"must match the pattern {pattern}")])

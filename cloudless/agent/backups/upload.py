@@ -26,7 +26,7 @@ from cloudless.core.backups.volumes.snapshot_tags import (
     IN_PLACE_METHOD,
     LIVE_METHOD,
     UNSTAGED_METHODS,
-    Snapshot,
+    ResticSnapshot,
     SnapshotTags,
     format_tags,
     require_complete,
@@ -185,7 +185,7 @@ async def _dump(
     await run_dump(target, command, timeout_s, forward)
 
 
-def _build_saved(volume_id: str, snapshot: Snapshot) -> pb.BackUpVolumesResponse.Saved:
+def _build_saved(volume_id: str, snapshot: ResticSnapshot) -> pb.BackUpVolumesResponse.Saved:
     return pb.BackUpVolumesResponse.Saved(
         volume_id=volume_id,
         snapshot_id=snapshot.id,

@@ -12,7 +12,7 @@ import click
 from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.global_options import Command
-from cloudless.errors import BadSettings, EtcdRefused, InvalidSpec, Problem, ToolMissing
+from cloudless.errors import BadSettings, EtcdRefused, FieldViolation, InvalidSpec, ToolMissing
 
 if TYPE_CHECKING:
     from cloudless.etcd.binary_lookup import EtcdBinary, SkippedSource
@@ -82,7 +82,11 @@ def fetch(requested: str | None) -> None:
             version = Version.parse(requested)
         except ValueError as error:
             raise InvalidSpec(
-                [Problem("--version", f"{requested!r} is not a valid etcd version; use a version such as 3.5.33")]
+                [
+                    FieldViolation(
+                        "--version", f"{requested!r} is not a valid etcd version; use a version such as 3.5.33"
+                    )
+                ]
             ) from error
         try:
             path, version = fetch_best_release(
@@ -148,7 +152,7 @@ def _find_local_etcd(last_run: Version | None) -> EtcdBinary:
     try:
         allow_degraded = read_boolean(os.environ.get(setting) or "false")
     except ValueError as error:
-        raise BadSettings([Problem(setting, str(error))]) from error
+        raise BadSettings([FieldViolation(setting, str(error))]) from error
     return find(SearchOptions(may_fetch=False, allow_degraded=allow_degraded, last_run=last_run))
 
 

@@ -14,7 +14,7 @@ from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.unsupported_options import cluster_wide, rejects_cluster, text_only
-from cloudless.errors import CloudlessError, Conflict, Denied, InvalidSpec, Problem
+from cloudless.errors import CloudlessError, Conflict, Denied, FieldViolation, InvalidSpec
 
 if TYPE_CHECKING:
     from cloudless.cli.install.installer import InstallResult
@@ -353,7 +353,7 @@ def _read_token(text: str | None) -> str:
         return text or ""
     line = sys.stdin.readline().strip()
     if not line:
-        raise InvalidSpec([Problem("--token", "no token was found on standard input")])
+        raise InvalidSpec([FieldViolation("--token", "no token was found on standard input")])
     return line
 
 

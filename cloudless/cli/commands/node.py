@@ -298,7 +298,7 @@ def drain(
     deadline_s = _parse_deadline(deadline)
     _validate_write_options(node_ids, if_revision, request_id)
     if dry_run:
-        return _preview_drain(node_ids, has_deadline=bool(deadline_s))
+        return _show_drain_plan(node_ids, has_deadline=bool(deadline_s))
     with current().client() as client, defer_errors() as attempt:
         for node_id in node_ids:
             confirm_drain(client, node_id, assume_yes=yes)
@@ -310,7 +310,7 @@ def drain(
             warn_stopped(client, node_id, response.bound_tasks)
 
 
-def _preview_drain(node_ids: tuple[str, ...], *, has_deadline: bool) -> None:
+def _show_drain_plan(node_ids: tuple[str, ...], *, has_deadline: bool) -> None:
     from cloudless.cli.output.loss_reports import show_drain
     from cloudless.client.operations.monitoring.what_if import predict_drain
 
@@ -348,7 +348,7 @@ def remove(node_ids: tuple[str, ...], yes: bool, if_revision: int, request_id: s
     A node is added again when its agent starts. To prevent this, run `cloudless identity revoke agent NODE_ID`.
     """
     from cloudless.cli.interaction.batch_errors import defer_errors
-    from cloudless.cli.interaction.removal_effects import preview_node_removal
+    from cloudless.cli.interaction.removal_effects import describe_node_removal
     from cloudless.cli.interaction.stranded_volumes import confirm_removal, warn_removed
     from cloudless.cli.output.formats import show_done
     from cloudless.client.operations.nodes import remove_node
@@ -361,7 +361,7 @@ def remove(node_ids: tuple[str, ...], yes: bool, if_revision: int, request_id: s
         for node_id in node_ids:
             with attempt():
                 if dry_run:
-                    show_done(current(), "node", node_id, preview_node_removal(client, node_id))
+                    show_done(current(), "node", node_id, describe_node_removal(client, node_id))
                     continue
                 volumes, backups = list_volumes_on_node(client, node_id), list_backups_on_node(client, node_id)
                 if not yes:

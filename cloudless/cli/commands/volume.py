@@ -209,8 +209,8 @@ def move(
     from cloudless.cli.output.object_views import qualified
     from cloudless.client.operations.volumes.volume_move import (
         cancel_volume_move,
+        dry_run_move,
         move_volume,
-        preview_move,
         wait_moved,
     )
     from cloudless.client.operations.volumes.workload_readiness import wait_for_workloads
@@ -222,7 +222,7 @@ def move(
     namespace, name = resolve_if_attended(name)
     with options.client() as client:
         if dry_run:
-            for moving in preview_move(client, namespace, name, node_id):
+            for moving in dry_run_move(client, namespace, name, node_id):
                 status = "is on" if moving.node_id == node_id else f"would be moved from node {moving.node_id} to node"
                 show_done(options, "volume", qualified(moving.namespace, moving.name), f"{status} {node_id}")
             return None
@@ -385,7 +385,7 @@ def delete(
     --id.
     """
     from cloudless.cli.interaction.batch_errors import defer_errors
-    from cloudless.cli.interaction.removal_effects import preview_volume_deletion
+    from cloudless.cli.interaction.removal_effects import describe_volume_deletion
     from cloudless.cli.interaction.volume_prompts import build_deletion_prompt, confirm
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.object_views import qualified
@@ -419,7 +419,7 @@ def delete(
                     read=options.read(),
                 )
                 if dry_run:
-                    status = preview_volume_deletion(client, target, purge=purge)
+                    status = describe_volume_deletion(client, target, purge=purge)
                     show_done(options, "volume", qualified(namespace, name), status)
                     continue
                 targets.append(target)

@@ -27,7 +27,7 @@ from cloudless.cli.console.coordinator_pool import CoordinatorPool
 from cloudless.cli.console.proxy import Proxy
 from cloudless.core.cluster.seeds.addresses import split_address
 from cloudless.core.identity.identity_uri import ANY_COORDINATOR
-from cloudless.errors import CloudlessError, InvalidSpec, Problem
+from cloudless.errors import CloudlessError, FieldViolation, InvalidSpec
 
 REFRESH_PERIOD_S = 15.0
 REFRESH_RETRY_S = 1.0
@@ -51,10 +51,10 @@ def check_loopback(address: str) -> str:
         host, _ = split_address(address)
         is_loopback = host == "localhost" or ip_address(host).is_loopback
     except ValueError as error:
-        raise InvalidSpec([Problem("--listen", str(error))]) from error
+        raise InvalidSpec([FieldViolation("--listen", str(error))]) from error
     if not is_loopback:
         text = f"address {address} can be reached from other machines; use a loopback address, such as 127.0.0.1:0"
-        raise InvalidSpec([Problem("--listen", text)])
+        raise InvalidSpec([FieldViolation("--listen", text)])
     return address.replace("localhost", "127.0.0.1", 1) if host == "localhost" else address
 
 

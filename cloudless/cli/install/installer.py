@@ -41,7 +41,7 @@ from cloudless.cli.install.systemd_unit import PATH, render_unit
 from cloudless.cli.install.uncommon_ports import select_ports
 from cloudless.cli.output.progress import Progress
 from cloudless.core.text.environment import PREFIX
-from cloudless.errors import CloudlessError, Conflict, InvalidSpec, Problem, StartupError
+from cloudless.errors import CloudlessError, Conflict, FieldViolation, InvalidSpec, StartupError
 from cloudless.etcd.binary_lookup import SearchOptions, find
 from cloudless.settings import (
     AgentSettings,
@@ -100,7 +100,7 @@ class Installer:
         if bootstraps and token:
             raise InvalidSpec(
                 [
-                    Problem(
+                    FieldViolation(
                         "--join",
                         "a coordinator address is required with a join token; specify a coordinator of the "
                         "cluster that issued the token",
@@ -253,7 +253,7 @@ class Installer:
             token = token or read_token(settings.join_token, settings.join_token_file) or create_token()
             if not token:
                 raise InvalidSpec(
-                    [Problem("--token", "a join token is required to add this host to the cluster")],
+                    [FieldViolation("--token", "a join token is required to add this host to the cluster")],
                     hint=f"create a token by running `{_token_command(settings)}` on a machine where you are signed in",
                 )
         if token:

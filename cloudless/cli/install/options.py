@@ -21,7 +21,7 @@ from cloudless.core.cluster.seeds.addresses import join_address, parse_host, spl
 from cloudless.core.cluster.seeds.seeds import parse_seeds
 from cloudless.core.text.environment import PREFIX
 from cloudless.core.text.setting_parsers import ENROL_PORT
-from cloudless.errors import BadSettings, InvalidSpec, Problem
+from cloudless.errors import BadSettings, FieldViolation, InvalidSpec
 from cloudless.settings import known_settings
 
 API_PORT, AGENT_PORT, RAFT_PORT = 8080, 8090, 3000
@@ -103,7 +103,7 @@ def parse_own_address(text: str, port: int) -> tuple[str, int]:
             return parse_host(f"[{bare}]"), port
         return split_address(text if ":" in text else f"{text}:{port}")
     except ValueError as error:
-        raise InvalidSpec([Problem("--address", str(error))]) from error
+        raise InvalidSpec([FieldViolation("--address", str(error))]) from error
 
 
 def parse_join_addresses(texts: Sequence[str]) -> tuple[str, ...]:
@@ -111,7 +111,7 @@ def parse_join_addresses(texts: Sequence[str]) -> tuple[str, ...]:
     try:
         return tuple(str(seed) for seed in parse_seeds(",".join(texts)))
     except ValueError as error:
-        raise InvalidSpec([Problem("--join", str(error))]) from error
+        raise InvalidSpec([FieldViolation("--join", str(error))]) from error
 
 
 def read_settings(texts: Sequence[str], roles: Sequence[str]) -> dict[str, str]:
@@ -128,11 +128,15 @@ def read_settings(texts: Sequence[str], roles: Sequence[str]) -> dict[str, str]:
             or not re.fullmatch(r"[A-Z]\w*", full_name.removeprefix(PREFIX), re.ASCII)
             or re.search(r"[\x00-\x1f\x7f]", value)
         ):
-            raise InvalidSpec([Problem("--set", f"must be NAME=VALUE on one line, such as ZONE=a, not {text!r}")])
+            raise InvalidSpec(
+                [FieldViolation("--set", f"must be NAME=VALUE on one line, such as ZONE=a, not {text!r}")]
+            )
         if full_name in known_settings() and not any(full_name in known_settings(role) for role in roles):
             other = AGENT if COORDINATOR in roles else COORDINATOR
             problems.append(
-                Problem(full_name, f"this setting applies only to the {other} service, not to the {roles[0]} service")
+                FieldViolation(
+                    full_name, f"this setting applies only to the {other} service, not to the {roles[0]} service"
+                )
             )
         bare_name = full_name.removeprefix(PREFIX)
         settings[bare_name if bare_name in PROXY_VARIABLES else full_name] = value.strip()
@@ -169,7 +173,7 @@ def resolve_settings(options: InstallOptions, existing: Mapping[str, str]) -> di
         host, port = parse_own_address(explicit[f"{PREFIX}RAFT_ADDR"], RAFT_PORT)
         detected[f"{PREFIX}RAFT_BIND_ADDR"] = f"{_wildcard_address(host)}:{port}"
     if options.role == AGENT and f"{PREFIX}COORDINATOR_ADDR" not in {**explicit, **detected}:
-        raise InvalidSpec([Problem("--join", "a coordinator address is required to join the cluster")])
+        raise InvalidSpec([FieldViolation("--join", "a coordinator address is required to join the cluster")])
     return {**detected, **explicit}
 
 
@@ -206,5 +210,7 @@ def find_host_name() -> str:
     """Derive a node ID from the host name. Raises InvalidSpec if the host name is empty or "localhost"."""
     name = re.sub(r"[^a-z0-9.-]+", "-", socket.gethostname().lower()).strip("-.")[:63].rstrip("-.")
     if not name or name in _GENERIC_HOST_NAMES:
-        raise InvalidSpec([Problem("--name", "cannot derive a unique node name from the host name; specify a name")])
+        raise InvalidSpec(
+            [FieldViolation("--name", "cannot derive a unique node name from the host name; specify a name")]
+        )
     return name

@@ -21,7 +21,7 @@ from cloudless.cli.install.readiness import open_client
 from cloudless.client.operations.cluster.members import list_members
 from cloudless.core.monitoring.doctor import Facts, Severity, diagnose
 from cloudless.core.tasks.docker_snap import SNAP_DATA_DIR, SNAP_FIX, SNAP_PROBLEM, is_visible_to_snap
-from cloudless.errors import BadSettings, CloudlessError, Problem, Unavailable
+from cloudless.errors import BadSettings, CloudlessError, FieldViolation, Unavailable
 from cloudless.settings import AgentSettings, CoordinatorSettings
 
 SAFE_RESTART_TIMEOUT_S = 30.0
@@ -43,7 +43,7 @@ def run_preflight_checks(settings: CoordinatorSettings | AgentSettings, environ:
         if finding.code == "no-identity" and not _has_bootstrap_file(settings):
             continue  # The next installation step creates the identity.
         if finding.severity is Severity.TROUBLE:
-            problems.append(Problem("", f"{finding.says}; {finding.cure}"))
+            problems.append(FieldViolation("", f"{finding.says}; {finding.cure}"))
         elif finding.severity is Severity.WARNING:
             click.echo(f"warning: {finding.says}; {finding.cure}", err=True)
     if problems:

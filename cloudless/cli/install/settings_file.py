@@ -13,7 +13,7 @@ from pathlib import Path
 from cloudless.adapters.host.durable_files import write_durably
 from cloudless.core.text.encodings import decode_text
 from cloudless.core.text.environment import parse_env_file
-from cloudless.errors import BadSettings, Problem
+from cloudless.errors import BadSettings, FieldViolation
 
 _PLAIN = re.compile(r"[\w@%+=:,./\[\]-]*", re.ASCII)
 _NAME = re.compile(r"\s*(?:export\s+)?([A-Za-z_][A-Za-z0-9_]*)\s*=")
@@ -32,7 +32,9 @@ class SettingsFile:
         try:
             return parse_env_file(self._read_text())
         except (OSError, ValueError) as error:
-            raise BadSettings([Problem(str(self.path), str(error))], hint="correct or remove that file") from error
+            raise BadSettings(
+                [FieldViolation(str(self.path), str(error))], hint="correct or remove that file"
+            ) from error
 
     def find_changes(self, desired: Mapping[str, str | None]) -> dict[str, str | None]:
         """Return the entries of `desired` that differ from the current settings file. Raises BadSettings."""

@@ -12,7 +12,7 @@ from cloudless.errors import Conflict, NotFound
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 
 
-def preview_node_removal(client: Client, node_id: str) -> str:
+def describe_node_removal(client: Client, node_id: str) -> str:
     if get_node(client, node_id).phase not in ("OFFLINE", "ENROLLING"):
         raise Conflict(f"node {node_id} cannot be removed while its agent runs", hint="drain it and stop its agent")
     data = [f"volume {qualified(volume.namespace, volume.name)}" for volume in list_volumes_on_node(client, node_id)]
@@ -20,12 +20,12 @@ def preview_node_removal(client: Client, node_id: str) -> str:
     return f"would be removed, leaving this data on its disk: {', '.join(data)}" if data else "would be removed"
 
 
-def preview_workload_deletion(client: Client, namespace: str, name: str) -> str:
+def describe_workload_deletion(client: Client, namespace: str, name: str) -> str:
     get_workload(client, namespace, name)
     return "would be stopped and deleted; persistent volumes are kept"
 
 
-def preview_volume_deletion(client: Client, volume: PersistentVolume, *, purge: bool) -> str:
+def describe_volume_deletion(client: Client, volume: PersistentVolume, *, purge: bool) -> str:
     if not volume.state:
         raise NotFound(f"volume {volume.name} has no data that matches --node or --id")
     if obstacle := _find_obstacle(client, volume):

@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 from uuid import uuid4
 
-from cloudless.errors import AlreadyExists, InvalidSpec, Problem
+from cloudless.errors import AlreadyExists, FieldViolation, InvalidSpec
 
 LEAF_LIFETIME_S = 86_400
 
@@ -24,7 +24,7 @@ def write_bootstrap_file(out: Path, leaf_lifetime_s: int = LEAF_LIFETIME_S) -> N
     from cloudless.adapters.pki.cluster_key_store import to_bootstrap_file
 
     if not LEAF_LIFETIME_MIN_S <= leaf_lifetime_s <= LEAF_LIFETIME_MAX_S:
-        raise InvalidSpec([Problem("--leaf-lifetime", f"must be between {LEAF_LIFETIME_MIN_S} s and 90 days")])
+        raise InvalidSpec([FieldViolation("--leaf-lifetime", f"must be between {LEAF_LIFETIME_MIN_S} s and 90 days")])
     try:
         descriptor = os.open(out, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     except FileExistsError as error:

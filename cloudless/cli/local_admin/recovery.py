@@ -24,7 +24,7 @@ from cloudless.cli.local_admin.restore_target import build_peer_url
 from cloudless.cli.options.client_options import Options
 from cloudless.client.operations.cluster.quorum_probe import probe_coordinator
 from cloudless.core.backups.state.quorum_recovery import OtherCoordinator, RecoveryCheck, check_recovery
-from cloudless.errors import CloudlessError, DataDirInUse, DataDirLocked, InvalidSpec, Problem
+from cloudless.errors import CloudlessError, DataDirInUse, DataDirLocked, FieldViolation, InvalidSpec
 from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.offline.backup_restore import IDENTITY_DIR
 from cloudless.offline.member_rebuild import find_ready, finish
@@ -124,7 +124,7 @@ def plan_recovery(
     if not (raft_address or found.peer_url):
         raise InvalidSpec(
             [
-                Problem(
+                FieldViolation(
                     "--raft-address",
                     "is required because the data directory does not contain a readable Raft address",
                 )

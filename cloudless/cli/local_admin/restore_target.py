@@ -6,7 +6,7 @@ from pathlib import Path
 
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.text.setting_parsers import parse_address
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.offline.backup_restore import RestoreTarget
 
 
@@ -18,12 +18,12 @@ def build_restore_target(
     """
     problems = []
     if not NAME_PATTERN.fullmatch(node_id):
-        problems.append(Problem("--node-id", "must be 1 to 63 characters from a-z, 0-9, '-' and '.'"))
+        problems.append(FieldViolation("--node-id", "must be 1 to 63 characters from a-z, 0-9, '-' and '.'"))
     peer_url = build_peer_url(raft_address, "--raft-address", scheme, problems)
     return RestoreTarget(data_dir=data_dir, node_id=node_id, peer_url=peer_url, identity_dir=identity_dir)
 
 
-def build_peer_url(raft_address: str, field: str, scheme: str, problems: list[Problem] | None = None) -> str:
+def build_peer_url(raft_address: str, field: str, scheme: str, problems: list[FieldViolation] | None = None) -> str:
     """Return the peer URL of an etcd member.
 
     Raises InvalidSpec if the address is invalid or the caller passes earlier `problems`, which are included in the
@@ -35,7 +35,7 @@ def build_peer_url(raft_address: str, field: str, scheme: str, problems: list[Pr
         if address.startswith("0.0.0.0:"):
             raise ValueError("must be an address that the other hosts can reach, such as 10.0.0.5:3000")
     except ValueError as error:
-        all_problems.append(Problem(field, str(error)))
+        all_problems.append(FieldViolation(field, str(error)))
         address = ""
     if all_problems:
         raise InvalidSpec(all_problems)

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from cloudless.cli.machines.install_bundle import ACTIVE_DIR, PRINT_ENVIRONMENT_VERSION, PROGRAM, PROGRAMS_DIR
-from cloudless.errors import BadSettings, Problem
+from cloudless.errors import BadSettings, FieldViolation
 
 OLDEST_PYTHON = (3, 11)
 FREE_MB_MIN = 600
@@ -163,10 +163,10 @@ def _describe_missing_python(pythons: Sequence[Python]) -> str:
     )
 
 
-def _check_requirements(values: Mapping[str, str], pythons: Sequence[Python], now_s: float) -> list[Problem]:
+def _check_requirements(values: Mapping[str, str], pythons: Sequence[Python], now_s: float) -> list[FieldViolation]:
     if values.get("system") != "Linux":
         return [
-            Problem(
+            FieldViolation(
                 "",
                 f"the host's operating system is {values.get('system') or 'unknown'}, but cloudless requires Linux",
             )
@@ -174,22 +174,22 @@ def _check_requirements(values: Mapping[str, str], pythons: Sequence[Python], no
     problems = []
     if "root" not in values:
         problems.append(
-            Problem(
+            FieldViolation(
                 "", "root access is required; connect as root@HOST, or allow the user to run sudo without a password"
             )
         )
     if all(python.version < OLDEST_PYTHON for python in pythons):
-        problems.append(Problem("", _describe_missing_python(pythons)))
+        problems.append(FieldViolation("", _describe_missing_python(pythons)))
     if "systemd" not in values:
         problems.append(
-            Problem(
+            FieldViolation(
                 "", "the host does not run systemd; install cloudless manually as described in docs/start/deploying.md"
             )
         )
     free_kb = values.get("free_kb", "")
     if free_kb.isdecimal() and int(free_kb) < FREE_MB_MIN * 1024:
         problems.append(
-            Problem(
+            FieldViolation(
                 "/opt",
                 f"the file system has only {int(free_kb) // 1024} MB of free space, but {FREE_MB_MIN} MB is required",
             )
@@ -199,7 +199,7 @@ def _check_requirements(values: Mapping[str, str], pythons: Sequence[Python], no
         offset_s = round(int(time_s) - now_s)
         direction = "ahead of" if offset_s > 0 else "behind"
         problems.append(
-            Problem(
+            FieldViolation(
                 "",
                 f"the host's clock is out of sync ({abs(offset_s)} s {direction} the local clock); synchronize both "
                 "clocks with a time server",

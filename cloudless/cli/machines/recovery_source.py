@@ -17,7 +17,7 @@ from cloudless.cli.options.operating_system import is_linux
 from cloudless.core.backups.volumes.targets import find_ssh_server, is_directory, is_s3, parse_target, validate_target
 from cloudless.core.text.encodings import decode_key_file
 from cloudless.core.text.recovery_keys import explain_malformed_key, normalize_recovery_key
-from cloudless.errors import InvalidSpec, Problem, ToolMissing
+from cloudless.errors import FieldViolation, InvalidSpec, ToolMissing
 from cloudless.etcd.progress import report_to_stderr
 from cloudless.offline.state_repositories import RecoverySource
 from cloudless.offline.target_restore import DownloadedState, find_volume_times
@@ -66,7 +66,7 @@ def read_key(key_file: Path, option: str) -> str:
     key = normalize_recovery_key(_read_text(key_file, option))
     if len(key.split()) != 1:
         message = f"{key_file} must contain the recovery key and nothing else: {explain_malformed_key(key)}"
-        raise InvalidSpec([Problem(option, message)])
+        raise InvalidSpec([FieldViolation(option, message)])
     return key
 
 
@@ -82,6 +82,6 @@ def _read_text(path: Path, origin: str) -> str:
     try:
         return decode_key_file(path.read_bytes())
     except ValueError as error:
-        raise InvalidSpec([Problem(origin, f"{path} {error}")]) from error
+        raise InvalidSpec([FieldViolation(origin, f"{path} {error}")]) from error
     except OSError as error:
-        raise InvalidSpec([Problem(origin, f"cannot read {path}: {error.strerror}")]) from error
+        raise InvalidSpec([FieldViolation(origin, f"cannot read {path}: {error.strerror}")]) from error

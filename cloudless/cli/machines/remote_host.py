@@ -12,7 +12,7 @@ import click
 from cloudless.cli.machines.host_inspection import INSPECT_SCRIPT, Host, parse_host
 from cloudless.cli.machines.install_bundle import PROGRAM
 from cloudless.cli.machines.ssh import CommandResult, Ssh
-from cloudless.errors import CloudlessError, InvalidSpec, Problem, Unavailable
+from cloudless.errors import CloudlessError, FieldViolation, InvalidSpec, Unavailable
 
 OPEN, LOCAL, REFUSED = "open", "local", "refused"
 _PRINT_PORT_STATES = f"""import socket, sys
@@ -81,7 +81,9 @@ class Machine:
         known_ids = {**host.former, **host.installed}
         self.id = name or next((known_ids[role] for role in roles if role in known_ids), host.name)
         if not self.id:
-            problem = Problem("--name", "cannot derive a unique node name from the remote host name; specify a name")
+            problem = FieldViolation(
+                "--name", "cannot derive a unique node name from the remote host name; specify a name"
+            )
             raise InvalidSpec([problem])
         return host
 

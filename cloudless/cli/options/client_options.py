@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from cloudless.client.connection import ConnectionSettings
 from cloudless.client.identity.namespace_source import NamespaceSource
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 if TYPE_CHECKING:
     from cloudless.rpc.v1.common_pb2 import ReadOptions
@@ -50,7 +50,7 @@ class Options(ConnectionSettings):
         """
         head, slash, tail = name.rpartition("/")
         if slash and self.namespace_option not in ("", head):
-            problem = Problem(
+            problem = FieldViolation(
                 name, f"this name refers to namespace {head}, but --namespace selects namespace {self.namespace}"
             )
             raise InvalidSpec(

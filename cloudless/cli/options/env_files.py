@@ -36,7 +36,7 @@ def read_env_files(
     from cloudless.core.text.encodings import decode_text
     from cloudless.core.text.environment import parse_env_file
     from cloudless.core.text.task_env_file import list_inherited, parse_task_env_file
-    from cloudless.errors import BadSettings, Problem
+    from cloudless.errors import BadSettings, FieldViolation
 
     variables: dict[str, str] = {}
     for file in files:
@@ -46,9 +46,9 @@ def read_env_files(
             if unset is not None:
                 unset.update(list_inherited(text))
         except OSError as error:
-            raise BadSettings([Problem(str(file), error.strerror or str(error))]) from error
+            raise BadSettings([FieldViolation(str(file), error.strerror or str(error))]) from error
         except ValueError as error:
-            raise BadSettings([Problem(str(file), str(error))]) from error
+            raise BadSettings([FieldViolation(str(file), str(error))]) from error
     if unset is not None:
         unset.difference_update(variables)
     return variables

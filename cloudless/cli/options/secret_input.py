@@ -9,7 +9,7 @@ from pathlib import Path
 
 import click
 
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 
 def read_value(prompt: str, file: str | None, bytes_max: int, *, twice: bool = False) -> bytes:
@@ -21,7 +21,7 @@ def read_value(prompt: str, file: str | None, bytes_max: int, *, twice: bool = F
     if file is not None:
         value = _read(file, bytes_max + 1)
         if len(value) > bytes_max:
-            raise InvalidSpec([Problem("value", f"the value exceeds the limit of {bytes_max} bytes")])
+            raise InvalidSpec([FieldViolation("value", f"the value exceeds the limit of {bytes_max} bytes")])
         return value
     if not sys.stdin.isatty():
         raise click.UsageError(

@@ -6,7 +6,7 @@ import re
 
 from cloudless.cli.options.durations import format_age
 from cloudless.cli.output.object_views import now_ms
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import backup_pb2 as pb
 
 _UNITS_S = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800}
@@ -56,7 +56,9 @@ def parse_duration_s(text: str) -> int:
     """Convert a duration such as `90s`, `30m`, `1h`, `1d` or `2w` to seconds. Raises InvalidSpec."""
     match = re.fullmatch(r"(\d{1,9})([smhdw])", text.strip())
     if match is None:
-        raise InvalidSpec([Problem("--every", f"must be a duration in s, m, h, d or w, such as 1h, not {text!r}")])
+        raise InvalidSpec(
+            [FieldViolation("--every", f"must be a duration in s, m, h, d or w, such as 1h, not {text!r}")]
+        )
     return int(match[1]) * _UNITS_S[match[2]]
 
 

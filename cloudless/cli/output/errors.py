@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from cloudless.errors import BadSettings, CloudlessError, InvalidSpec, Problem
+from cloudless.errors import BadSettings, CloudlessError, FieldViolation, InvalidSpec
 
 
 def show_error(error: CloudlessError) -> None:
@@ -22,7 +22,7 @@ def show_error(error: CloudlessError) -> None:
         click.echo(click.style("hint: ", fg="cyan") + error.hint, err=True)
 
 
-def _format_problem(problem: Problem) -> str:
+def _format_problem(problem: FieldViolation) -> str:
     """Prefix a problem with its workload, unless the field already starts with a file name or a document number."""
     if not problem.workload or ": " in problem.field:
         return str(problem)

@@ -11,7 +11,7 @@ from cloudless.client.api.volumes import Volume, to_volume
 from cloudless.client.operations.backups.volumes import backups, restores
 from cloudless.client.operations.backups.volumes.backup_rows import BackupRow, list_backup_rows
 from cloudless.client.progress import warn
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -121,11 +121,11 @@ class Backups(SessionBound):
 def _parse_selection(backup_id: str | None, at: datetime | None, new_name: str | None) -> dict[str, object]:
     """Reject empty strings, which would replace the volume's data with the newest backup."""
     texts = {"backup_id": backup_id, "new_name": new_name}
-    problems = [Problem(argument, "must not be empty") for argument, text in texts.items() if text == ""]
+    problems = [FieldViolation(argument, "must not be empty") for argument, text in texts.items() if text == ""]
     if at is not None and at.utcoffset() is None:
-        problems.append(Problem("at", "must have a time zone, such as datetime.UTC"))
+        problems.append(FieldViolation("at", "must have a time zone, such as datetime.UTC"))
     if at is not None and backup_id:
-        problems.append(Problem("at", "cannot be combined with backup_id"))
+        problems.append(FieldViolation("at", "cannot be combined with backup_id"))
     if problems:
         raise InvalidSpec(problems)
     return {"id": backup_id, "new_name": new_name, "at_ms": 0 if at is None else max(1, to_milliseconds(at))}

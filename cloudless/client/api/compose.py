@@ -26,7 +26,7 @@ from cloudless.client.api.timestamps import to_datetime
 from cloudless.client.compose.project_options import ProjectOptions
 from cloudless.client.identity.namespace_source import NamespaceSource
 from cloudless.client.transport.sync_client import Client
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 if TYPE_CHECKING:
     from cloudless.client.compose.logs import ServiceOutput
@@ -132,7 +132,7 @@ class Compose(SessionBound):
             Conflict: The project conflicts with another project or workload.
         """
         from cloudless.client.compose.deployment import Deployment, ServiceSelection
-        from cloudless.client.compose.dry_run import preview_deployment
+        from cloudless.client.compose.dry_run import dry_run_deployment
         from cloudless.client.compose.hooks import Hooks
         from cloudless.client.compose.placement.service_nodes import predict_placements
 
@@ -140,7 +140,7 @@ class Compose(SessionBound):
         with self._session.operation() as client:
             choice = self._select_files(files, name, namespace, profiles, variables, ignore, same_project)
             deployment = Deployment(client, choice, selection, Hooks())
-            steps, workloads, port_conflict = preview_deployment(deployment)
+            steps, workloads, port_conflict = dry_run_deployment(deployment)
             if port_conflict:
                 raise port_conflict
             placements = predict_placements(deployment, workloads)
@@ -243,7 +243,9 @@ class Compose(SessionBound):
         from cloudless.client.compose.releases.rollback import RollbackOptions, roll_back_project
 
         if to is not None and not 0 < to < 2**63:
-            raise InvalidSpec([Problem("to", "must be a release number")], hint="call `history` to list the releases")
+            raise InvalidSpec(
+                [FieldViolation("to", "must be a release number")], hint="call `history` to list the releases"
+            )
         options = RollbackOptions(
             timeout_s=timeout, release=to or 0, run_jobs=run_jobs, dry_run=dry_run, assume_yes=assume_yes
         )
@@ -346,7 +348,9 @@ class Compose(SessionBound):
 
     def _select_deployed(self, name: str, namespace: str | None) -> ProjectOptions:
         if not name:  # An empty name would select the project in the working directory.
-            raise InvalidSpec([Problem("name", "must not be empty")], hint="pass the name of the Compose project")
+            raise InvalidSpec(
+                [FieldViolation("name", "must not be empty")], hint="pass the name of the Compose project"
+            )
         return ProjectOptions(name=name, namespace=self._select_namespace(namespace))
 
     def _select_namespace(self, namespace: str | None) -> str:
@@ -357,7 +361,7 @@ class Compose(SessionBound):
 
 def _validate_variables(variables: Mapping[str, str]) -> Mapping[str, str]:
     if problems := [
-        Problem(f"variables[{name!r}]", f"must be a string, not {type(value).__name__}")
+        FieldViolation(f"variables[{name!r}]", f"must be a string, not {type(value).__name__}")
         for name, value in variables.items()
         if not isinstance(value, str)
     ]:
@@ -367,7 +371,7 @@ def _validate_variables(variables: Mapping[str, str]) -> Mapping[str, str]:
 
 def _to_names(argument: str, names: Sequence[str]) -> tuple[str, ...]:
     if isinstance(names, str):
-        raise InvalidSpec([Problem(argument, "must be a list of names, not a string")], hint=f"pass [{names!r}]")
+        raise InvalidSpec([FieldViolation(argument, "must be a list of names, not a string")], hint=f"pass [{names!r}]")
     return tuple(names)
 
 

@@ -13,7 +13,7 @@ from cloudless.client.connection import DEFAULT_TIMEOUT_S, ConnectionSettings
 from cloudless.client.environment import CREDENTIAL_VARIABLE
 from cloudless.client.progress import ProgressEvent
 from cloudless.core.cluster.seeds.seeds import parse_seeds
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 
 def connect(
@@ -77,9 +77,9 @@ def _build_settings(
     timeout_s: float,
 ) -> ConnectionSettings:
     if not timeout_s > 0:
-        raise InvalidSpec([Problem("timeout", f"must be a positive number of seconds, not {timeout_s}")])
+        raise InvalidSpec([FieldViolation("timeout", f"must be a positive number of seconds, not {timeout_s}")])
     if context and credential is not None:
-        raise InvalidSpec([Problem("credential", "cannot be combined with the argument `context`")])
+        raise InvalidSpec([FieldViolation("credential", "cannot be combined with the argument `context`")])
     is_argument = credential is not None
     if not context and credential is None:
         context, credential = os.environ.get("CLOUDLESS_CONTEXT"), os.environ.get(CREDENTIAL_VARIABLE)
@@ -95,7 +95,7 @@ def _build_settings(
     try:
         seeds = parse_seeds(addresses if isinstance(addresses, str) else ",".join(addresses)) if addresses else ()
     except ValueError as error:
-        raise InvalidSpec([Problem(source, str(error))]) from error
+        raise InvalidSpec([FieldViolation(source, str(error))]) from error
     if seeds:
         settings.coordinators, settings.coordinators_given = tuple(str(seed) for seed in seeds), True
     return settings

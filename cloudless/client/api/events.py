@@ -11,7 +11,7 @@ from cloudless.client.api.stream import Stream
 from cloudless.client.api.timestamps import to_datetime
 from cloudless.client.operations.monitoring.events import NAMESPACED_KINDS, UNNAMED_SUBJECTS, EventFeed
 from cloudless.client.transport.sync_client import Client
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import objects_pb2
 
 _SEVERITIES = {objects_pb2.SEVERITY_WARNING: "WARNING", objects_pb2.SEVERITY_ERROR: "ERROR"}
@@ -78,7 +78,7 @@ class Events(SessionBound):
         if name and kind in NAMESPACED_KINDS:
             return "/".join((kind, *self._session.split_name(name, namespace)))
         if not (kind and name) and subject not in UNNAMED_SUBJECTS:
-            problem = Problem("subject", f"must have the form KIND/NAME, but is {subject!r}")
+            problem = FieldViolation("subject", f"must have the form KIND/NAME, but is {subject!r}")
             raise InvalidSpec([problem], hint="pass a subject such as `workload/web` or `node/node-1`")
         return subject
 

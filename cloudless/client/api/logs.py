@@ -9,7 +9,7 @@ from datetime import datetime
 from cloudless.client.api.timestamps import to_datetime
 from cloudless.client.operations.tasks import logs
 from cloudless.client.transport.sync_client import Client
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1.workload_pb2 import ReadLogsRequest
 
 
@@ -68,7 +68,7 @@ def build_request(
     previous: bool,
 ) -> ReadLogsRequest:
     limits = {"tail": tail, "since": since}
-    if problems := [Problem(name, "must not be negative") for name, value in limits.items() if (value or 0) < 0]:
+    if problems := [FieldViolation(name, "must not be negative") for name, value in limits.items() if (value or 0) < 0]:
         raise InvalidSpec(problems)
     return logs.build_log_request(
         namespace=namespace,

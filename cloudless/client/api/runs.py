@@ -9,7 +9,7 @@ from datetime import datetime
 from cloudless.client.api.session import SessionBound
 from cloudless.client.api.timestamps import to_datetime
 from cloudless.client.operations.workloads import runs
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import run_pb2
 
 
@@ -59,7 +59,7 @@ class Runs(SessionBound):
             InvalidSpec: `args` is a single string, or is too long.
         """
         if isinstance(args, str):
-            raise InvalidSpec([Problem("args", "must be a list of arguments, not a single string")])
+            raise InvalidSpec([FieldViolation("args", "must be a list of arguments, not a single string")])
         with self._session.operation() as client:
             namespace, name = self._session.split_name(name, namespace)
             number = runs.start_run(client, namespace, name, args)

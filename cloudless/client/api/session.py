@@ -17,7 +17,7 @@ from cloudless.client.progress import ProgressHandler, reporting_to
 from cloudless.client.transport.cancellation import Canceled, CancelScope, on_cancel
 from cloudless.client.transport.grpc_startup import initialize_grpc
 from cloudless.client.transport.sync_client import Client
-from cloudless.errors import InvalidSpec, Problem, UserError
+from cloudless.errors import FieldViolation, InvalidSpec, UserError
 
 T = TypeVar("T")
 
@@ -66,7 +66,9 @@ class Session:
         if not slash:
             return self.select_object_namespace(namespace), name
         if namespace and namespace != prefix:
-            problem = Problem(name, f"the name is in namespace {prefix}, but the namespace argument is {namespace}")
+            problem = FieldViolation(
+                name, f"the name is in namespace {prefix}, but the namespace argument is {namespace}"
+            )
             raise InvalidSpec([problem], hint=f"omit the namespace argument, or use the name {short_name}")
         return prefix, short_name
 

@@ -13,7 +13,7 @@ from cloudless.client.api.timestamps import to_datetime
 from cloudless.client.operations.tasks import queries, restart_and_stop
 from cloudless.client.operations.tasks.exec import execute_command
 from cloudless.client.progress import report
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import workload_pb2
 
 
@@ -130,7 +130,7 @@ class Tasks(SessionBound):
             Unavailable: The connection was lost, which also stops the command.
         """
         if isinstance(command, str):
-            raise InvalidSpec([Problem("command", 'must be a list of arguments, such as ["sh", "-c", "ls"]')])
+            raise InvalidSpec([FieldViolation("command", 'must be a list of arguments, such as ["sh", "-c", "ls"]')])
         with self._session.operation() as client:
             result = execute_command(client, task_id, command, stdin=stdin)
         return ExecResult(exit_code=result.exit_code, stdout=result.stdout, stderr=result.stderr)

@@ -24,7 +24,7 @@ MAY_CHANGE = "may change"
 """The action shown for a workload whose only possible change is content that cannot be compared."""
 
 
-def preview_deployment(
+def dry_run_deployment(
     deployment: Deployment, takeover_hook: TakeoverHook = NO_TAKEOVER, *, remove_orphans: bool = False
 ) -> tuple[list[str], Sequence[PlannedWorkload], Conflict | None]:
     """Compute the changes that `compose up` would make. Return descriptions of the uploads and restarts, the plan for

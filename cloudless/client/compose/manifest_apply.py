@@ -20,7 +20,7 @@ from cloudless.core.compose.compose_terms import to_compose_terms
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.manifests import Manifest, copy_manifest
 from cloudless.core.compose.problem_locations import locate_problem
-from cloudless.errors import Conflict, Denied, InvalidSpec, Problem, UserError
+from cloudless.errors import Conflict, Denied, FieldViolation, InvalidSpec, UserError
 from cloudless.rpc.v1.workload_pb2 import (
     ApplyResult,
     ApplyWorkloadRequest,
@@ -103,7 +103,9 @@ def _map_errors_to_lines(client: Client, conversion: Conversion, manifests: Mani
         raise type(first)("\n".join(map(str, problems)), hint=hint, problems=problems) from error
 
 
-def _locate_problems(conversion: Conversion, manifests: Manifests, error: UserError) -> tuple[list[Problem], list[str]]:
+def _locate_problems(
+    conversion: Conversion, manifests: Manifests, error: UserError
+) -> tuple[list[FieldViolation], list[str]]:
     """Return the problems of an error with their source lines, and a hint for each problem."""
     services = {manifest["metadata"]["name"]: service for service, manifest in manifests.items()}
     problems, hints = [], []
@@ -114,11 +116,11 @@ def _locate_problems(conversion: Conversion, manifests: Manifests, error: UserEr
     return problems, hints
 
 
-def _locate_rejections(conversion: Conversion, rejections: list[_Rejection]) -> tuple[list[Problem], list[str]]:
+def _locate_rejections(conversion: Conversion, rejections: list[_Rejection]) -> tuple[list[FieldViolation], list[str]]:
     problems = [
         locate_problem(conversion, service, problem, field)
         for service, field, error in rejections
-        for problem in error.problems or [Problem("", error.message)]
+        for problem in error.problems or [FieldViolation("", error.message)]
     ]
     return problems, [PORT_HINT if field.startswith("ports") else error.hint for _, field, error in rejections]
 

@@ -35,7 +35,7 @@ from cloudless.core.compose.project_record import RECORD_CONFIG
 from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind
 from cloudless.core.secret_size_limits import LIMITS
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1.secret_pb2 import (
     ListConfigsRequest,
     ListSecretsRequest,
@@ -86,7 +86,7 @@ def read_values(needs: Prerequisites) -> Values:
             if not content.external:
                 values[kind, content.name] = _read_value(content, LIMITS[kind].value_bytes_max)
         except (OSError, ValueError) as error:
-            problems.append(Problem(f"{content.place}: {kind.value} {content.name}", str(error)))
+            problems.append(FieldViolation(f"{content.place}: {kind.value} {content.name}", str(error)))
     if problems:
         raise InvalidSpec(problems)
     return values

@@ -22,7 +22,7 @@ from typing import Any
 
 from cloudless.adapters.host.durable_files import write_durably
 from cloudless.core.name_patterns import NAME_PATTERN
-from cloudless.errors import BadCredentials, InvalidSpec, NotFound, Problem
+from cloudless.errors import BadCredentials, FieldViolation, InvalidSpec, NotFound
 
 _FORMAT = 1
 
@@ -152,7 +152,7 @@ def config_dir(environ: Mapping[str, str]) -> Path:
 def check_name(name: str) -> str:
     """Validate a context name and return it. Raises InvalidSpec."""
     if not NAME_PATTERN.fullmatch(name):
-        raise InvalidSpec([Problem("context", "must be 1 to 63 characters from a-z, 0-9, '-' and '.'")])
+        raise InvalidSpec([FieldViolation("context", "must be 1 to 63 characters from a-z, 0-9, '-' and '.'")])
     return name
 
 

@@ -16,8 +16,8 @@ from cloudless.errors import (
     OUTCOMES,
     CloudlessError,
     CommitUncertain,
+    FieldViolation,
     NoQuorum,
-    Problem,
     StoreTimeout,
     Unavailable,
     error_with_code,
@@ -73,7 +73,7 @@ def to_error(detail: ErrorDetail) -> CloudlessError:
     hint = detail.hint or (_STATUS_HINT if error_class in (Unavailable, NoQuorum, StoreTimeout) else "")
     CloudlessError.__init__(error, detail.message or detail.code, hint=hint)
     if problems := detail.problems or detail.manifest_problems:
-        converted = (Problem(p.field, p.message, p.workload, p.reason_code, p.line) for p in problems)
+        converted = (FieldViolation(p.field, p.message, p.workload, p.reason_code, p.line) for p in problems)
         error.problems = tuple(converted)  # type: ignore[attr-defined]
     return error.with_reason(detail.reason_code)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from cloudless.core.cluster.seeds.seeds import Seed, SeedKind, parse_dns_servers, parse_seed
-from cloudless.errors import BadSettings, Problem, Unavailable
+from cloudless.errors import BadSettings, FieldViolation, Unavailable
 
 DNS_SERVER = "CLOUDLESS_DNS_SERVER"
 PROBE_TIMEOUT_S = 1.0
@@ -33,7 +33,7 @@ def _read_servers(environ: Mapping[str, str]) -> tuple[tuple[str, int], ...]:
     try:
         return parse_dns_servers(text) if text else ()
     except ValueError as error:
-        raise BadSettings([Problem(DNS_SERVER, f"{error}, not {text!r}")]) from error
+        raise BadSettings([FieldViolation(DNS_SERVER, f"{error}, not {text!r}")]) from error
 
 
 def _resolve_seeds(seeds: tuple[Seed, ...], servers: tuple[tuple[str, int], ...]) -> tuple[str, ...]:

@@ -12,7 +12,7 @@ from cloudless.core.model.network.encryption import NodeTunnel
 from cloudless.core.model.network.service_fault import FAULT_TASKS_MAX, SERVICE_FAULTS_MAX, ServiceFault
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.volumes.names import NODE_TRASH_MAX, NODE_VOLUMES_MAX, is_valid_name
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 LABELS_MAX = 64
 LABEL_LENGTH_MAX = 253
@@ -33,31 +33,35 @@ def validate_node_info(info: NodeInfo) -> None:
     """Validate node information, and raise InvalidSpec with a list of all problems."""
     problems = []
     if not NAME_PATTERN.fullmatch(info.id):
-        problems.append(Problem("info.id", "must consist of 1 to 63 characters from a-z, 0-9, '-' and '.'"))
+        problems.append(FieldViolation("info.id", "must consist of 1 to 63 characters from a-z, 0-9, '-' and '.'"))
     amounts = info.capacity
     if min(amounts.cpu_millicores, amounts.memory_mb, amounts.storage_mb, amounts.bandwidth_mbps, amounts.gpus) < 0:
-        problems.append(Problem("info.capacity", "must not be negative"))
+        problems.append(FieldViolation("info.capacity", "must not be negative"))
     if not 0 <= info.memory_used_percent <= 100:
-        problems.append(Problem("info.memory_used_percent", "must be from 0 to 100"))
+        problems.append(FieldViolation("info.memory_used_percent", "must be from 0 to 100"))
     if len(info.labels) > LABELS_MAX:
-        problems.append(Problem("info.labels", f"must have at most {LABELS_MAX} labels, but has {len(info.labels)}"))
+        problems.append(
+            FieldViolation("info.labels", f"must have at most {LABELS_MAX} labels, but has {len(info.labels)}")
+        )
     elif any(max(len(name), len(value)) > LABEL_LENGTH_MAX for name, value in info.labels.items()):
         problems.append(
-            Problem("info.labels", f"label names and values must be at most {LABEL_LENGTH_MAX} characters long")
+            FieldViolation("info.labels", f"label names and values must be at most {LABEL_LENGTH_MAX} characters long")
         )
     for field in dataclasses.fields(info):
         value = getattr(info, field.name)
         if isinstance(value, str) and len(value) > TEXT_LENGTH_MAX:
-            problems.append(Problem(f"info.{field.name}", f"must be at most {TEXT_LENGTH_MAX} characters long"))
+            problems.append(FieldViolation(f"info.{field.name}", f"must be at most {TEXT_LENGTH_MAX} characters long"))
     if len(info.volumes) > NODE_VOLUMES_MAX:
         problems.append(
-            Problem("info.volumes", f"must list at most {NODE_VOLUMES_MAX} volumes, but lists {len(info.volumes)}")
+            FieldViolation(
+                "info.volumes", f"must list at most {NODE_VOLUMES_MAX} volumes, but lists {len(info.volumes)}"
+            )
         )
     elif not all(map(_is_valid_volume, info.volumes)):
-        problems.append(Problem("info.volumes", "each volume must have a valid ID, namespace and name"))
+        problems.append(FieldViolation("info.volumes", "each volume must have a valid ID, namespace and name"))
     if len(info.trash) > NODE_TRASH_MAX:
         problems.append(
-            Problem("info.trash", f"must list at most {NODE_TRASH_MAX} volumes, but lists {len(info.trash)}")
+            FieldViolation("info.trash", f"must list at most {NODE_TRASH_MAX} volumes, but lists {len(info.trash)}")
         )
     elif not all(
         _is_valid_volume(entry.volume) and len(entry.purge_reason) <= LABEL_LENGTH_MAX for entry in info.trash
@@ -66,17 +70,17 @@ def validate_node_info(info: NodeInfo) -> None:
             "each deleted volume must have a valid ID, namespace and name, and a purge reason of at most "
             f"{LABEL_LENGTH_MAX} characters"
         )
-        problems.append(Problem("info.trash", problem))
+        problems.append(FieldViolation("info.trash", problem))
     capabilities = (*info.executors, *info.capabilities, *info.unable, *info.unable.values())
     if len(capabilities) > CAPABILITIES_MAX or any(len(capability) > TEXT_LENGTH_MAX for capability in capabilities):
         problem = (
             f"must list at most {CAPABILITIES_MAX} executors and capabilities, each at most {TEXT_LENGTH_MAX} "
             "characters long"
         )
-        problems.append(Problem("info.capabilities", problem))
+        problems.append(FieldViolation("info.capabilities", problem))
     if len(info.devices) > DEVICES_MAX or any(len(path) > LABEL_LENGTH_MAX for path in info.devices):
         problem = f"must list at most {DEVICES_MAX} devices, each at most {LABEL_LENGTH_MAX} characters long"
-        problems.append(Problem("info.devices", problem))
+        problems.append(FieldViolation("info.devices", problem))
     if problems:
         raise InvalidSpec(problems)
 

@@ -50,7 +50,7 @@ from cloudless.core.state import Applied
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.state.state_machine import Transition
 from cloudless.core.versions import has_reached
-from cloudless.errors import Conflict, InvalidSpec, Problem, Unavailable
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec, Unavailable
 from cloudless.ports import Clock
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_pb2 as pb
@@ -324,9 +324,9 @@ class Sessions:
             async with asyncio.timeout(HELLO_TIMEOUT_S):
                 message = await anext(requests)
         except (TimeoutError, StopAsyncIteration) as error:
-            raise InvalidSpec([Problem("hello", "must be the first message of a session")]) from error
+            raise InvalidSpec([FieldViolation("hello", "must be the first message of a session")]) from error
         if message.WhichOneof("body") != "hello":
-            raise InvalidSpec([Problem("hello", "must be the first message of a session")])
+            raise InvalidSpec([FieldViolation("hello", "must be the first message of a session")])
         return message.hello
 
     def _require_capacity(self) -> None:
@@ -365,7 +365,11 @@ class Sessions:
         validate_node_info(info)
         if (info.id, info.agent_id) != (session.node_id, session.agent_id):
             raise InvalidSpec(
-                [Problem("info.id", f"must match the ID in the hello message ({session.node_id}), but is {info.id}")]
+                [
+                    FieldViolation(
+                        "info.id", f"must match the ID in the hello message ({session.node_id}), but is {info.id}"
+                    )
+                ]
             )
         if info.restarting and not has_reached(
             feature_level_of(self._replica.machine), feature_gates.AGENT_RESTART_NOTICE
@@ -524,5 +528,5 @@ class Sessions:
 def _handle_report(report: objects_pb2.TaskObserved, session: AgentSession, writer: ReportWriter) -> None:
     observed = codec.from_message(report, TaskObserved)
     if observed.node_id != session.node_id:
-        raise InvalidSpec([Problem("reports.node_id", f"must be {session.node_id}, not {observed.node_id}")])
+        raise InvalidSpec([FieldViolation("reports.node_id", f"must be {session.node_id}, not {observed.node_id}")])
     writer.enqueue(observed)

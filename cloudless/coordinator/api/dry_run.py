@@ -1,6 +1,6 @@
-"""Preview the effect of applying manifests, and return the preview as protobuf messages.
+"""Predict the effect of applying manifests, and return the result as protobuf messages.
 
-A preview lists the fields that change and the tasks that would start, stop or remain unscheduled.
+A dry run lists the fields that change and the tasks that would start, stop or remain unscheduled.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from cloudless.core.compose_labels import EDITS_ANNOTATION, PROJECT_LABEL
 from cloudless.core.manifest import WorkloadManifest, diff_fields, diff_values
 from cloudless.core.model import TaskDesired, WorkloadRecord
 from cloudless.core.network.external_access.change_warnings import diff_defaults, list_interruption_warnings
-from cloudless.core.orchestration import SpecChange, preview_workloads
+from cloudless.core.orchestration import SpecChange, predict_actions
 from cloudless.core.orchestration.start_first.interruptions import predict_interruption
 from cloudless.core.scheduling import Diagnosis, FreeCapacity
 from cloudless.core.state import View, Workload
@@ -49,8 +49,8 @@ class ManifestChange:
 def plan_manifests(
     view: View, changes: Sequence[ManifestChange], now_ms: int, *, skip_waits: bool = False
 ) -> list[pb.PlannedWorkload]:
-    """Preview what the scheduler would do immediately after the manifests are applied, based on `view`."""
-    previews = preview_workloads(view, [item.change for item in changes], now_ms, skip_waits=skip_waits)
+    """Predict what the scheduler would do immediately after the manifests are applied, based on `view`."""
+    predictions = predict_actions(view, [item.change for item in changes], now_ms, skip_waits=skip_waits)
     writers = find_writer_warnings(
         view, [(item.existing.record if item.existing else None, item.change.record) for item in changes]
     )
@@ -64,17 +64,17 @@ def plan_manifests(
             interruption_reason=interruption,
             interrupted=bool(interruption) and _changes_template(item),
             fields=_to_fields(_diff(item)),
-            starts=[_to_planned(task, item.change.record) for task in preview.starts],
-            stops=[_to_planned(task, item.change.record) for task in preview.stops],
-            unplaced=to_diagnoses(preview.plan.unplaced),
-            waiting=preview.plan.waiting,
+            starts=[_to_planned(task, item.change.record) for task in actions.starts],
+            stops=[_to_planned(task, item.change.record) for task in actions.stops],
+            unplaced=to_diagnoses(actions.plan.unplaced),
+            waiting=actions.plan.waiting,
             overwritten_edits=list_overwritten_edits(
                 view, item.existing.record if item.existing else None, item.change.record
             ),
             kept_defaults=_to_fields(item.kept_defaults),
             warnings=(*writers.get((item.manifest.namespace, item.manifest.name), ()), *_find_warnings(view, item)),
         )
-        for item, preview, interruption in zip(changes, previews, _predict_interruptions(view, changes), strict=True)
+        for item, actions, interruption in zip(changes, predictions, _predict_interruptions(view, changes), strict=True)
     ]
 
 

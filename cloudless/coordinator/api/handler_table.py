@@ -34,7 +34,7 @@ from cloudless.coordinator.api.backups.volumes.repository_steps import Repositor
 from cloudless.coordinator.api.backups.volumes.restores import RestoreHandlers
 from cloudless.coordinator.api.backups.volumes.targets import TargetHandlers
 from cloudless.coordinator.api.cluster.autopilot import AutopilotHandlers
-from cloudless.coordinator.api.cluster.etcd_maintenance import MaintenanceHandlers
+from cloudless.coordinator.api.cluster.etcd_maintenance import EtcdMaintenanceHandlers
 from cloudless.coordinator.api.cluster.members import MemberHandlers
 from cloudless.coordinator.api.cluster.status import ClusterHandlers
 from cloudless.coordinator.api.cluster.upgrade import UpgradeHandlers
@@ -96,7 +96,7 @@ from cloudless.coordinator.api.volumes.volumes import VolumeHandlers
 from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.backups.state.backups import BackupCreator
 from cloudless.coordinator.cluster.election.leadership import Leadership
-from cloudless.coordinator.cluster.etcd_maintenance.compaction import StoreMaintenance
+from cloudless.coordinator.cluster.etcd_maintenance.compaction import EtcdMaintenance
 from cloudless.coordinator.cluster.etcd_maintenance.quota import QuotaMonitor
 from cloudless.coordinator.cluster.membership.address_book import AddressBook
 from cloudless.coordinator.cluster.membership.self_removal import Departure
@@ -121,7 +121,7 @@ class HandlerTable:
     directory: AddressBook
     heartbeats: HeartbeatTable
     leadership: Leadership
-    maintenance: StoreMaintenance
+    maintenance: EtcdMaintenance
     node_storage: NodeStorage
     peers: Peers
     quota: QuotaMonitor
@@ -170,7 +170,7 @@ class HandlerTable:
             ),
             "console-address": (ConsoleAddressHandlers(context),),
             "events": (EventHandlers(access), AuditTrailHandler(access, self.audit_trail)),
-            "maintenance": (MaintenanceHandlers(access, self.maintenance, self.admin, self.quota, context.dialer),),
+            "maintenance": (EtcdMaintenanceHandlers(access, self.maintenance, self.admin, self.quota, context.dialer),),
             "names": (EndpointHandlers(access),),
             "network": (
                 NetworkSettingsHandlers(access),

@@ -15,7 +15,7 @@ from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import require_level, revision_of
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
@@ -44,10 +44,10 @@ class NamespaceHandlers:
         name = request.namespace
         if not NAME_PATTERN.fullmatch(name):
             raise InvalidSpec(
-                [Problem("namespace", "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'")]
+                [FieldViolation("namespace", "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'")]
             )
         if not 0 <= request.priority_max <= PRIORITY_MAX:
-            raise InvalidSpec([Problem("priority_max", f"must be from 0 to {PRIORITY_MAX}")])
+            raise InvalidSpec([FieldViolation("priority_max", f"must be from 0 to {PRIORITY_MAX}")])
         updates = {field: getattr(request, field) for field in _SETTINGS if request.HasField(field)}
 
         def decide(view: View) -> WriteDecision:

@@ -43,7 +43,7 @@ from cloudless.core.versions import has_reached
 from cloudless.core.volumes.image_volumes import IMAGE_MOUNT
 from cloudless.core.volumes.names import build_volume_name
 from cloudless.core.volumes.volume_lookup import find_volume
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import node_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
@@ -87,9 +87,13 @@ class NodeHandlers:
             check_revision(_revision(node), request.options, f"node {node.id}")
             spec, summary = _build_spec(node.spec, request, self._access.clock.wall_ms(), feature_level_of(view))
             if len(spec.labels) > LABELS_MAX:
-                raise InvalidSpec([Problem("set_labels", f"node {node.id} would have more than {LABELS_MAX} labels")])
+                raise InvalidSpec(
+                    [FieldViolation("set_labels", f"node {node.id} would have more than {LABELS_MAX} labels")]
+                )
             if len(spec.taints) > TAINTS_MAX:
-                raise InvalidSpec([Problem("set_taints", f"node {node.id} would have more than {TAINTS_MAX} taints")])
+                raise InvalidSpec(
+                    [FieldViolation("set_taints", f"node {node.id} would have more than {TAINTS_MAX} taints")]
+                )
             if spec == node.spec and node.spec_revision:
                 return WriteDecision(None, {})
             key = keys.node_spec(node.id)
@@ -239,7 +243,7 @@ def find_node(view: View, node_id: str) -> Node:
     Raises NotFound if the node does not exist, and InvalidSpec if the ID is empty.
     """
     if not node_id:
-        raise InvalidSpec([Problem("node_id", "is required")])
+        raise InvalidSpec([FieldViolation("node_id", "is required")])
     node = view.nodes.get(node_id)
     if node is None:
         raise not_found("node", node_id)
@@ -276,33 +280,39 @@ def check_node_request(request: pb.UpdateNodeRequest) -> None:
     """Validate a node update request, and raise InvalidSpec with all problems found."""
     problems = check_taints(request.set_taints, request.remove_taints, TAINTS_MAX)
     if request.create and not NAME_PATTERN.fullmatch(request.node_id):
-        problems.append(Problem("node_id", "must consist of 1 to 63 characters from a-z, 0-9, '-' and '.'"))
+        problems.append(FieldViolation("node_id", "must consist of 1 to 63 characters from a-z, 0-9, '-' and '.'"))
     if len(request.set_labels) > LABELS_MAX:
-        problems.append(Problem("set_labels", f"must have at most {LABELS_MAX} labels"))
+        problems.append(FieldViolation("set_labels", f"must have at most {LABELS_MAX} labels"))
     if len(request.remove_labels) > LABELS_MAX:
-        problems.append(Problem("remove_labels", f"must have at most {LABELS_MAX} labels"))
+        problems.append(FieldViolation("remove_labels", f"must have at most {LABELS_MAX} labels"))
     if problems:
         raise InvalidSpec(problems)  # do not report each entry of an oversized request
     for key, value in request.set_labels.items():
         if not is_label_name(key):  # no manifest could select this label
-            problems.append(Problem(f"set_labels[{key[:40]!r}]", f"the key must be {LABEL_DESCRIPTION}"))
+            problems.append(FieldViolation(f"set_labels[{key[:40]!r}]", f"the key must be {LABEL_DESCRIPTION}"))
         elif len(value) > LABEL_LENGTH_MAX:
-            problems.append(Problem(f"set_labels[{key!r}]", f"must have at most {LABEL_LENGTH_MAX} characters"))
+            problems.append(FieldViolation(f"set_labels[{key!r}]", f"must have at most {LABEL_LENGTH_MAX} characters"))
         elif key in NUMERIC_LABELS and millionths(value, NUMERIC_LABELS[key]) is None:
-            problems.append(Problem(f"set_labels[{key!r}]", f"must be a number from 0 to {NUMERIC_LABELS[key]:g}"))
+            problems.append(
+                FieldViolation(f"set_labels[{key!r}]", f"must be a number from 0 to {NUMERIC_LABELS[key]:g}")
+            )
         elif key == PUBLIC_ADDRESS_LABEL:
             try:
                 parse_addresses(value)
             except ValueError:
                 problems.append(
-                    Problem(f"set_labels[{key!r}]", "must be one or more IP addresses, separated by commas")
+                    FieldViolation(f"set_labels[{key!r}]", "must be one or more IP addresses, separated by commas")
                 )
     if not 0 <= request.drain_deadline_s <= DRAIN_MAX_S:  # also rejects NaN
-        problems.append(Problem("drain_deadline_s", f"must be between 0 (no deadline) and {DRAIN_MAX_S:.0f} seconds"))
+        problems.append(
+            FieldViolation("drain_deadline_s", f"must be between 0 (no deadline) and {DRAIN_MAX_S:.0f} seconds")
+        )
     elif request.drain_deadline_s and not request.draining:
-        problems.append(Problem("drain_deadline_s", "is allowed only when draining"))
+        problems.append(FieldViolation("drain_deadline_s", "is allowed only when draining"))
     if request.HasField("cordoned") and not request.cordoned and request.draining:
-        problems.append(Problem("cordoned", "a draining node is always cordoned; to stop the drain, uncordon the node"))
+        problems.append(
+            FieldViolation("cordoned", "a draining node is always cordoned; to stop the drain, uncordon the node")
+        )
     if problems:
         raise InvalidSpec(problems)
 

@@ -37,11 +37,11 @@ from cloudless.core.state.cluster_view import revision_of
 from cloudless.errors import (
     CommitUncertain,
     Conflict,
+    FieldViolation,
     InvalidSpec,
     LeaseLost,
     NoSpace,
     NotFound,
-    Problem,
     Stale,
     Unavailable,
     UserError,
@@ -110,7 +110,7 @@ class ClusterSetting(Generic[R]):
     event_kind: str
     fields: tuple[str, ...]
     find: Callable[[View], R]
-    check: Callable[[R], list[Problem]]
+    check: Callable[[R], list[FieldViolation]]
 
 
 class StateAccess:
@@ -168,9 +168,9 @@ class StateAccess:
         timeout_s = deadline_s(context)
         expires_at_s = self.clock.monotonic_s() + timeout_s
         if not 0 <= read.max_staleness_s < float("inf"):  # also rejects NaN, which would disable the staleness check
-            raise InvalidSpec([Problem("read.max_staleness_s", "must be a non-negative number of seconds")])
+            raise InvalidSpec([FieldViolation("read.max_staleness_s", "must be a non-negative number of seconds")])
         if read.min_revision < 0:
-            raise InvalidSpec([Problem("read.min_revision", "must not be negative")])
+            raise InvalidSpec([FieldViolation("read.min_revision", "must not be negative")])
         match read.consistency:
             case pb.CONSISTENCY_STALE:
                 if not self.replica.loaded.is_set():
@@ -224,7 +224,7 @@ class StateAccess:
         if not REQUEST_ID_PATTERN.fullmatch(request_id):
             raise InvalidSpec(
                 [
-                    Problem(
+                    FieldViolation(
                         "options.request_id",
                         "must be 1 to 128 characters long and contain only letters, digits, '.', '_' and '-'",
                     )
@@ -500,13 +500,15 @@ def parse_selector(selector: Mapping[str, str], field: str = "selector") -> dict
     Raises InvalidSpec if the selector has more or longer labels than any object can have.
     """
     if len(selector) > SELECTOR_TERMS_MAX:  # check the size before copying
-        raise InvalidSpec([Problem(field, f"must have at most {SELECTOR_TERMS_MAX} terms, but has {len(selector)}")])
+        raise InvalidSpec(
+            [FieldViolation(field, f"must have at most {SELECTOR_TERMS_MAX} terms, but has {len(selector)}")]
+        )
     terms = dict(selector)
     too_long = [name for name, value in sorted(terms.items()) if max(len(name), len(value)) > SELECTOR_LENGTH_MAX]
     if too_long:
         raise InvalidSpec(
             [
-                Problem(
+                FieldViolation(
                     f"{field}[{name[:40]!r}]",
                     f"the label name and value must each be at most {SELECTOR_LENGTH_MAX} characters long",
                 )
@@ -527,7 +529,7 @@ def paginate(names: list[str], page_token: str, limit: int) -> tuple[list[str], 
 def paginate_sorted(names: list[str], page_token: str, limit: int) -> tuple[list[str], str]:
     """Return one page of an already sorted list of names, with the token for the next page."""
     if limit < 0:
-        raise InvalidSpec([Problem("limit", "must not be negative")])
+        raise InvalidSpec([FieldViolation("limit", "must not be negative")])
     start = bisect.bisect_right(names, page_token)
     end = start + min(limit or PAGE_SIZE, PAGE_SIZE_MAX)
     return names[start:end], names[end - 1] if end < len(names) else ""

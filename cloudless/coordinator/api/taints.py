@@ -6,34 +6,38 @@ from collections.abc import Iterable, Sequence
 
 from cloudless.core.manifest.names import LABEL_LENGTH_MAX, is_label_name
 from cloudless.core.model import Taint
-from cloudless.errors import Problem
+from cloudless.errors import FieldViolation
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2
 
 
 def check_taints(
     to_set: Sequence[objects_pb2.Taint], to_remove: Sequence[objects_pb2.Taint], count_max: int
-) -> list[Problem]:
+) -> list[FieldViolation]:
     """Validate the taints that a request adds or removes, and return all validation errors.
 
     A list that exceeds `count_max` is reported as a single problem.
     """
-    problems: list[Problem] = []
+    problems: list[FieldViolation] = []
     for field, taints in (("set_taints", to_set), ("remove_taints", to_remove)):
         if len(taints) > count_max:
-            problems.append(Problem(field, f"must have at most {count_max} taints"))
+            problems.append(FieldViolation(field, f"must have at most {count_max} taints"))
             continue
         for index, taint in enumerate(taints):
             path = f"{field}[{index}]"
             if not is_label_name(taint.key):
                 problems.append(
-                    Problem(f"{path}.key", "must contain only letters, digits, '-', '_', '.' or '/', like a label key")
+                    FieldViolation(
+                        f"{path}.key", "must contain only letters, digits, '-', '_', '.' or '/', like a label key"
+                    )
                 )
             if len(taint.value) > LABEL_LENGTH_MAX:
-                problems.append(Problem(f"{path}.value", f"must have at most {LABEL_LENGTH_MAX} characters"))
+                problems.append(FieldViolation(f"{path}.value", f"must have at most {LABEL_LENGTH_MAX} characters"))
             valid_effects = objects_pb2.TaintEffect.values()
             if taint.effect not in valid_effects or (field == "set_taints" and not taint.effect):
-                problems.append(Problem(f"{path}.effect", "must be NO_SCHEDULE, PREFER_NO_SCHEDULE or NO_EXECUTE"))
+                problems.append(
+                    FieldViolation(f"{path}.effect", "must be NO_SCHEDULE, PREFER_NO_SCHEDULE or NO_EXECUTE")
+                )
     return problems
 
 

@@ -19,7 +19,7 @@ from cloudless.core.orchestration import task_display_state, task_restart_and_st
 from cloudless.core.reason_codes import ReasonCode, to_stored_code
 from cloudless.core.state import Task, View
 from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1 import workload_pb2 as pb
@@ -41,7 +41,7 @@ class TaskHandlers:
 
     async def GetTask(self, request: pb.GetTaskRequest, context: Any) -> pb.GetTaskResponse:
         if not request.task_id:
-            raise InvalidSpec([Problem("task_id", "is required")])
+            raise InvalidSpec([FieldViolation("task_id", "is required")])
         view = await self._access.read_view(request.read, context)
         return pb.GetTaskResponse(header=self._access.header(), task=to_task(view, find_task(view, request.task_id)))
 
@@ -86,7 +86,7 @@ def _get_modifiable_task(view: View, task_id: str) -> Task:
     Raises NotFound, Denied or InvalidSpec.
     """
     if not task_id:
-        raise InvalidSpec([Problem("task_id", "is required")])
+        raise InvalidSpec([FieldViolation("task_id", "is required")])
     task = find_task(view, task_id)
     workload = view.workloads.get((task.desired.namespace, task.desired.workload))
     if workload is not None:

@@ -79,7 +79,7 @@ from cloudless.core.volumes.claims import belongs_to_workload, list_stored_volum
 from cloudless.core.volumes.multi_writer_warnings import find_writer_warnings
 from cloudless.core.volumes.protection_declarations import declares_protection
 from cloudless.core.workload_transactions import pair_records
-from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
 from cloudless.rpc.preserialized_response import PackedResponse
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
@@ -184,7 +184,7 @@ class WorkloadHandlers:
         header = self._access.header()
 
         def plan(view: View) -> pb.PlanWorkloadResponse:
-            planned = self.preview(
+            planned = self.dry_run(
                 view, manifests, request.new_defaults, _get_origin(request), skip_waits=request.skip_waits
             )
             return pb.PlanWorkloadResponse(header=header, workloads=planned)
@@ -193,7 +193,7 @@ class WorkloadHandlers:
         check_task_limit(tasks)
         return await self._make_plan(view, tasks, current_actor(), plan)
 
-    def preview(
+    def dry_run(
         self,
         view: View,
         manifests: Manifests,
@@ -221,7 +221,7 @@ class WorkloadHandlers:
         manifests = await self._parse_manifests(request)
         if request.options.if_revision and len(manifests) > 1:
             raise InvalidSpec(
-                [Problem("options.if_revision", "is allowed only when the manifest contains a single document")]
+                [FieldViolation("options.if_revision", "is allowed only when the manifest contains a single document")]
             )
 
         manifests, image_warnings = await resolve_for_apply(
@@ -417,7 +417,7 @@ class WorkloadHandlers:
 
     async def ScaleWorkload(self, request: pb.ScaleWorkloadRequest, context: Any) -> pb.ScaleWorkloadResponse:
         if not 0 <= request.replicas <= REPLICAS_MAX:
-            raise InvalidSpec([Problem("replicas", f"must be a whole number from 0 to {REPLICAS_MAX}")])
+            raise InvalidSpec([FieldViolation("replicas", f"must be a whole number from 0 to {REPLICAS_MAX}")])
 
         warnings: list[str] = []
 
@@ -545,7 +545,7 @@ def find_workload(view: View, namespace: str, name: str) -> Workload:
     Raises NotFound if the workload does not exist, and InvalidSpec if the name is empty.
     """
     if not name:
-        raise InvalidSpec([Problem("name", "is required")])
+        raise InvalidSpec([FieldViolation("name", "is required")])
     workload = view.workloads.get((namespace or "default", name))
     if workload is None:
         raise _quarantined_error(view, namespace or "default", name) or not_found(

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from loguru import logger
 
-from cloudless.coordinator.cluster.etcd_maintenance.compaction import StoreMaintenance
+from cloudless.coordinator.cluster.etcd_maintenance.compaction import EtcdMaintenance
 from cloudless.coordinator.cluster.etcd_maintenance.quota import QuotaMonitor
 from cloudless.coordinator.state.group_commit import Committer
-from cloudless.core.cluster.etcd_maintenance import MaintenanceStep
+from cloudless.core.cluster.etcd_maintenance import EtcdMaintenanceStep
 from cloudless.errors import CloudlessError
 from cloudless.ports import Clock
 
@@ -19,12 +19,12 @@ LOW_SPACE_PERIOD_S = 3.0
 STEP_DELAY_S = 2.0
 
 
-class MaintenanceController:
+class EtcdMaintenanceController:
     """Leader controller that runs store maintenance, more often while free space is low."""
 
     INITIAL_DELAY_S = 5.0
 
-    def __init__(self, maintenance: StoreMaintenance, quota: QuotaMonitor, clock: Clock) -> None:
+    def __init__(self, maintenance: EtcdMaintenance, quota: QuotaMonitor, clock: Clock) -> None:
         self._maintenance = maintenance
         self._quota = quota
         self._clock = clock
@@ -39,7 +39,7 @@ class MaintenanceController:
             except CloudlessError as error:
                 logger.warning("store maintenance postponed: {}", error)
                 continue
-            if decision.step not in (MaintenanceStep.REST, MaintenanceStep.WAIT):
+            if decision.step not in (EtcdMaintenanceStep.REST, EtcdMaintenanceStep.WAIT):
                 delay_s = STEP_DELAY_S
 
     async def _sleep_unless_space_low(self, delay_s: float) -> None:

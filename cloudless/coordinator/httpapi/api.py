@@ -47,10 +47,10 @@ from cloudless.errors import (
     CloudlessError,
     CommitUncertain,
     Denied,
+    FieldViolation,
     InvalidSpec,
     MethodNotAllowed,
     NotFound,
-    Problem,
     RateLimited,
     outcome_of,
 )
@@ -286,7 +286,7 @@ class HttpApi:
     def _translate(self, name: str, error: Exception) -> CloudlessError:
         """Convert an exception to a CloudlessError. Unexpected exceptions are logged and become internal errors."""
         if isinstance(error, codec.Malformed):
-            return InvalidSpec([Problem("", str(error))])
+            return InvalidSpec([FieldViolation("", str(error))])
         if isinstance(error, CloudlessError):
             return error
         logger.opt(exception=error).error("{} failed", name)
@@ -302,7 +302,7 @@ class HttpApi:
         handler = self._resolve("tasks", "ExecTask")
         # Checked last: browsers hide why a handshake has failed, so the console repeats it as a plain request.
         if not is_websocket_handshake(http_request):
-            raise InvalidSpec([Problem("Upgrade", f"{EXEC_PATH} accepts only WebSocket connections")])
+            raise InvalidSpec([FieldViolation("Upgrade", f"{EXEC_PATH} accepts only WebSocket connections")])
         call = ExecCall(
             lambda requests: handler(requests, context),
             lambda request: self._authorizer.check(EXEC_METHOD, request, context),

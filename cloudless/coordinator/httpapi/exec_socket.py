@@ -20,7 +20,7 @@ from typing import Any
 from google.protobuf import json_format
 
 from cloudless.adapters.http.messages import WebSocket
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1.exec_pb2 import ExecTaskRequest, ExecTaskResponse
 
 WINDOW = 32
@@ -104,9 +104,11 @@ class ExecSocket:
                 else:
                     self._requests.put_nowait(request)
             except ValueError as error:
-                raise InvalidSpec([Problem("ack", "there is no response to acknowledge")]) from error
+                raise InvalidSpec([FieldViolation("ack", "there is no response to acknowledge")]) from error
             except asyncio.QueueFull as error:
-                raise InvalidSpec([Problem("message", f"at most {WINDOW} requests may be unacknowledged")]) from error
+                raise InvalidSpec(
+                    [FieldViolation("message", f"at most {WINDOW} requests may be unacknowledged")]
+                ) from error
 
     async def _watch_access(self) -> None:
         while True:
@@ -122,4 +124,6 @@ def _parse_request(text: str) -> ExecTaskRequest | None:
             raise ValueError("expected an object")
         return None if document == ACK else json_format.ParseDict(document, ExecTaskRequest())
     except (json_format.ParseError, ValueError, TypeError, OverflowError, RecursionError) as error:
-        raise InvalidSpec([Problem("message", f"is not an ExecTaskRequest in JSON: {str(error)[:200]}")]) from error
+        raise InvalidSpec(
+            [FieldViolation("message", f"is not an ExecTaskRequest in JSON: {str(error)[:200]}")]
+        ) from error

@@ -30,7 +30,7 @@ from google.protobuf.message import Message
 from cloudless.adapters.http.messages import HttpRequest
 from cloudless.coordinator.httpapi.routes import Route
 from cloudless.core.text.encodings import decode_text
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.json_request import fill, find_field, is_map, load_object, parse_parameter
 
 READ, OPTIONS = "read", "options"
@@ -85,7 +85,7 @@ def read_timeout(http_request: HttpRequest) -> float | None:
         return None
     if not re.fullmatch(r"[0-9]{1,4}(\.[0-9]{1,6})?", text) or not TIMEOUT_MIN_S <= float(text) <= TIMEOUT_MAX_S:
         message = f"must be a number of seconds from {TIMEOUT_MIN_S:g} to {TIMEOUT_MAX_S:g}"
-        raise InvalidSpec([Problem("Request-Timeout", message)])
+        raise InvalidSpec([FieldViolation("Request-Timeout", message)])
     return float(text)
 
 
@@ -124,7 +124,7 @@ def _values_outside_body(
 
     Raises InvalidSpec with all validation errors.
     """
-    problems: list[Problem] = []
+    problems: list[FieldViolation] = []
     allowed = query_fields(route)
     read_options = {field.full_name for field in _read_options(route.method.input_type)}
     texts = {name: [text] for name, text in variables.items()}
@@ -132,7 +132,7 @@ def _values_outside_body(
     for name, text in _parse_query(http_request.query):
         field = allowed.get(name) or next((candidate for candidate in allowed.values() if candidate.name == name), None)
         if field is None:
-            problems.append(Problem(name[:60], _explain_unknown_parameter(route, name)))
+            problems.append(FieldViolation(name[:60], _explain_unknown_parameter(route, name)))
             continue
         fields[field.json_name] = field
         texts.setdefault(field.json_name, []).append(text)
@@ -141,7 +141,7 @@ def _values_outside_body(
         try:
             value = parse_parameter(field, texts[name])
         except ValueError as error:
-            problems.append(Problem(name, str(error)))
+            problems.append(FieldViolation(name, str(error)))
             continue
         if field.full_name in read_options:
             read[field.json_name] = value
@@ -170,7 +170,7 @@ def _resume(route: Route, http_request: HttpRequest, texts: Mapping[str, list[st
     if name and last:
         if not re.fullmatch(r"[0-9]{1,18}", last):
             raise InvalidSpec(
-                [Problem("Last-Event-ID", "must be the ID of an event that this watch stream sent earlier")]
+                [FieldViolation("Last-Event-ID", "must be the ID of an event that this watch stream sent earlier")]
             )
         yield name, int(last) + route.line.resume[1]
     elif name in texts:
@@ -190,7 +190,7 @@ def _parse_query(query: str) -> list[tuple[str, str]]:
         return parse_qsl(query, keep_blank_values=True, errors="strict", max_num_fields=PARAMETERS_MAX)
     except (ValueError, UnicodeDecodeError) as error:
         text = f"must have at most {PARAMETERS_MAX} parameters, encoded in UTF-8"
-        raise InvalidSpec([Problem("query", text)]) from error
+        raise InvalidSpec([FieldViolation("query", text)]) from error
 
 
 def _fill_from_body(message: Message, route: Route, body: bytes) -> None:
@@ -200,7 +200,7 @@ def _fill_from_body(message: Message, route: Route, body: bytes) -> None:
     for name in values:
         field = find_field(message.DESCRIPTOR, name)
         if field is not None and field.name in path_fields:
-            problems.append(Problem(name, "must not be set, because the URL path already specifies it"))
+            problems.append(FieldViolation(name, "must not be set, because the URL path already specifies it"))
     if problems:
         raise InvalidSpec(problems)
     fill(message, values)
@@ -211,14 +211,14 @@ async def _read_text(http_request: HttpRequest) -> str:
     try:
         return decode_text(await http_request.read())
     except ValueError as error:
-        raise InvalidSpec([Problem("body", str(error))]) from error
+        raise InvalidSpec([FieldViolation("body", str(error))]) from error
 
 
 def _require_type(http_request: HttpRequest, accepted: set[str]) -> None:
     content_type = http_request.headers.get("content-type", "").partition(";")[0].strip().lower()
     if content_type not in accepted and not content_type.endswith("+json"):
         expected = ", ".join(sorted(accepted - {""}))
-        raise InvalidSpec([Problem("Content-Type", f"must be one of {expected}, not {content_type[:60]}")])
+        raise InvalidSpec([FieldViolation("Content-Type", f"must be one of {expected}, not {content_type[:60]}")])
 
 
 def _require_no_body(http_request: HttpRequest) -> None:
@@ -226,7 +226,7 @@ def _require_no_body(http_request: HttpRequest) -> None:
         http_request.headers.get("content-length", "0").strip() not in ("", "0")
         or "transfer-encoding" in http_request.headers
     ):
-        raise InvalidSpec([Problem("body", "must be empty for this endpoint; use query parameters instead")])
+        raise InvalidSpec([FieldViolation("body", "must be empty for this endpoint; use query parameters instead")])
 
 
 def _options(route: Route, http_request: HttpRequest, message: Message) -> dict[str, Any]:
@@ -237,13 +237,13 @@ def _options(route: Route, http_request: HttpRequest, message: Message) -> dict[
     request_id, match = http_request.headers.get(IDEMPOTENCY_KEY, "").strip('"'), http_request.headers.get(IF_MATCH, "")
     if match and not route.conditional:
         raise InvalidSpec(
-            [Problem("If-Match", f"`{route.verb} {route.path}` requests do not support the If-Match header")]
+            [FieldViolation("If-Match", f"`{route.verb} {route.path}` requests do not support the If-Match header")]
         )
     if not route.accepts_request_id:
         if request_id and route.verb not in ("GET", "HEAD"):
             raise InvalidSpec(
                 [
-                    Problem(
+                    FieldViolation(
                         "Idempotency-Key",
                         f"`{route.verb} {route.path}` requests do not support the Idempotency-Key header",
                     )
@@ -254,13 +254,19 @@ def _options(route: Route, http_request: HttpRequest, message: Message) -> dict[
     revision_match = _REVISION.fullmatch(match) if match else None
     if match and revision_match is None:
         raise InvalidSpec(
-            [Problem("If-Match", 'must be the object\'s revision as returned in the ETag header, for example "123"')]
+            [
+                FieldViolation(
+                    "If-Match", 'must be the object\'s revision as returned in the ETag header, for example "123"'
+                )
+            ]
         )
     revision = int(revision_match[1]) if revision_match else body_options.if_revision
     if (request_id and body_options.request_id not in ("", request_id)) or body_options.if_revision not in (
         0,
         revision,
     ):
-        raise InvalidSpec([Problem(OPTIONS, "must match the values in the Idempotency-Key and If-Match headers")])
+        raise InvalidSpec(
+            [FieldViolation(OPTIONS, "must match the values in the Idempotency-Key and If-Match headers")]
+        )
     options = {"requestId": request_id, "ifRevision": revision}
     return {OPTIONS: {name: value for name, value in options.items() if value}} if any(options.values()) else {}

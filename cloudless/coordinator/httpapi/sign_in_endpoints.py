@@ -21,7 +21,7 @@ from cloudless.coordinator.api.identity.sign_in.browser import (
 from cloudless.coordinator.api.identity.sign_in.provider import CALLBACK_PATH
 from cloudless.coordinator.api.identity.sign_in.sessions import SIGN_IN_PAGE
 from cloudless.core.identity.sessions import find_provider
-from cloudless.errors import InvalidSpec, NotFound, Problem, TooLarge
+from cloudless.errors import FieldViolation, InvalidSpec, NotFound, TooLarge
 
 SESSION_COOKIE = "__Host-cloudless-session"
 ATTEMPT_COOKIE = "__Host-cloudless-oidc"
@@ -36,7 +36,7 @@ async def serve_sign_in(sign_in: BrowserSignIn, request: HttpRequest) -> HttpRes
             provider = find_provider(sign_in.view)
             return _respond({"oidcHost": urlsplit(provider.issuer).netloc if provider else ""})
         case "POST", "/auth/link/preview":
-            link = await sign_in.preview_link((await _read_fields(request)).get("token", ""))
+            link = await sign_in.inspect_link((await _read_fields(request)).get("token", ""))
             return _respond({"user": link.user})
         case "POST", "/auth/link":
             token, retry_key = (await _read_fields(request)).get("token", ""), request.headers.get("idempotency-key")
@@ -75,7 +75,7 @@ async def _read_fields(request: HttpRequest) -> dict[str, str]:
         fields = json.loads(body)
         if isinstance(fields, dict) and all(isinstance(value, str) for value in fields.values()):
             return fields
-    raise InvalidSpec([Problem("body", "must be a JSON object whose values are strings")])
+    raise InvalidSpec([FieldViolation("body", "must be a JSON object whose values are strings")])
 
 
 def _respond_to_sign_in(result: NewSession | WaitingAccount) -> HttpResponse:

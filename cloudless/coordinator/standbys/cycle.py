@@ -9,7 +9,7 @@ from functools import partial
 from loguru import logger
 
 from cloudless.coordinator.standbys.context import StandbyContext
-from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot
 from cloudless.coordinator.standbys.unfinished_cycles import CycleStart
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.standbys.base_snapshots import find_base_volume_id
@@ -96,7 +96,7 @@ class Cycle:
     async def _copy(self) -> None:
         storage = self._context.storage
         snapshots = [
-            Snapshot(
+            PoolSnapshot(
                 volume_id=record.id,
                 id=self._id,
                 captured_at_ms=self._started_ms,

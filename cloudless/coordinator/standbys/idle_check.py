@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot, StandbyStorage
+from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot, StandbyStorage
 from cloudless.coordinator.state.job_runner import JobRunner
 from cloudless.errors import CloudlessError
 
@@ -24,7 +24,7 @@ QUERY_TIMEOUT_S = 3.0
 @dataclass(slots=True)
 class _Query:
     compared_ids: list[str] = field(default_factory=list)
-    snapshots: Sequence[Snapshot] = ()
+    snapshots: Sequence[PoolSnapshot] = ()
     done: asyncio.Event = field(default_factory=asyncio.Event)
 
 
@@ -43,7 +43,7 @@ class IdleCheck:
         copies = await self._list_snapshots(target, ())
         return required <= {(snapshot.volume_id, snapshot.id) for snapshot in copies}
 
-    async def _list_snapshots(self, disk: Disk, compared_ids: Sequence[str]) -> Sequence[Snapshot]:
+    async def _list_snapshots(self, disk: Disk, compared_ids: Sequence[str]) -> Sequence[PoolSnapshot]:
         if disk not in self._unsent:
             self._unsent[disk] = _Query()
             self._jobs.start(f"listing the snapshots on node {disk.node_id}", self._send(disk))
@@ -63,5 +63,5 @@ class IdleCheck:
             query.done.set()
 
 
-def _is_reusable(snapshot: Snapshot) -> bool:
+def _is_reusable(snapshot: PoolSnapshot) -> bool:
     return snapshot.is_current and snapshot.age_ms is not None and snapshot.age_ms < SNAPSHOT_AGE_MAX_MS

@@ -8,7 +8,7 @@ from functools import partial
 from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.cycle import Cycle
 from cloudless.coordinator.standbys.retries import retry
-from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot
 from cloudless.core.model import HeldVolume
 from cloudless.core.orchestration.volumes.move_requests import has_full_pool
 from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby
@@ -38,7 +38,7 @@ class MoveCopy:
         self._move = get_move(group.records[0])
         self._source = Disk(group.node_id, group.agent_id)
         self._target = Disk(self._move.node_id, self._move.agent_id)
-        self._previous: Sequence[Snapshot] = ()
+        self._previous: Sequence[PoolSnapshot] = ()
         self.copied_bytes: dict[str, int] = {}
 
     async def catch_up(self) -> None:
@@ -85,9 +85,9 @@ class MoveCopy:
             )
             await self._context.storage.clone(self._target, record.id, move.final_snapshot_id, directory)
 
-    async def _copy(self, snapshot_id: str, *, final: bool) -> Sequence[Snapshot]:
+    async def _copy(self, snapshot_id: str, *, final: bool) -> Sequence[PoolSnapshot]:
         storage, now_ms = self._context.storage, self._context.clock.wall_ms()
-        snapshots = [Snapshot(volume_id=id, id=snapshot_id, captured_at_ms=now_ms) for id in self._group.ids]
+        snapshots = [PoolSnapshot(volume_id=id, id=snapshot_id, captured_at_ms=now_ms) for id in self._group.ids]
         await storage.capture(self._source, snapshots, final=final)
         for snapshot in snapshots:
             on_copied = partial(self.copied_bytes.__setitem__, snapshot.volume_id)

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from cloudless.coordinator.standbys.context import StandbyContext
-from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot
 from cloudless.coordinator.state.job_runner import Job, describe_failure
 from cloudless.core.model import RetiredStandby, VolumeStandby
 from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS
@@ -132,7 +132,7 @@ class PoolSweeper:
             elif must_keep(context.view, standby, former):
                 await self._keep_as_copy(disk, standby, former, snapshots)
 
-    def _plan_recovery(self, disk: Disk, obsolete: Sequence[Snapshot]) -> Change | None:
+    def _plan_recovery(self, disk: Disk, obsolete: Sequence[PoolSnapshot]) -> Change | None:
         """Prefer a volume's oldest snapshot, because a newer snapshot may be missing for the rest of its group."""
         term_start_id = build_snapshot_id(self._context.term, 0)  # A cluster restore always starts a new term.
         earlier = (snapshot for snapshot in obsolete if is_cycle_snapshot(snapshot.id) and snapshot.id < term_start_id)
@@ -144,7 +144,7 @@ class PoolSweeper:
                 return change
         return None
 
-    async def _record_newest(self, disk: Disk, group: VolumeGroup, snapshots: Sequence[Snapshot]) -> None:
+    async def _record_newest(self, disk: Disk, group: VolumeGroup, snapshots: Sequence[PoolSnapshot]) -> None:
         view = self._context.view
         standby, ids = find_newest_standby(view, group), list_common_ids(snapshots, group.ids)
         if standby is None or Disk(standby.node_id, standby.agent_id) != disk or not ids:
@@ -164,7 +164,7 @@ class PoolSweeper:
             raise Unavailable("the result could not be recorded in etcd; the check will be repeated")
 
     async def _keep_as_copy(
-        self, disk: Disk, standby: VolumeStandby, former: RetiredStandby, snapshots: Sequence[Snapshot]
+        self, disk: Disk, standby: VolumeStandby, former: RetiredStandby, snapshots: Sequence[PoolSnapshot]
     ) -> None:
         context = self._context
         by_id = {snapshot.id: snapshot for snapshot in snapshots if snapshot.volume_id == former.source_id}

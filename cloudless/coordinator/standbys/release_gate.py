@@ -18,7 +18,7 @@ Ref = tuple[str, str]
 
 
 class ReleaseGate:
-    """Used only by the scheduler, so that previews and what-if reports show the plan that follows the delay."""
+    """Used only by the scheduler, so that dry runs and what-if reports show the plan that follows the delay."""
 
     def __init__(self) -> None:
         self._waits: dict[str, tuple[frozenset[str], float]] = {}

@@ -22,7 +22,7 @@ class Disk:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Snapshot:
+class PoolSnapshot:
     """A complete snapshot. The agent may delete an `undo` snapshot to free space. `label` describes its purpose."""
 
     volume_id: str
@@ -42,11 +42,16 @@ class StandbyStorage(Protocol):
     async def convert(self, disk: Disk, volume_id: str, *, final: bool) -> None:
         """Copy a directory into the pool. The `final` pass replaces the directory, and fails while a task uses it."""
 
-    async def capture(self, disk: Disk, snapshots: Sequence[Snapshot], *, final: bool = False) -> None:
+    async def capture(self, disk: Disk, snapshots: Sequence[PoolSnapshot], *, final: bool = False) -> None:
         """Take snapshots of several volumes at one instant. A `final` capture fails while a task uses a volume."""
 
     async def transfer(
-        self, source: Disk, target: Disk, snapshot: Snapshot, on_copied: Callable[[int], None], base_volume_id: str = ""
+        self,
+        source: Disk,
+        target: Disk,
+        snapshot: PoolSnapshot,
+        on_copied: Callable[[int], None],
+        base_volume_id: str = "",
     ) -> None:
         """Copy a snapshot to another node, incrementally if both nodes have an earlier snapshot of the volume.
 
@@ -59,7 +64,7 @@ class StandbyStorage(Protocol):
     async def clone(self, disk: Disk, volume_id: str, snapshot_id: str, directory: HeldVolume) -> None:
         """Create a new, writable volume directory from a snapshot. The node then reports the directory."""
 
-    async def list_snapshots(self, disk: Disk, compared_ids: Sequence[str] = ()) -> Sequence[Snapshot]:
+    async def list_snapshots(self, disk: Disk, compared_ids: Sequence[str] = ()) -> Sequence[PoolSnapshot]:
         """Return all complete snapshots on a node. `is_current` is determined only for the volumes `compared_ids`."""
 
     async def delete_snapshots(self, disk: Disk, snapshot_ids: Mapping[str, Sequence[str]]) -> None:

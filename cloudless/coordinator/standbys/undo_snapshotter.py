@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from cloudless.coordinator.standbys.context import StandbyContext
-from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot
 from cloudless.coordinator.state.job_runner import Job, describe_failure
 from cloudless.core.model import UndoSnapshot, WorkloadRecord
 from cloudless.core.plan import Change
@@ -100,14 +100,15 @@ class UndoSnapshotter:
         context, now_ms = self._context, self._context.clock.wall_ms()
         snapshot_id = build_snapshot_id(context.term, context.clock.monotonic_s(), "undo")
         snapshots = [
-            Snapshot(volume_id=id, id=snapshot_id, captured_at_ms=now_ms, undo=True, label=label) for id in group.ids
+            PoolSnapshot(volume_id=id, id=snapshot_id, captured_at_ms=now_ms, undo=True, label=label)
+            for id in group.ids
         ]
         job = context.jobs.start(f"taking an undo snapshot of {group.describe()}", self._capture(group, snapshots))
         return _Capture(
             release_ids, build_undo_snapshots(group, snapshot_id, label, now_ms), job, context.clock.monotonic_s()
         )
 
-    async def _capture(self, group: VolumeGroup, snapshots: Sequence[Snapshot]) -> None:
+    async def _capture(self, group: VolumeGroup, snapshots: Sequence[PoolSnapshot]) -> None:
         reason = f"node {group.node_id} did not take the snapshot within {CAPTURE_TIMEOUT_S:g} s"
         try:
             async with asyncio.timeout(CAPTURE_TIMEOUT_S):

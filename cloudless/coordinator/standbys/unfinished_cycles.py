@@ -12,7 +12,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from cloudless.coordinator.standbys.context import StandbyContext
-from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot
 from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby
 from cloudless.core.standbys.snapshot_cleanup import list_common_ids
 from cloudless.core.standbys.snapshot_ids import is_cycle_snapshot
@@ -46,7 +46,7 @@ async def find_unfinished_cycle(context: StandbyContext, group: VolumeGroup) -> 
     return target, CycleStart(snapshot.id, asked_s - snapshot.age_ms / 1000, snapshot.captured_at_ms)
 
 
-def _find_target(view: View, group: VolumeGroup, snapshot: Snapshot) -> Disk | None:
+def _find_target(view: View, group: VolumeGroup, snapshot: PoolSnapshot) -> Disk | None:
     node = view.nodes.get(parse_standby_node(snapshot.label))
     if node is None or node.info is None or check_pool(view, node.id, node.info.agent_id):
         return None

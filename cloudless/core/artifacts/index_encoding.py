@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from cloudless.core.artifacts.file_index import Entry, EntryKind, Index
-from cloudless.errors import InvalidSpec, Problem, TooLarge
+from cloudless.errors import FieldViolation, InvalidSpec, TooLarge
 
 ENTRIES_MAX = 200_000
 INDEX_BYTES_MAX = 48 << 20
@@ -56,7 +56,7 @@ def decode_index(encoded: bytes) -> Index:
     """Decode and validate an index. Raises InvalidSpec or TooLarge."""
     check_index_limits(encoded.count(b"\n") - 1, len(encoded))
     if not encoded.startswith(_HEADER) or not encoded.endswith(b"\n"):
-        raise InvalidSpec([Problem("index", "the index format is not supported by this version of cloudless")])
+        raise InvalidSpec([FieldViolation("index", "the index format is not supported by this version of cloudless")])
     index = tuple(map(_decode_entry, encoded[len(_HEADER) :].split(b"\n")[:-1]))
     check_index(index)
     return index
@@ -78,7 +78,7 @@ def check_index(index: Index) -> None:
     Raises InvalidSpec for the first invalid entry, and TooLarge if the total size exceeds the limit.
     """
     if not index or (index[0].path, index[0].kind) != (".", EntryKind.DIRECTORY):
-        raise InvalidSpec([Problem("index", "the first entry of the file index must be the root directory '.'")])
+        raise InvalidSpec([FieldViolation("index", "the first entry of the file index must be the root directory '.'")])
     kinds: dict[str, EntryKind] = {}
     sizes: dict[str, int] = {}
     for entry in index:
@@ -86,7 +86,7 @@ def check_index(index: Index) -> None:
         if not problem and sizes.setdefault(entry.sha256, entry.size_bytes) != entry.size_bytes:
             problem = "the file has the same hash as another file but a different size"
         if problem:
-            raise InvalidSpec([Problem(f"file {entry.path[:200]!a}", problem)])
+            raise InvalidSpec([FieldViolation(f"file {entry.path[:200]!a}", problem)])
         kinds[entry.path] = entry.kind
     if measure_index(index) > SIZE_BYTES_MAX:
         raise TooLarge(
@@ -140,7 +140,7 @@ def _decode_entry(line: bytes) -> Entry:
                 return entry
     except (ValueError, RecursionError):
         pass
-    raise InvalidSpec([Problem("index", f"contains an invalid entry: {line[:80]!r}")])
+    raise InvalidSpec([FieldViolation("index", f"contains an invalid entry: {line[:80]!r}")])
 
 
 def _find_path_problem(path: str, kinds: dict[str, EntryKind]) -> str:

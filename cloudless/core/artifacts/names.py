@@ -6,7 +6,7 @@ from cloudless.core.model import ArtifactKind
 from cloudless.core.name_patterns import NAME_PATTERN, PLAIN_NAME, PLAIN_NAME_DESCRIPTION
 from cloudless.core.tasks.image_name import find_image_name_error
 from cloudless.core.tasks.image_name import normalize_image as normalize_image
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 IMAGE_NAME_LENGTH_MAX = 255
 SHORT_DIGEST_LENGTH = 12
@@ -16,9 +16,9 @@ def parse_artifact_name(kind: ArtifactKind, namespace: str, name: str) -> str:
     """Validate an artifact name and return its canonical form. Raises InvalidSpec."""
     problems = []
     if not NAME_PATTERN.fullmatch(namespace):
-        problems.append(Problem("namespace", "must be 1 to 63 characters from a-z, 0-9, '-' and '.'"))
+        problems.append(FieldViolation("namespace", "must be 1 to 63 characters from a-z, 0-9, '-' and '.'"))
     if problem := _find_image_problem(name) if kind is ArtifactKind.IMAGE else _find_folder_problem(name):
-        problems.append(Problem("name", problem))
+        problems.append(FieldViolation("name", problem))
     if problems:
         raise InvalidSpec(problems)
     return normalize_image(name) if kind is ArtifactKind.IMAGE else name

@@ -23,7 +23,7 @@ from cloudless.core.plan import Change, Precondition
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import list_released_services
 from cloudless.core.tasks.registry_digests import read_digests
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 
 _KINDS_WITH_SPECS = frozenset({Kind.WORKLOAD, Kind.REVISION, Kind.RELEASE, Kind.TASK_DESIRED})
 
@@ -75,7 +75,7 @@ def pin_newest(view: View, namespace: str, spec: WorkloadSpec) -> WorkloadSpec:
         for volume in spec.volumes
     )
     problems = [
-        Problem(
+        FieldViolation(
             f"spec.volumes[{number}].folder",
             f"folder {volume.folder} does not exist in namespace {namespace}; push it with `cloudless folder push "
             f"{volume.folder} DIRECTORY -n {namespace}`",

@@ -6,24 +6,24 @@ from cloudless.core.compose.compose_terms import to_compose_terms
 from cloudless.core.compose.convert.conversion_report import SettingResult
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.conversion import format_source_line
-from cloudless.errors import Problem
+from cloudless.errors import FieldViolation
 
 
-def locate_problem(conversion: Conversion, service: str, problem: Problem, field: str = "") -> Problem:
+def locate_problem(conversion: Conversion, service: str, problem: FieldViolation, field: str = "") -> FieldViolation:
     """Return a problem whose field is the source line of `problem`, or the service if the line is unknown.
 
     `field` is a path below `spec` that overrides the field of the problem.
     """
     cause = find_cause(conversion, service, field or problem.field)
     place = format_source_line(cause) if cause else f"services.{service}"
-    return Problem(place, describe_problem(cause, problem), problem.workload, problem.reason_code)
+    return FieldViolation(place, describe_problem(cause, problem), problem.workload, problem.reason_code)
 
 
-def describe_problem(cause: SettingResult | None, problem: Problem) -> str:
+def describe_problem(cause: SettingResult | None, problem: FieldViolation) -> str:
     """Return the message of a problem in Compose terms. `cause` is the result of `find_cause`."""
     if cause is not None:
         return cause.describe_problem(problem.field, problem.message)
-    return to_compose_terms(str(Problem(problem.field.rpartition(": ")[2], problem.message)))
+    return to_compose_terms(str(FieldViolation(problem.field.rpartition(": ")[2], problem.message)))
 
 
 def find_cause(conversion: Conversion, service: str, field: str) -> SettingResult | None:

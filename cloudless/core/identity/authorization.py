@@ -20,7 +20,7 @@ from cloudless.core.identity.access_rules import find_rule
 from cloudless.core.identity.identity_uri import Identity, IdentityKind, kind_of
 from cloudless.core.model import IdentityRecord, Role
 from cloudless.core.reason_codes import ReasonCode
-from cloudless.errors import Problem
+from cloudless.errors import FieldViolation
 
 if TYPE_CHECKING:
     from cloudless.core.state.cluster_view import View
@@ -74,7 +74,7 @@ class Forbidden:
     reason: str
     hint: str = ""
     known: bool = True
-    problems: tuple[Problem, ...] = field(default=(), compare=False)
+    problems: tuple[FieldViolation, ...] = field(default=(), compare=False)
     reason_code: str = ""
 
 

@@ -18,7 +18,7 @@ from cloudless.core.model.preview import build_preview_namespace
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View
-from cloudless.errors import AlreadyExists, Conflict, Problem
+from cloudless.errors import AlreadyExists, Conflict, FieldViolation
 
 TTL_DEFAULT_S = 90 * 86_400
 TTL_MAX_S = 365 * 86_400
@@ -28,22 +28,24 @@ LAST_USE_PRECISION_MS = 300_000
 _KIND = IdentityKind.CI.value
 
 
-def validate_credential(record: IdentityRecord) -> list[Problem]:
+def validate_credential(record: IdentityRecord) -> list[FieldViolation]:
     """Validate the identity record of a new CI credential and return all validation errors."""
     problems = []
     if not NAME_PATTERN.fullmatch(record.name):
-        problems.append(Problem("name", "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'"))
+        problems.append(
+            FieldViolation("name", "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'")
+        )
     if record.role not in CI_ROLES:
-        problems.append(Problem("role", "must be viewer or operator"))
+        problems.append(FieldViolation("role", "must be viewer or operator"))
     if not 1_000 <= record.expires_at_ms - record.enrolled_at_ms <= TTL_MAX_S * 1000:
-        problems.append(Problem("ttl_s", f"must be between 1 and {TTL_MAX_S} seconds (365 days)"))
+        problems.append(FieldViolation("ttl_s", f"must be between 1 and {TTL_MAX_S} seconds (365 days)"))
     if not 1 <= len(record.namespaces) <= NAMES_MAX:
-        return [*problems, Problem("namespaces", f"must list between 1 and {NAMES_MAX} namespaces")]
+        return [*problems, FieldViolation("namespaces", f"must list between 1 and {NAMES_MAX} namespaces")]
     if record.previews_max < 0:
-        problems.append(Problem("previews_max", "must not be negative"))
+        problems.append(FieldViolation("previews_max", "must not be negative"))
     suffix = build_preview_namespace("") if record.previews_max else ""
     invalid = (name for name in record.namespaces if not NAME_PATTERN.fullmatch(name.removesuffix(suffix)))
-    return problems + [Problem("namespaces", f"{name[:70]!r} is not a valid namespace name") for name in invalid]
+    return problems + [FieldViolation("namespaces", f"{name[:70]!r} is not a valid namespace name") for name in invalid]
 
 
 def plan_credential(view: View, record: IdentityRecord) -> Change:

@@ -13,7 +13,7 @@ from cloudless.core.model import AuthorityRecord, ClusterRecord, IdentityRecord,
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import Enrolment, Token, View
-from cloudless.errors import Conflict, Denied, NotFound, Problem
+from cloudless.errors import Conflict, Denied, FieldViolation, NotFound
 
 TOKENS_MAX = 1_000
 TOKEN_REVOCATIONS_MAX = 100
@@ -76,46 +76,47 @@ def plan_own_identity(view: View, name: str, key_hash: str, cluster_keys: Iterab
     )
 
 
-def check_token_lists(names: Sized, namespaces: Sized) -> list[Problem]:
+def check_token_lists(names: Sized, namespaces: Sized) -> list[FieldViolation]:
     """Return a validation error for each list in a join token request (`names` or `namespaces`) that has too many
     entries.
     """
     lists = {"names": len(names), "namespaces": len(namespaces)}
     too_long = {field: count for field, count in lists.items() if count > NAMES_MAX}
     return [
-        Problem(field, f"must have at most {NAMES_MAX} entries, but has {count}") for field, count in too_long.items()
+        FieldViolation(field, f"must have at most {NAMES_MAX} entries, but has {count}")
+        for field, count in too_long.items()
     ]
 
 
-def check_token(record: TokenRecord) -> list[Problem]:
+def check_token(record: TokenRecord) -> list[FieldViolation]:
     """Validate a new join token and return all validation errors."""
     problems = []
     ttl_s = (record.expires_at_ms - record.created_at_ms) / 1000
     if not 1 <= ttl_s <= TTL_MAX_S:
-        problems.append(Problem("ttl_s", f"must be between 1 and {TTL_MAX_S} seconds (30 days)"))
+        problems.append(FieldViolation("ttl_s", f"must be between 1 and {TTL_MAX_S} seconds (30 days)"))
     if not 1 <= record.uses_total <= USES_MAX:
-        problems.append(Problem("uses", f"must be between 1 and {USES_MAX}"))
+        problems.append(FieldViolation("uses", f"must be between 1 and {USES_MAX}"))
     if too_many := check_token_lists(record.names, record.namespaces):
         return problems + too_many
     for name in record.names:
         if not NAME_PATTERN.fullmatch(name[:-1].rstrip("-.") if name.endswith("*") else name):
             problems.append(
-                Problem(
+                FieldViolation(
                     "names",
                     f"invalid name {name[:70]!r}: expected an identity name, or a name prefix followed by `*`",
                 )
             )
     for namespace in record.namespaces:
         if not NAME_PATTERN.fullmatch(namespace):
-            problems.append(Problem("namespaces", f"{namespace[:70]!r} is not a valid namespace name"))
+            problems.append(FieldViolation("namespaces", f"{namespace[:70]!r} is not a valid namespace name"))
     if record.namespaces and record.role in (Role.COORDINATOR, Role.AGENT, Role.ADMIN):
         problems.append(
-            Problem(
+            FieldViolation(
                 "namespaces", f"a token with the {record.role.value.lower()} role cannot be restricted to namespaces"
             )
         )
     if len(record.description) > DESCRIPTION_LENGTH_MAX:
-        problems.append(Problem("description", f"must be at most {DESCRIPTION_LENGTH_MAX} characters"))
+        problems.append(FieldViolation("description", f"must be at most {DESCRIPTION_LENGTH_MAX} characters"))
     return problems
 
 

@@ -17,7 +17,7 @@ from typing import NamedTuple
 from cloudless.core.identity.authorization import Allowed, Caller, Forbidden
 from cloudless.core.model import ServiceSpec, WorkloadRecord
 from cloudless.core.state.cluster_view import View
-from cloudless.errors import Problem
+from cloudless.errors import FieldViolation
 
 
 class _Grant(NamedTuple):
@@ -40,7 +40,7 @@ def check_network_access(view: View, caller: Caller, after: WorkloadRecord) -> A
         f"{subject} {' or '.join(grant.action for grant in denied)} in namespace {after.namespace}",
         "ask a user who is not restricted to namespaces to deploy the setting once, or ask an admin to run "
         f"`cloudless namespace set {after.namespace} --privileged`",
-        problems=tuple(Problem(grant.field, f"{subject} {grant.action}") for grant in denied),
+        problems=tuple(FieldViolation(grant.field, f"{subject} {grant.action}") for grant in denied),
     )
 
 

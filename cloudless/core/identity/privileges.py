@@ -39,7 +39,7 @@ from cloudless.core.model import (
 from cloudless.core.state.cluster_view import Task, View, feature_level_of, find_record
 from cloudless.core.tasks.task_template import same_task_template
 from cloudless.core.versions import has_reached
-from cloudless.errors import Problem
+from cloudless.errors import FieldViolation
 
 _PRIVILEGED_FIELDS = tuple(located for located in locate_fields(SPEC, in_key_order=True) if located.field.privilege)
 
@@ -149,7 +149,7 @@ def _check_priority(
         f"lower the priority, or ask an admin to raise the limit with `cloudless namespace set {after.namespace} "
         "--priority-max`",
         problems=(
-            Problem(
+            FieldViolation(
                 "spec.priority", f"is {after.spec.priority}, but the limit in namespace {after.namespace} is {limit}"
             ),
         ),
@@ -172,7 +172,7 @@ def _deny_privileges(caller: Caller, namespace: str, requested: tuple[str, ...] 
         f"{'; '.join(requested)}",
         f"remove these settings, or ask an admin to allow them with `cloudless namespace set {namespace} --privileged`",
         problems=tuple(
-            Problem(
+            FieldViolation(
                 privilege.partition(": ")[0],
                 f"user {caller.subject} is not allowed to use the privilege `{privilege}` in namespace {namespace}",
             )

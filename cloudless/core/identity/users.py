@@ -20,7 +20,7 @@ from cloudless.core.model import IdentityRecord, Role
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, Precondition, PutRecord, merge_changes
 from cloudless.core.state.cluster_view import View
-from cloudless.errors import AlreadyExists, Conflict, InvalidSpec, NotFound, Problem
+from cloudless.errors import AlreadyExists, Conflict, FieldViolation, InvalidSpec, NotFound
 
 CONSOLE_USERS_MAX = 1_000
 _KIND = IdentityKind.PERSON.value
@@ -44,16 +44,18 @@ class Grant:
 def parse_grant(name: str, role: Role | None, namespaces: Sequence[str]) -> Grant | None:
     """Validate a user's name and permissions. Return None if no permissions are given. Raises InvalidSpec."""
     problems = check_token_lists((), namespaces) or [
-        Problem("namespaces", f"{namespace[:70]!r} is not a valid namespace name")
+        FieldViolation("namespaces", f"{namespace[:70]!r} is not a valid namespace name")
         for namespace in namespaces
         if not NAME_PATTERN.fullmatch(namespace)
     ]
     if not NAME_PATTERN.fullmatch(name):
-        problems.append(Problem("name", "must be 1 to 63 lowercase letters or digits, with '.' or '-' between them"))
+        problems.append(
+            FieldViolation("name", "must be 1 to 63 lowercase letters or digits, with '.' or '-' between them")
+        )
     if role in (Role.AGENT, Role.COORDINATOR) or (role is None and namespaces):
-        problems.append(Problem("role", "must be viewer, operator or admin"))
+        problems.append(FieldViolation("role", "must be viewer, operator or admin"))
     if role is Role.ADMIN and namespaces:
-        problems.append(Problem("namespaces", "an admin cannot be restricted to namespaces"))
+        problems.append(FieldViolation("namespaces", "an admin cannot be restricted to namespaces"))
     if problems:
         raise InvalidSpec(problems)
     return Grant(role, tuple(sorted(set(namespaces)))) if role is not None else None

@@ -18,7 +18,7 @@ from cloudless.core.model import (
     WorkloadMode,
     WorkloadSpec,
 )
-from cloudless.core.text.field_reader import Fields, Problems, quote, read_text
+from cloudless.core.text.field_reader import Fields, FieldViolations, quote, read_text
 
 HOSTNAME_LENGTH_MAX = 63
 NAME_LENGTH_MAX = 253
@@ -208,22 +208,22 @@ def read_device_path(item: Fields, name: str) -> str:
     return path
 
 
-def _read_list(fields: Fields, name: str, read: Callable[[object, str, Problems], str]) -> tuple[str, ...]:
+def _read_list(fields: Fields, name: str, read: Callable[[object, str, FieldViolations], str]) -> tuple[str, ...]:
     return tuple(read(item, path, fields.problems) for path, item in fields.items(name, count_max=ITEMS_MAX))
 
 
-def _read_host(value: object, path: str, problems: Problems, length_max: int = NAME_LENGTH_MAX) -> str:
+def _read_host(value: object, path: str, problems: FieldViolations, length_max: int = NAME_LENGTH_MAX) -> str:
     if value is None:
         return ""
     return _read_matching(value, path, problems, length_max, _HOST, _HOST_REQUIREMENT)
 
 
-def _read_option(value: object, path: str, problems: Problems) -> str:
+def _read_option(value: object, path: str, problems: FieldViolations) -> str:
     return _read_matching(value, path, problems, 64, _DNS_OPTION, "must be a resolv.conf(5) option such as ndots:2")
 
 
 def _read_matching(
-    value: object, path: str, problems: Problems, length_max: int, pattern: re.Pattern[str], requirement: str
+    value: object, path: str, problems: FieldViolations, length_max: int, pattern: re.Pattern[str], requirement: str
 ) -> str:
     text = read_text(value, path, problems, length_max=length_max)
     if not pattern.fullmatch(text) and not problems.has(path):
@@ -231,7 +231,7 @@ def _read_matching(
     return text
 
 
-def _read_address(value: object, path: str, problems: Problems) -> str:
+def _read_address(value: object, path: str, problems: FieldViolations) -> str:
     text = read_text(value, path, problems, length_max=64)
     try:
         return str(ip_address(text))

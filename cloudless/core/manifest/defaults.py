@@ -41,7 +41,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.text.field_reader import to_snake
 from cloudless.core.versions import has_reached
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 _CHANGED_DEFAULTS = {
     path: (str(field.attribute), field.newer_default) for path, field in SPEC.by_path.items() if field.newer_default
@@ -116,7 +116,7 @@ def recorded_level(level: str) -> str:
 def _check_feature_level(spec: WorkloadSpec, level: str) -> None:
     """Raise InvalidSpec if `spec` uses fields that require a higher feature level than `level`."""
     problems = [
-        Problem(
+        FieldViolation(
             f"spec.{path}",
             f"this field requires feature level {needed}; run `cloudless cluster upgrade --finish` to finish the "
             "upgrade",

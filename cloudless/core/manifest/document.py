@@ -13,8 +13,8 @@ from cloudless.core.manifest.spec import read_spec
 from cloudless.core.manifest.unsupported_fields import reject_unsupported
 from cloudless.core.model import WorkloadSpec
 from cloudless.core.name_patterns import NAME_PATTERN
-from cloudless.core.text.field_reader import Fields, Problems, describe, quote
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.core.text.field_reader import Fields, FieldViolations, describe, quote
+from cloudless.errors import FieldViolation, InvalidSpec
 
 API_VERSIONS = ("cloudless.io/v1", "cloudless/v1")
 DOCUMENTS_MAX = 200
@@ -38,7 +38,7 @@ class WorkloadManifest:
 
 def parse_manifest(document: object) -> WorkloadManifest:
     """Parse one manifest document. Raises InvalidSpec with all problems that were found."""
-    problems = Problems()
+    problems = FieldViolations()
     manifest = _read_document(document, problems)
     if problems.found():
         raise InvalidSpec(problems.found())
@@ -49,16 +49,16 @@ def parse_manifests(documents: Sequence[object]) -> tuple[WorkloadManifest, ...]
     """Parse the documents of a manifest file in order, skipping empty documents. Raises InvalidSpec."""
     if len(documents) > DOCUMENTS_MAX:
         raise InvalidSpec(
-            [Problem("", f"the manifest has {len(documents)} documents, but the limit is {DOCUMENTS_MAX}")]
+            [FieldViolation("", f"the manifest has {len(documents)} documents, but the limit is {DOCUMENTS_MAX}")]
         )
     numbered = [(number, document) for number, document in enumerate(documents, 1) if document is not None]
     if not numbered:
-        raise InvalidSpec([Problem("", "contains no workload")])
-    problems: list[Problem] = []
+        raise InvalidSpec([FieldViolation("", "contains no workload")])
+    problems: list[FieldViolation] = []
     manifests: list[WorkloadManifest] = []
     seen: dict[tuple[str, str], int] = {}
     for number, document in numbered:
-        document_problems = Problems()
+        document_problems = FieldViolations()
         manifest = _read_document(document, document_problems)
         first = seen.setdefault((manifest.namespace, manifest.name), number)
         if first != number and manifest.name:
@@ -72,16 +72,16 @@ def parse_manifests(documents: Sequence[object]) -> tuple[WorkloadManifest, ...]
     return tuple(manifests)
 
 
-def _locate(problem: Problem, manifest: WorkloadManifest, number: int, documents: int) -> Problem:
+def _locate(problem: FieldViolation, manifest: WorkloadManifest, number: int, documents: int) -> FieldViolation:
     """Add the workload to a problem if its name is valid, and the document number if there are several documents."""
     is_named = all(map(NAME_PATTERN.fullmatch, (manifest.namespace, manifest.name)))
     field = problem.field if documents == 1 else ": ".join(filter(None, (f"document {number}", problem.field)))
-    return Problem(
+    return FieldViolation(
         field, problem.message, f"{manifest.namespace}/{manifest.name}" if is_named else "", problem.reason_code
     )
 
 
-def _read_document(document: object, problems: Problems) -> WorkloadManifest:
+def _read_document(document: object, problems: FieldViolations) -> WorkloadManifest:
     if not isinstance(document, dict):
         problems.add(
             "",

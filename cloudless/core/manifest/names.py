@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from cloudless.core.manifest.fields.value_types import TEXT, Custom, TextMap
 from cloudless.core.name_patterns import NAME_PATTERN, PLAIN_NAME, PLAIN_NAME_DESCRIPTION
 from cloudless.core.text.field_reader import Fields, describe, quote
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 NAME_DESCRIPTION = "a name of 1 to 63 lowercase letters, digits, '-' or '.' that starts and ends with a letter or digit"
 LABEL_LENGTH_MAX = 253
@@ -58,7 +58,9 @@ def require_dns_name(namespace: str, name: str) -> None:
     """
     named = (("metadata.namespace", namespace), ("metadata.name", name))
     if problems := [
-        Problem(path, _DNS_REQUIREMENT) for path, text in named if not all(map(_DNS_LABEL.fullmatch, text.split(".")))
+        FieldViolation(path, _DNS_REQUIREMENT)
+        for path, text in named
+        if not all(map(_DNS_LABEL.fullmatch, text.split(".")))
     ]:
         raise InvalidSpec(problems)
 

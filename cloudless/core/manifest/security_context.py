@@ -9,7 +9,7 @@ from cloudless.core.manifest.fields.declaration import Record
 from cloudless.core.manifest.fields.reader import read_record
 from cloudless.core.manifest.fields.writer import write_record
 from cloudless.core.model import CAPABILITIES, RLIMIT_NAMES, RLIMIT_UNLIMITED, Rlimit, SecurityContext
-from cloudless.core.text.field_reader import Fields, Problems, quote, read_text
+from cloudless.core.text.field_reader import Fields, FieldViolations, quote, read_text
 
 USER_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,31}")
 ID_MAX = 2**31 - 1
@@ -119,7 +119,7 @@ def format_rlimit_amount(amount: int) -> int | str:
     return "unlimited" if amount == RLIMIT_UNLIMITED else amount
 
 
-def _read_amount(value: object, path: str, problems: Problems) -> int:
+def _read_amount(value: object, path: str, problems: FieldViolations) -> int:
     if value == "unlimited":
         return RLIMIT_UNLIMITED
     if isinstance(value, int) and not isinstance(value, bool) and 0 <= value <= AMOUNT_MAX:

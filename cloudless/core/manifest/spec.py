@@ -6,9 +6,9 @@ from cloudless.core.manifest.cross_field_checks import check_cross_field_rules
 from cloudless.core.manifest.declarations import SPEC
 from cloudless.core.manifest.fields.reader import read_record
 from cloudless.core.model import WorkloadMode, WorkloadSpec
-from cloudless.core.text.field_reader import Fields, Problems
+from cloudless.core.text.field_reader import Fields, FieldViolations
 
-DEFAULT_SPEC: WorkloadSpec = read_record(SPEC, Fields(None, "spec", Problems()))
+DEFAULT_SPEC: WorkloadSpec = read_record(SPEC, Fields(None, "spec", FieldViolations()))
 """The specification that results from an empty manifest."""
 
 

@@ -13,7 +13,7 @@ from cloudless.core.manifest.declarations import SPEC
 from cloudless.core.manifest.fields.declaration import locate_fields
 from cloudless.core.manifest.serialization import write_spec
 from cloudless.core.model import ExecutorKind, WorkloadSpec
-from cloudless.core.text.field_reader import Problems
+from cloudless.core.text.field_reader import FieldViolations
 
 ALL_EXECUTORS = tuple(ExecutorKind)
 """Marks a field that no executor supports, or an unsupported field that does not depend on the executor."""
@@ -27,7 +27,7 @@ UNSUPPORTED: Mapping[str, tuple[ExecutorKind, ...]] = {
 
 
 def reject_unsupported(
-    spec: WorkloadSpec, problems: Problems, unsupported: Mapping[str, tuple[ExecutorKind, ...]] = UNSUPPORTED
+    spec: WorkloadSpec, problems: FieldViolations, unsupported: Mapping[str, tuple[ExecutorKind, ...]] = UNSUPPORTED
 ) -> None:
     """Report a validation error for each unsupported field that a workload spec sets."""
     applicable = {path: executors for path, executors in unsupported.items() if spec.executor in executors}

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from cloudless.core.text.encodings import decode_text
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 if TYPE_CHECKING:
     from cloudless.core.state.cluster_view import View
@@ -65,7 +65,7 @@ def check_login_secret(view: View, namespace: str, name: str, value: bytes) -> N
     """
     if (namespace, name) in list_login_secrets(view) and (problems := read_logins(value)[1]):
         raise InvalidSpec(
-            [Problem("value", problem) for problem in problems],
+            [FieldViolation("value", problem) for problem in problems],
             hint="an ingress route uses this secret for HTTP basic authentication",
         )
 

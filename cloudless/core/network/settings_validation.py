@@ -12,7 +12,7 @@ from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.discovered_ports import has_ports
 from cloudless.core.text.field_reader import quote
 from cloudless.core.text.urls import split_url
-from cloudless.errors import Problem
+from cloudless.errors import FieldViolation
 
 ITEMS_MAX = 64
 LOAD_BALANCER_RANGES_MAX = 512
@@ -23,7 +23,7 @@ _DOCKER = IPv4Network("172.17.0.0/16")
 _EMAIL = re.compile(r"[A-Za-z0-9._+'=-]{1,64}@[A-Za-z0-9-]{1,63}(\.[A-Za-z0-9-]{1,63}){1,8}")
 
 
-def check_network(view: View, current: NetworkRecord, requested: NetworkRecord) -> list[Problem]:
+def check_network(view: View, current: NetworkRecord, requested: NetworkRecord) -> list[FieldViolation]:
     """Validate the requested network settings and return the validation errors for each field.
 
     An unchanged service range is not validated again.
@@ -39,7 +39,7 @@ def check_network(view: View, current: NetworkRecord, requested: NetworkRecord) 
         "acme_email": _check_email(requested.acme_email),
         "acme_roots": _check_roots(requested.acme_roots),
     }
-    return [Problem(field, message) for field, messages in errors.items() for message in messages]
+    return [FieldViolation(field, message) for field, messages in errors.items() for message in messages]
 
 
 def count_services(view: View) -> int:

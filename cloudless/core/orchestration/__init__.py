@@ -29,7 +29,7 @@ Start reading at `workload_planner`, which plans a workload. `status_summary` de
 users.
 """
 
-from cloudless.core.orchestration.dry_run import Preview, preview_workloads
+from cloudless.core.orchestration.dry_run import PredictedActions, predict_actions
 from cloudless.core.orchestration.nodes.liveness import LivenessPlan, plan_liveness
 from cloudless.core.orchestration.revisions import SpecChange, change_spec, find_revision, find_rollout
 from cloudless.core.orchestration.status_summary import (
@@ -58,7 +58,7 @@ __all__ = [
     "LivenessPlan",
     "NodeSummary",
     "OrchestrationPlan",
-    "Preview",
+    "PredictedActions",
     "SpecChange",
     "WorkloadPlan",
     "WorkloadState",
@@ -74,7 +74,7 @@ __all__ = [
     "plan_reap",
     "plan_workload",
     "plan_workloads",
-    "preview_workloads",
+    "predict_actions",
     "sort_by_priority",
     "summarize_node",
     "summarize_workload",

@@ -1,8 +1,8 @@
-"""Preview the effect of workload changes by running the planner as a dry run.
+"""Predict the effect of workload changes by running the planner as a dry run.
 
 The planner runs on an overlay view, in which some workload records are replaced or added as if they had been committed
 at the current revision. Nothing is written to the store. For a rollout, the leader first writes the rollout record and
-acts on it in the next round. The preview applies these writes to the overlay as well, until there are no more.
+acts on it in the next round. The dry run applies these writes to the overlay as well, until there are no more.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ ROLLOUT_ROUNDS_MAX = 4
 
 
 @dataclass(frozen=True, slots=True)
-class Preview:
+class PredictedActions:
     """The first steps that the leader would take for one workload: task starts, task stops and the full plan."""
 
     starts: tuple[TaskDesired, ...]
@@ -36,10 +36,10 @@ class Preview:
     plan: WorkloadPlan
 
 
-def preview_workloads(
+def predict_actions(
     view: View, changes: Iterable[SpecChange], now_ms: int, *, skip_waits: bool = False
-) -> tuple[Preview, ...]:
-    """Return the actions that the leader would take for each proposed workload change. The previews are in the same
+) -> tuple[PredictedActions, ...]:
+    """Return the actions that the leader would take for each proposed workload change. The results are in the same
     order as the changes.
 
     As on the leader, workloads with a higher priority are planned first, and all workloads share the free capacity.
@@ -64,7 +64,7 @@ def preview_workloads(
             break
         plan = plan_round()
     plans = {(planned.namespace, planned.name): planned for planned in plan.workloads}
-    return tuple(_build_preview(plans.get(ref) or WorkloadPlan(*ref)) for ref in refs)
+    return tuple(_collect_actions(plans.get(ref) or WorkloadPlan(*ref)) for ref in refs)
 
 
 def _remove_dependencies(change: SpecChange) -> SpecChange:
@@ -130,9 +130,9 @@ class _OverlayView:
         return Workload(record, existing.create_revision if existing else 0, existing.mod_revision if existing else 0)
 
 
-def _build_preview(plan: WorkloadPlan) -> Preview:
+def _collect_actions(plan: WorkloadPlan) -> PredictedActions:
     written = [record for change in plan.changes if not change.routine for record in _tasks_in(change)]
-    return Preview(
+    return PredictedActions(
         tuple(task for task in written if task.desired is Desired.RUNNING),
         tuple(task for task in written if task.desired is Desired.STOPPED),
         plan,

@@ -13,7 +13,7 @@ from cloudless.core.model.preview import LOGIN_SECRET, SEPARATOR
 from cloudless.core.network.private_routes import parse_auth_address
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.preview_catalog import find_domain_owner, find_preview, get_settings
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 PIDS_MAX = 2048
 STOP_GRACE_MAX_S = 10.0
@@ -51,11 +51,13 @@ def require_confined(view: View, before: WorkloadRecord | None, after: WorkloadR
         return _require_no_preview_setting(view, before, after)
     problems = list(list_violations(preview, spec))
     if after.annotations.get(STOPPED_ANNOTATION, "0") not in ("0", "0" if spec.schedule else "1"):
-        problems.append(Problem("metadata.annotations", "a preview cannot start a schedule or more than one replica"))
+        problems.append(
+            FieldViolation("metadata.annotations", "a preview cannot start a schedule or more than one replica")
+        )
     is_only_scaled = before is not None and spec == replace(before.spec, replicas=spec.replicas)
     if not is_only_scaled and spec != confine_spec(view, after.namespace, spec):
         fix = f"deploy it with `cloudless up --preview {preview.name}`"
-        problems.append(Problem("spec", f"does not match the project's current preview settings; {fix}"))
+        problems.append(FieldViolation("spec", f"does not match the project's current preview settings; {fix}"))
     if problems:
         raise InvalidSpec(problems)
 
@@ -64,22 +66,24 @@ def _require_no_preview_setting(view: View, before: WorkloadRecord | None, after
     """A preview that does not exist yet can be planned. `write_guard` rejects the write."""
     spec, project = after.spec, after.namespace.rpartition(SEPARATOR)[0]
     if spec.container.preview_disk_mb:
-        raise InvalidSpec([Problem("spec.previewDiskLimit", "is allowed only in a preview")])
+        raise InvalidSpec([FieldViolation("spec.previewDiskLimit", "is allowed only in a preview")])
     existing = {host for route in before.spec.service.routes for host in route.hosts} if before else set()
     for index, route in enumerate(spec.service.routes):
         for host in route.hosts:
             if host not in existing and find_domain_owner(view, host) not in ("", project):
                 raise InvalidSpec(
-                    [Problem(f"spec.ingress[{index}]", f"{host} is reserved for previews; choose another name")]
+                    [FieldViolation(f"spec.ingress[{index}]", f"{host} is reserved for previews; choose another name")]
                 )
 
 
-def list_violations(preview: PreviewRecord, spec: WorkloadSpec) -> Iterator[Problem]:
+def list_violations(preview: PreviewRecord, spec: WorkloadSpec) -> Iterator[FieldViolation]:
     for field, is_set, feature in _list_rules(preview, spec):
         if is_set:
-            yield Problem(f"spec.{field}", f"a preview cannot use {feature}")
+            yield FieldViolation(f"spec.{field}", f"a preview cannot use {feature}")
     for privilege in find_privileges(replace(spec, volumes=())):
-        yield Problem(privilege.partition(": ")[0], "a preview cannot use this setting, because it is a privilege")
+        yield FieldViolation(
+            privilege.partition(": ")[0], "a preview cannot use this setting, because it is a privilege"
+        )
 
 
 def _list_rules(preview: PreviewRecord, spec: WorkloadSpec) -> Iterator[tuple[str, object, str]]:

@@ -15,7 +15,7 @@ from cloudless.core.state.preview_catalog import find_preview, get_settings, has
 from cloudless.core.text.field_reader import quote
 from cloudless.core.volumes.restore_state import find_restore
 from cloudless.core.volumes.volume_lookup import find_volume
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 
 NAME_LENGTH_MAX = 40
 """This leaves room for the prefix of an additional host name."""
@@ -26,9 +26,11 @@ def parse_namespace(view: View, project: str, name: str) -> str:
     namespace = build_preview_namespace(project, name)
     if not PLAIN_NAME.fullmatch(name) or SEPARATOR in name or len(name) > NAME_LENGTH_MAX:
         expected = f"1 to {NAME_LENGTH_MAX} lowercase letters, digits and single hyphens, as in pr-42"
-        raise InvalidSpec([Problem("preview", f"the name {quote(name)} must consist of {expected}")])
+        raise InvalidSpec([FieldViolation("preview", f"the name {quote(name)} must consist of {expected}")])
     if not NAME_PATTERN.fullmatch(namespace):
-        raise InvalidSpec([Problem("preview", f"{quote(namespace)} must be a namespace of at most 63 characters")])
+        raise InvalidSpec(
+            [FieldViolation("preview", f"{quote(namespace)} must be a namespace of at most 63 characters")]
+        )
     if find_preview(view, namespace) is None:
         if has_records(view, namespace) or find_record(view, PreviewSettings, namespace):
             raise Conflict(f"namespace {namespace} already exists and is not a preview", hint="choose another name")

@@ -14,9 +14,9 @@ from cloudless.core.network.public_dns.zone_catalog import parse_name
 from cloudless.core.secrets.secret_catalog import find_secret
 from cloudless.core.state.cluster_view import View, list_records, require_level
 from cloudless.core.state.preview_catalog import find_preview, get_settings
-from cloudless.core.text.field_reader import Fields, Problems, quote
+from cloudless.core.text.field_reader import Fields, FieldViolations, quote
 from cloudless.core.volumes.volume_lookup import find_volume
-from cloudless.errors import InvalidSpec, NotFound, Problem
+from cloudless.errors import FieldViolation, InvalidSpec, NotFound
 
 NAMES_MAX = 16
 """The volumes and secrets must fit into the transaction that creates a preview."""
@@ -26,7 +26,7 @@ _DAY_S = 86_400
 def complete_settings(view: View, requested: PreviewSettings) -> PreviewSettings:
     """Return the settings to store. Raises InvalidSpec, NotFound or Conflict."""
     require_level(view, "previews", feature_gates.PREVIEWS)
-    project, problems = requested.project, Problems()
+    project, problems = requested.project, FieldViolations()
     existing = get_settings(view, project)
     if not requested.enabled:
         if not existing.domain:
@@ -51,23 +51,23 @@ def complete_settings(view: View, requested: PreviewSettings) -> PreviewSettings
     return settings
 
 
-def _check_values(view: View, settings: PreviewSettings) -> Iterator[Problem]:
+def _check_values(view: View, settings: PreviewSettings) -> Iterator[FieldViolation]:
     project = settings.project
     if not NAME_PATTERN.fullmatch(project) or find_preview(view, project):
-        yield Problem("project", "must be the namespace of a project that is not a preview")
+        yield FieldViolation("project", "must be the namespace of a project that is not a preview")
     for kind, names, find in (("volume", settings.volumes, find_volume), ("secret", settings.secrets, find_secret)):
         if len(names) > NAMES_MAX:
-            yield Problem(f"{kind}s", f"must have at most {NAMES_MAX} entries")
+            yield FieldViolation(f"{kind}s", f"must have at most {NAMES_MAX} entries")
         for name in (name for name in names[:NAMES_MAX] if find(view, project, name) is None):
-            yield Problem(f"{kind}s", f"{quote(name)} does not exist; run `cloudless {kind} list -n {project}`")
+            yield FieldViolation(f"{kind}s", f"{quote(name)} does not exist; run `cloudless {kind} list -n {project}`")
     for field, size_mb in (("memory", settings.memory_mb), ("disk", settings.disk_mb)):
         if not 16 <= size_mb <= 1 << 20:
-            yield Problem(field, "must be between 16Mi and 1Ti")
+            yield FieldViolation(field, "must be between 16Mi and 1Ti")
     if not 0 < settings.ttl_s <= 365 * _DAY_S:
-        yield Problem("expiry", "must be between one second and 365 days")
+        yield FieldViolation("expiry", "must be between one second and 365 days")
 
 
-def _check_domain(view: View, settings: PreviewSettings) -> Iterator[Problem]:
+def _check_domain(view: View, settings: PreviewSettings) -> Iterator[FieldViolation]:
     """A preview can take any name in its domain, so nothing else may use the domain."""
     domain, project = settings.domain, settings.project
     others = [other for other in list_records(view, PreviewSettings) if other.enabled and other.project != project]
@@ -76,9 +76,13 @@ def _check_domain(view: View, settings: PreviewSettings) -> Iterator[Problem]:
         if host.partition(".")[2] == domain and not find_preview(view, namespace):
             users.append(f"the route {host}")
     if users:
-        yield Problem("domain", f"is already used by {users[0]}; choose a separate domain, such as preview.{domain}")
+        yield FieldViolation(
+            "domain", f"is already used by {users[0]}; choose a separate domain, such as preview.{domain}"
+        )
     if ":" in domain or domain.rpartition(".")[2].isdecimal():
-        yield Problem("domain", "must be a DNS name, such as preview.example.com")
+        yield FieldViolation("domain", "must be a DNS name, such as preview.example.com")
     previews = (preview for preview in list_records(view, PreviewRecord) if preview.project == project)
     if any(preview.host.partition(".")[2] != domain and not preview.deleting for preview in previews):
-        yield Problem("domain", f"cannot change while previews exist; run `cloudless preview disable {project}` first")
+        yield FieldViolation(
+            "domain", f"cannot change while previews exist; run `cloudless preview disable {project}` first"
+        )

@@ -6,7 +6,7 @@ from cloudless.core import feature_gates
 from cloudless.core.model import SchedulerRecord
 from cloudless.core.state.cluster_view import View, feature_level_of, find_record
 from cloudless.core.versions import has_reached
-from cloudless.errors import Problem
+from cloudless.errors import FieldViolation
 
 WEIGHTS = ("pack", "balance", "affinity", "locality", "reliability", "cost", "network")
 DEFAULT_BALANCE = 50
@@ -30,17 +30,19 @@ def spreads_projects(view: View) -> bool:
     return is_supported and get_scheduler_settings(view).balance > 0
 
 
-def validate_scheduler_settings(record: SchedulerRecord) -> list[Problem]:
+def validate_scheduler_settings(record: SchedulerRecord) -> list[FieldViolation]:
     """Validate the scheduler settings and return a list of validation errors."""
     problems = [
-        Problem(field, f"must be from 0 to {SCHEDULER_WEIGHT_MAX}, not {getattr(record, field)}")
+        FieldViolation(field, f"must be from 0 to {SCHEDULER_WEIGHT_MAX}, not {getattr(record, field)}")
         for field in WEIGHTS
         if not 0 <= getattr(record, field) <= SCHEDULER_WEIGHT_MAX
     ]
     if not problems and record.pack and record.balance:
-        problems.append(Problem("balance", "cannot be used together with `pack`; set either `balance` or `pack` to 0"))
+        problems.append(
+            FieldViolation("balance", "cannot be used together with `pack`; set either `balance` or `pack` to 0")
+        )
     min_s, max_s = REBALANCE_AFTER_S
     if record.rebalance_after_s and not min_s <= record.rebalance_after_s <= max_s:
         allowed = f"must be 0 (never) or from {min_s} to {max_s} seconds"
-        problems.append(Problem("rebalance_after_s", f"{allowed}, not {record.rebalance_after_s}"))
+        problems.append(FieldViolation("rebalance_after_s", f"{allowed}, not {record.rebalance_after_s}"))
     return problems

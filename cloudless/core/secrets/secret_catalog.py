@@ -15,7 +15,7 @@ from cloudless.core.name_patterns import SECRET_PATTERN
 from cloudless.core.secret_size_limits import LIMITS
 from cloudless.core.secrets.references import find_versions
 from cloudless.core.state.cluster_view import View
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 
 COUNT_MAX = 1_000
 """Maximum number of secrets in one namespace. The same limit applies separately to configs."""
@@ -85,7 +85,7 @@ def require_valid_name(name: str) -> None:
             "must be 1 to 63 characters long, contain only letters, digits, '_', '-' and '.', and not start "
             "with '-' or '.'"
         )
-        raise InvalidSpec([Problem("name", message)])
+        raise InvalidSpec([FieldViolation("name", message)])
 
 
 def add_version(

@@ -22,7 +22,7 @@ from cloudless.core.secrets.secret_catalog import find_secret, key_of, require_r
 from cloudless.core.state.cluster_view import View, Workload
 from cloudless.core.state.releases import list_released_services
 from cloudless.core.tasks.task_template import same_task_template
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +146,7 @@ def _require_existing(view: View, namespace: str, references: Iterable[SecretRef
             content = " -f FILE" if reference.kind is Kind.CONFIG else ""
             hint = f"to create it, run `cloudless {reference.kind.value} set {reference.name} -n {namespace}{content}`"
             message = f"{reference.kind.value} {reference.name} does not exist in namespace {namespace}; {hint}"
-            problems.append(Problem(f"spec.{reference.path}", message))
+            problems.append(FieldViolation(f"spec.{reference.path}", message))
     if problems:
         raise InvalidSpec(problems)
 

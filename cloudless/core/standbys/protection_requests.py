@@ -26,7 +26,7 @@ from cloudless.core.volumes.restore_state import find_restore
 from cloudless.core.volumes.standby_state import find_standby, find_switch, require_no_switch
 from cloudless.core.volumes.volume_fencing import fence_duration_s
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_move, find_volume
-from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
 
 DETECTION_S = 6.0
 """The time until a dead node is marked as unreachable with the default settings. An election overlaps with it."""
@@ -131,7 +131,7 @@ def _compute_fence_s(settings: VolumeProtection) -> float:
 
 def _build_settings(existing: VolumeProtection, overrides: Mapping[str, Any]) -> VolumeProtection:
     problems = [
-        Problem(name, f"must be between {min_s:g} and {max_s:g} seconds")
+        FieldViolation(name, f"must be between {min_s:g} and {max_s:g} seconds")
         for name, (min_s, max_s) in RANGES_S.items()
         if name in overrides and not min_s <= overrides[name] <= max_s
     ]
@@ -139,7 +139,7 @@ def _build_settings(existing: VolumeProtection, overrides: Mapping[str, Any]) ->
         raise InvalidSpec(problems)
     settings = replace(existing, **overrides)
     if "max_lag_s" in overrides and (problem := check_max_lag(settings)):
-        raise InvalidSpec([Problem("max_lag_s", problem)])
+        raise InvalidSpec([FieldViolation("max_lag_s", problem)])
     return replace(settings, max_lag_s=fit_max_lag_s(settings.max_lag_s, settings.interval_s))
 
 

@@ -12,12 +12,12 @@ from cloudless.core.model import Record
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.indexes import INDEX, UNINDEX
-from cloudless.core.state.snapshot import Snapshot
+from cloudless.core.state.snapshot import StateSnapshot
 from cloudless.core.state.state_machine import StateMachine
 from cloudless.core.state.store_events import StoredEntry
 
 
-class Sandbox(Snapshot):
+class Sandbox(StateSnapshot):
     """A copy of a state machine or a snapshot. Writes never affect the original."""
 
     def __init__(self, view: View) -> None:

@@ -17,7 +17,7 @@ Inner = TypeVar("Inner")
 Value = TypeVar("Value")
 
 
-class Snapshot(Indexes):
+class StateSnapshot(Indexes):
     """A copy of the state for planners, which covers all of `View` except the election, events and trust records.
 
     The objects are frozen and therefore shared. Copying the tables is cheap compared with any plan that needs a
@@ -41,7 +41,7 @@ class Snapshot(Indexes):
 
 def take_snapshot(view: View) -> View:
     """Return an immutable snapshot of the current cluster state."""
-    return Snapshot(view) if isinstance(view, StateMachine) else view
+    return StateSnapshot(view) if isinstance(view, StateMachine) else view
 
 
 def _copy(table: Mapping[Key, Mapping[Inner, Value]]) -> dict[Key, dict[Inner, Value]]:

@@ -20,7 +20,7 @@ from typing import TypeVar
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.text.quantities import parse_duration_s
 from cloudless.core.text.yaml_diagnostics import find_invisible_character
-from cloudless.errors import Problem
+from cloudless.errors import FieldViolation
 
 PROBLEMS_MAX = 50
 SUGGESTIONS_MAX = 10
@@ -32,17 +32,17 @@ T = TypeVar("T")
 _ABSENT = object()
 
 
-class Problems:
+class FieldViolations:
     """A collection of validation problems. Problems beyond `PROBLEMS_MAX` are counted but not stored."""
 
     def __init__(self) -> None:
-        self._problems: list[Problem] = []
+        self._problems: list[FieldViolation] = []
         self._omitted_count = 0
         self._suggestions = 0
 
     def add(self, path: str, message: str, reason_code: str = "") -> None:
         if len(self._problems) < PROBLEMS_MAX:
-            self._problems.append(Problem(path, message, reason_code=reason_code))
+            self._problems.append(FieldViolation(path, message, reason_code=reason_code))
         else:
             self._omitted_count += 1
 
@@ -69,16 +69,16 @@ class Problems:
         """Return whether the field at `path` already has a validation error, so that follow-up errors are skipped."""
         return any(problem.field == path for problem in self._problems)
 
-    def found(self) -> tuple[Problem, ...]:
+    def found(self) -> tuple[FieldViolation, ...]:
         if not self._omitted_count:
             return tuple(self._problems)
-        return (*self._problems, Problem("", f"and {self._omitted_count} more problems"))
+        return (*self._problems, FieldViolation("", f"and {self._omitted_count} more problems"))
 
 
 class Fields:
     """A reader for one mapping in the input. Read all known fields, and then call `finish`."""
 
-    def __init__(self, value: object, path: str, problems: Problems) -> None:
+    def __init__(self, value: object, path: str, problems: FieldViolations) -> None:
         self.path = path
         self.problems = problems
         self._known: list[str] = []
@@ -267,7 +267,7 @@ class Fields:
         return entries
 
 
-def read_text(value: object, path: str, problems: Problems, *, length_max: int, convert: bool = False) -> str:
+def read_text(value: object, path: str, problems: FieldViolations, *, length_max: int, convert: bool = False) -> str:
     """Validate and return the value of a string field. The string must be valid Unicode and must not contain NUL
     characters.
 
@@ -292,7 +292,7 @@ def read_text(value: object, path: str, problems: Problems, *, length_max: int, 
     return value
 
 
-def read_choice(value: object, default: E, path: str, problems: Problems) -> E:
+def read_choice(value: object, default: E, path: str, problems: FieldViolations) -> E:
     """Convert a field value to an enum member. The type of `default` determines the enum.
 
     Case, hyphens and underscores are ignored, so NO_SCHEDULE, no-schedule and NoSchedule are equivalent.
@@ -358,7 +358,7 @@ def to_camel(name: str) -> str:
     return head + "".join(part[:1].upper() + part[1:] for part in rest)
 
 
-def _scalar_text(value: bool | int | float, path: str, problems: Problems) -> str:
+def _scalar_text(value: bool | int | float, path: str, problems: FieldViolations) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, float) and (value != value or value in (float("inf"), float("-inf"))):

@@ -26,7 +26,7 @@ from cloudless.adapters.host.malloc_tuning import limit_arenas
 from cloudless.agent.standbys.snapshots.files import SUBVOLUME, build_name
 from cloudless.agent.state.pool_layout import POOL, SNAPSHOTS
 from cloudless.agent.state.volumes import volume_path
-from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot, StandbyStorage
+from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot, StandbyStorage
 from tests.bench.bench import Bench, Lacking
 from tests.bench.figures import Figure, at_most, ratio
 from tests.bench.postgres import Postgres, find_programs
@@ -109,7 +109,7 @@ class _Run:
         self._bench = bench
         self._root = root
         self._storage = storage
-        self._snapshots = (Snapshot(volume_id=VOLUME_ID, id=f"{number:04}") for number in itertools.count())
+        self._snapshots = (PoolSnapshot(volume_id=VOLUME_ID, id=f"{number:04}") for number in itertools.count())
         self._latest = next(self._snapshots)
         self._interval_s = bench.size(INTERVAL_S)
         self.values: dict[str, list[float]] = defaultdict(list)

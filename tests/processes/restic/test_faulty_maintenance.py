@@ -17,7 +17,7 @@ import pytest
 
 from cloudless.adapters.restic import repository as adapter
 from cloudless.adapters.restic.repository import Repository
-from cloudless.coordinator.backups.recovery.state_maintenance import maintain_target
+from cloudless.coordinator.backups.recovery.target_maintenance import maintain_target
 from cloudless.coordinator.backups.volumes import pruning_job, repositories
 from cloudless.coordinator.backups.volumes.job_context import JobContext
 from cloudless.core.backups.recovery import state_backups

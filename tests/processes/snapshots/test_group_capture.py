@@ -10,7 +10,7 @@ import pytest
 
 from cloudless.adapters.grpc.channel import INSECURE
 from cloudless.coordinator.api.standbys.standby_storage import AgentStandbyStorage
-from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot
 from cloudless.core.model import Volume
 from cloudless.errors import CloudlessError
 from tests.bench.sections.reactions import running_agent
@@ -50,7 +50,7 @@ async def writer():
 async def test_a_group_is_consistent_and_a_final_capture_rejects_a_running_task(writer):
     info, pool = writer
     storage = AgentStandbyStorage(SimpleNamespace(nodes={"n1": SimpleNamespace(id="n1", info=info)}), INSECURE)
-    disk, group = Disk("n1", info.agent_id), [Snapshot(volume_id=id, id="s1") for id in MOUNTS]
+    disk, group = Disk("n1", info.agent_id), [PoolSnapshot(volume_id=id, id="s1") for id in MOUNTS]
     with pytest.raises(CloudlessError, match="has not stopped"):
         await storage.capture(disk, group, final=True)
     await storage.capture(disk, group)

@@ -19,7 +19,7 @@ from cloudless.agent.standbys.pool import pool_space
 from cloudless.agent.standbys.snapshots.receiver import download_chunks, receive_snapshot
 from cloudless.agent.standbys.snapshots.space_guard import SpaceGuard
 from cloudless.coordinator.api.standbys.standby_storage import AgentStandbyStorage
-from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot
 from cloudless.core.model import HeldVolume
 from cloudless.rpc.v1 import agent_snapshot_pb2 as pb
 from tests.snapshot_node import SnapshotLeader, SnapshotNode
@@ -42,7 +42,7 @@ class Pair:
 
     async def replicate(self, snapshot_id):
         """Run one cycle, and return the size of the stream."""
-        snapshot, sizes = Snapshot(volume_id="v1", id=snapshot_id), [0]
+        snapshot, sizes = PoolSnapshot(volume_id="v1", id=snapshot_id), [0]
         await self.storage.capture(self.source.disk, [snapshot])
         await self.storage.transfer(self.source.disk, self.target.disk, snapshot, sizes.append)
         return sizes[-1]
@@ -175,7 +175,7 @@ async def test_a_native_pool_receives_increments_without_changing_the_mounts_of_
 async def test_an_unusable_parent_causes_a_full_copy(pair, route):
     await pair.replicate("s1")
     await pair.storage.delete_snapshots(pair.source.disk, {"v1": ["s1"]})
-    await pair.storage.capture(pair.source.disk, [Snapshot(volume_id="v1", id="s1")])
+    await pair.storage.capture(pair.source.disk, [PoolSnapshot(volume_id="v1", id="s1")])
     assert await pair.replicate("s2") > len(TABLE)
     assert pair.read_standby("s2") == TABLE
 
@@ -217,7 +217,7 @@ async def test_repeated_failovers_send_increments_and_leave_the_old_primary_unch
     change_files(pair.volume, "lost")
     displaced, old, new = read_tree(pair.volume), pair.source, pair.target
     for number in (1, 2, 3):
-        volume_id, snapshot = f"v{number}", Snapshot(volume_id=f"v{number + 1}", id=f"s{number + 1}")
+        volume_id, snapshot = f"v{number}", PoolSnapshot(volume_id=f"v{number + 1}", id=f"s{number + 1}")
         await clone_volume(pair, new, volume_id, f"s{number}", snapshot.volume_id)
         assert await rebuild_standby(pair, new, old, snapshot, volume_id) < len(TABLE) / 100
         for node in (old, new):
@@ -230,7 +230,7 @@ async def test_repeated_failovers_send_increments_and_leave_the_old_primary_unch
 async def test_an_increment_after_a_revert_undoes_the_later_writes(pair):
     os.truncate(pair.volume / "table", len(TABLE) + 32_768)
     (pair.volume / "dropped").write_bytes(b"rows")
-    await pair.storage.capture(pair.source.disk, [Snapshot(volume_id="v1", id="s1", undo=True)])
+    await pair.storage.capture(pair.source.disk, [PoolSnapshot(volume_id="v1", id="s1", undo=True)])
     change_files(pair.volume, "migrated")
     (pair.volume / "dropped").unlink()
     with (pair.volume / "table").open("r+b") as table:
@@ -238,7 +238,7 @@ async def test_an_increment_after_a_revert_undoes_the_later_writes(pair):
             os.pwrite(table.fileno(), b"migrated", offset)
     await pair.replicate("s2")
     await clone_volume(pair, pair.source, "v1", "s1", "v2")
-    snapshot = Snapshot(volume_id="v2", id="s3")
+    snapshot = PoolSnapshot(volume_id="v2", id="s3")
     assert await rebuild_standby(pair, pair.source, pair.target, snapshot, "v1") < len(TABLE) / 10
 
 
@@ -256,8 +256,10 @@ async def test_an_unusable_base_causes_a_full_copy(pair, monkeypatch, fault):
         await pair.storage.delete_snapshots(pair.source.disk, {"v1": ["s1"]})
     if fault == "different":
         (pair.volume / "table").write_bytes(TABLE[::-1])
-        await pair.storage.capture(pair.source.disk, [Snapshot(volume_id="v1", id="s1")])
-    assert await rebuild_standby(pair, pair.target, pair.source, Snapshot(volume_id="v2", id="s2"), "v1") > len(TABLE)
+        await pair.storage.capture(pair.source.disk, [PoolSnapshot(volume_id="v1", id="s1")])
+    assert await rebuild_standby(pair, pair.target, pair.source, PoolSnapshot(volume_id="v2", id="s2"), "v1") > len(
+        TABLE
+    )
 
 
 async def test_a_damaged_stream_leaves_the_last_copy_intact(pair, route, monkeypatch):
@@ -332,7 +334,7 @@ async def test_deleting_a_snapshot_ends_its_transfer(pair, route, paused_sends, 
 
 async def test_an_interrupted_group_capture_is_repeated_for_all_volumes(pair):
     await pair.source.create_volume("v2")
-    group = [Snapshot(volume_id=id, id="s1", captured_at_ms=5, undo=True, label="release 2") for id in ("v1", "v2")]
+    group = [PoolSnapshot(volume_id=id, id="s1", captured_at_ms=5, undo=True, label="release 2") for id in ("v1", "v2")]
     root = pair.source.store.pool.snapshots_dir
     await pair.storage.capture(pair.source.disk, group[:1])
     (root / ".staging-crashed").mkdir()
@@ -384,14 +386,14 @@ async def test_low_space_keeps_a_standby_from_which_another_volume_was_cloned(pa
 async def test_low_space_drops_snapshots_and_pauses_replication_but_allows_a_move(pair, check_with_free_space):
     await pair.replicate("s1")
     for snapshot_id in ("s2", "s3"):
-        await pair.storage.capture(pair.source.disk, [Snapshot(volume_id="v1", id=snapshot_id, undo=True)])
+        await pair.storage.capture(pair.source.disk, [PoolSnapshot(volume_id="v1", id=snapshot_id, undo=True)])
 
     assert await check_with_free_space(pair.source, 1) == ["v1@s1", "v1@s2", "v1@s3"]
     assert await check_with_free_space(pair.source, 0.9) == ["v1@s1", "v1@s3"]
     with pytest.raises(errors.InsufficientDiskSpace, match="paused"):
         await pair.replicate("s4")
     for snapshot_id in ("s4", "s5"):
-        await pair.storage.capture(pair.source.disk, [Snapshot(volume_id="v1", id=snapshot_id)], final=True)
+        await pair.storage.capture(pair.source.disk, [PoolSnapshot(volume_id="v1", id=snapshot_id)], final=True)
     assert await check_with_free_space(pair.source, 0.1) == ["v1@s4", "v1@s5"]
     await pair.replicate("s4")
     await check_with_free_space(pair.target, 0.1)
@@ -406,7 +408,7 @@ async def test_invalid_requests_are_rejected(pair):
     with pytest.raises(errors.InvalidSpec):
         await pair.storage.delete_snapshots(pair.source.disk, {"../volumes": ["v1"]})
     with pytest.raises(errors.NotFound):
-        await pair.storage.transfer(pair.source.disk, pair.target.disk, Snapshot(volume_id="v1", id="s9"), print)
+        await pair.storage.transfer(pair.source.disk, pair.target.disk, PoolSnapshot(volume_id="v1", id="s9"), print)
 
 
 async def test_an_agent_needs_its_own_unused_token(pair):
@@ -415,7 +417,7 @@ async def test_an_agent_needs_its_own_unused_token(pair):
         async with aclosing(download_chunks(pair.target.dialer, start)) as chunks:
             await anext(chunks)
 
-    await pair.storage.capture(pair.source.disk, [Snapshot(volume_id="v1", id="s1")])
+    await pair.storage.capture(pair.source.disk, [PoolSnapshot(volume_id="v1", id="s1")])
     sender, rejections = pair.source.service.sender, (errors.Denied, errors.Unauthenticated)
     with pytest.raises(rejections):
         await download(await sender.create_offer("v1@s1", (), "other-node"))

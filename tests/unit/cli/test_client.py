@@ -17,10 +17,10 @@ from cloudless.client.transport.watch import follow
 from cloudless.errors import (
     CloudlessError,
     CommitUncertain,
+    FieldViolation,
     InvalidSpec,
     NotFound,
     NotLeader,
-    Problem,
     Unavailable,
     all_errors,
     outcome_of,
@@ -132,7 +132,7 @@ def test_an_error_of_a_newer_version_is_still_an_error() -> None:
 
 
 def test_problems_travel_one_by_one(coordinators: list[FakeCoordinator]) -> None:
-    problems = (Problem("spec.replicas", "must not be negative"), Problem("spec.image", "is empty"))
+    problems = (FieldViolation("spec.replicas", "must not be negative"), FieldViolation("spec.image", "is empty"))
     coordinators[0].answer(GET_NODE, InvalidSpec(problems))
     with Client((coordinators[0].address,)) as client, pytest.raises(InvalidSpec) as caught:
         client.call(GET_NODE, GetNodeRequest(node_id="n1"))

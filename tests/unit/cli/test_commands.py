@@ -31,10 +31,10 @@ from cloudless.errors import (
     CloudlessError,
     CommitUncertain,
     Denied,
+    FieldViolation,
     InvalidSpec,
     NoSpace,
     NotFound,
-    Problem,
     Unavailable,
 )
 from cloudless.rpc.v1 import cluster_pb2, event_pb2, node_pb2, objects_pb2, workload_pb2
@@ -182,7 +182,10 @@ def test_a_typed_error_is_printed_and_gives_its_exit_code(
 
 
 def test_every_problem_has_a_line_and_the_hint_comes_last(coordinator: FakeCoordinator) -> None:
-    problems = [Problem("spec.replicas", "must not be negative"), Problem("spec.imag", "unknown; did you mean image?")]
+    problems = [
+        FieldViolation("spec.replicas", "must not be negative"),
+        FieldViolation("spec.imag", "unknown; did you mean image?"),
+    ]
     coordinator.answer(rpc_catalog.APPLY_WORKLOAD, InvalidSpec(problems, hint="see examples/"))
     result = run(coordinator, "workload", "apply", "-f", "-", stdin="kind: Workload")
     assert result.exit_code == 2

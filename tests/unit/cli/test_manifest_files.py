@@ -13,7 +13,7 @@ from click.testing import CliRunner, Result
 
 from cloudless.cli.main import cli
 from cloudless.client.transport import rpc_catalog
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import workload_pb2
 from tests.architecture.tree import ROOT
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
@@ -74,8 +74,8 @@ def test_folders_within_a_folder_are_read_when_asked_for(coordinator: FakeCoordi
 
 def test_a_coordinators_validation_error_is_mapped_to_its_file(coordinator: FakeCoordinator, folder: Path) -> None:
     problems = [
-        Problem("document 3: spec", "is missing"),
-        Problem("document 1: metadata.name", "default/web is already defined in document 2"),
+        FieldViolation("document 3: spec", "is missing"),
+        FieldViolation("document 1: metadata.name", "default/web is already defined in document 2"),
     ]
     coordinator.answer(rpc_catalog.APPLY_WORKLOAD, InvalidSpec(problems))
     result = run(coordinator, "apply", "-f", str(folder / "a.yml"), "-f", str(folder / "b.yaml"))

@@ -18,7 +18,7 @@ from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolum
 from cloudless.core.model import HeldVolume
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.volumes.names import is_claim, is_valid_name
-from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
 
 ORIGIN = "origin"
 """The file in a cloned subvolume that names the snapshot from which it was created."""
@@ -67,7 +67,7 @@ class PooledVolumes:
         """Create a writable volume from a snapshot. Raises Conflict if the ID is in use for other data."""
         has_valid_ids = all(map(NAME_PATTERN.fullmatch, (directory.id, directory.namespace)))
         if not has_valid_ids or not is_valid_name(directory.name):
-            raise InvalidSpec([Problem("directory", "must have a valid ID, namespace and name")])
+            raise InvalidSpec([FieldViolation("directory", "must have a valid ID, namespace and name")])
         await self.pool.require()
         async with self._operations.lock(directory.id):
             if self._volumes.has(directory.id):

@@ -21,7 +21,7 @@ from pathlib import Path
 
 from cloudless.adapters.btrfs import subvolumes
 from cloudless.adapters.host.durable_files import sync_directory, write_durably
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 SUBVOLUME = "data"
 METADATA = "snapshot.json"
@@ -52,7 +52,7 @@ class StoredSnapshot:
 def build_name(volume_id: str, snapshot_id: str) -> str:
     """Return the name of a snapshot's directory. Raises InvalidSpec."""
     if not _ID.fullmatch(volume_id) or not _ID.fullmatch(snapshot_id):
-        raise InvalidSpec([Problem("snapshot", "the volume ID or the snapshot ID is invalid")])
+        raise InvalidSpec([FieldViolation("snapshot", "the volume ID or the snapshot ID is invalid")])
     return f"{volume_id}@{snapshot_id}"
 
 

@@ -80,11 +80,11 @@ def run(dry_run: bool) -> None:
     """
     from cloudless.cli.output.formats import show_plain
     from cloudless.cli.output.serialization import to_plain
-    from cloudless.client.operations.cluster.etcd_maintenance import run_maintenance
+    from cloudless.client.operations.cluster.etcd_maintenance import run_etcd_maintenance
 
     options = current()
     with options.client() as client:
-        response = run_maintenance(client, dry_run=dry_run)
+        response = run_etcd_maintenance(client, dry_run=dry_run)
     if options.output in ("json", "yaml"):
         show_plain(options, to_plain(response))
     else:

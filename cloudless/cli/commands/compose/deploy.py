@@ -117,14 +117,14 @@ def up(detach: bool, dry_run: bool, **params: Any) -> None:
     running.
     """
     if dry_run:
-        return preview_up(params)
+        return dry_run_up(params)
     results, services = run_up(params), params["services"]
     if not detach:
         followed = {service: result for service, result in results.items() if not services or service in services}
         _follow_logs(followed, timestamps=params["timestamps"], prefixed=not params["no_log_prefix"])
 
 
-def preview_up(params: Mapping[str, Any]) -> None:
+def dry_run_up(params: Mapping[str, Any]) -> None:
     """Print the plan for `up --dry-run`. Options whose effect the plan would omit are rejected."""
     unplanned = {
         "--force-recreate": params["force_recreate"],
@@ -255,12 +255,12 @@ def show_plan(params: Mapping[str, Any]) -> bool:
     from cloudless.cli.compose.terminal_hooks import DockerTakeoverHook, TerminalHooks
     from cloudless.client.compose.conversion_notes import warn_about_services
     from cloudless.client.compose.deployment import Deployment
-    from cloudless.client.compose.dry_run import preview_deployment
+    from cloudless.client.compose.dry_run import dry_run_deployment
     from cloudless.client.compose.placement.service_nodes import predict_placements
 
     with current().client() as client:
         deployment = Deployment(client, get_project_selection(), _select_services(params), TerminalHooks())
-        steps, workload_plans, port_conflict = preview_deployment(
+        steps, workload_plans, port_conflict = dry_run_deployment(
             deployment,
             DockerTakeoverHook(),
             remove_orphans=params.get("remove_orphans", False),

@@ -39,7 +39,7 @@ def up(dry_run: bool, **params: Any) -> None:
     after --wait-timeout.
     """
     if dry_run:
-        deploy.preview_up(params)
+        deploy.dry_run_up(params)
     else:
         deploy.run_up(params, with_next_steps=True)
 

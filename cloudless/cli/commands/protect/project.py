@@ -90,7 +90,7 @@ def _set_up(namespace: str, flags: dict[str, Any]) -> None:
         if flags["dry_run"]:
             return show_plan(options, plan, key_file, is_result=True)
         target_settings = read_target_settings(plan.new_target_url, flags) if plan.new_target_url else None
-        if not plan.preview.recovery_key_saved:
+        if not plan.proposal.recovery_key_saved:
             require_key_destination(client, options, key_file)
         show_plan(options, plan, key_file, is_result=False)
         confirm_plan(f"Protect project {namespace}?", yes=flags["yes"])
@@ -98,13 +98,13 @@ def _set_up(namespace: str, flags: dict[str, Any]) -> None:
             set_up_destination(client, plan.destination, flags["notify"])
         if target_settings is not None:
             steps.add_target(client, plan, target_settings)
-        if not plan.preview.recovery_key_saved:
+        if not plan.proposal.recovery_key_saved:
             deliver_key(client, key_file)
         steps.protect_project(client, plan, flags["wait_timeout"])
         click.echo(err=True)
         show_summary(options, namespace, check_protection(client, namespace))
         target = next((other for other in list_targets(client) if other.name == plan.target), None)
-    written_key = None if plan.preview.recovery_key_saved else key_file
+    written_key = None if plan.proposal.recovery_key_saved else key_file
     recovery = describe_recovery(target, written_key, flags) if target is not None else []
     for line in ("", *recovery, *describe_next_step(plan, key_file)):
         click.echo(line, err=True)

@@ -25,13 +25,13 @@ def show_plan(options: Options, plan: ProjectPlan, key_file: Path | None, *, is_
         destination = plan.destination.name if plan.destination else ""
         names: dict[str, object] = {"project": plan.namespace, "target": plan.target, "destination": destination}
         names["removedDestinations"] = list(plan.destination.removed) if plan.destination else []
-        return show_plain(options, to_plain(plan.preview) | names | {"newTargetUrl": plan.new_target_url})
+        return show_plain(options, to_plain(plan.proposal) | names | {"newTargetUrl": plan.new_target_url})
     sections = {
         "Backups": _describe_backups(plan),
         "Recovery key": _describe_key(plan, key_file),
         "Notifications": _describe_notifications(plan),
-        "Standbys": _describe_standbys(plan.preview),
-        "Costs": _describe_costs(plan.preview),
+        "Standbys": _describe_standbys(plan.proposal),
+        "Costs": _describe_costs(plan.proposal),
     }
     click.echo(f"Plan for project {plan.namespace} in cluster {describe_cluster()}:", err=not is_result)
     for title, lines in sections.items():
@@ -69,7 +69,7 @@ def describe_recovery(target: BackupTargetInfo, key_file: Path | None, flags: Ma
 
 def describe_next_step(plan: ProjectPlan, key_file: Path | None) -> list[str]:
     check = f"run `cloudless protect {plan.namespace} --check`"
-    if plan.preview.recovery_key_saved:
+    if plan.proposal.recovery_key_saved:
         return [f"Next: {check} after you change the project or the cluster."]
     location = f"is in {key_file}" if key_file else 'is printed above, in the line that starts with "Recovery key:"'
     return [
@@ -84,9 +84,9 @@ def _describe_backups(plan: ProjectPlan) -> Iterator[str]:
         yield f"Add {plan.new_target_url} as target {plan.target}."
     else:
         yield f"Use the existing target {plan.target} with its stored credentials."
-    if plan.preview.backup_volumes:
-        yield f"Back up and verify these volumes now: {', '.join(plan.preview.backup_volumes)}."
-    if schedules := plan.preview.backup_schedules:
+    if plan.proposal.backup_volumes:
+        yield f"Back up and verify these volumes now: {', '.join(plan.proposal.backup_volumes)}."
+    if schedules := plan.proposal.backup_schedules:
         for schedule in sorted(set(schedules.values())):
             names = sorted(name for name in schedules if schedules[name] == schedule)
             yield f"Then back up {schedule}: {', '.join(names)}."
@@ -96,7 +96,7 @@ def _describe_backups(plan: ProjectPlan) -> Iterator[str]:
 
 
 def _describe_key(plan: ProjectPlan, key_file: Path | None) -> Iterator[str]:
-    if plan.preview.recovery_key_saved:
+    if plan.proposal.recovery_key_saved:
         yield "The key that an admin has already received stays valid."
         if key_file:
             yield f"{key_file} is not written."
@@ -119,28 +119,31 @@ def _describe_notifications(plan: ProjectPlan) -> Iterator[str]:
         yield f"These destinations already receive the same problems: {', '.join(destination.others)}."
 
 
-def _describe_standbys(preview: ProtectProjectResponse) -> Iterator[str]:
-    if preview.obstacle:
-        yield f"None are added: {preview.obstacle}."
+def _describe_standbys(proposal: ProtectProjectResponse) -> Iterator[str]:
+    if proposal.obstacle:
+        yield f"None are added: {proposal.obstacle}."
         return
-    for standby in preview.standbys:
+    for standby in proposal.standbys:
         action = {
-            "protect": f"keep a copy on another host, and fail over automatically after about {preview.downtime_s:g} s",
+            "protect": f"keep a copy on another host, "
+            f"and fail over automatically after about {proposal.downtime_s:g} s",
             "keep": "automatic failover is already enabled",
         }.get(standby.action, f"skipped, because {standby.reason}")
         yield f"{', '.join(standby.volumes)}: {action}."
     yield "Later volumes inherit the protection. If one already has data by then, its services restart once."
 
 
-def _describe_costs(preview: ProtectProjectResponse) -> Iterator[str]:
+def _describe_costs(proposal: ProtectProjectResponse) -> Iterator[str]:
     yield "A backup can briefly pause the services that write to the volume."
-    if preview.obstacle:
+    if proposal.obstacle:
         return
-    if names := sorted({name for standby in preview.standbys for name in standby.restarted_workloads}):
+    if names := sorted({name for standby in proposal.standbys for name in standby.restarted_workloads}):
         yield f"These services restart once, while their data moves to Btrfs: {', '.join(names)}."
     yield "With a standby, peak write throughput can drop to half or less."
-    yield f"If a host is cut off from the others for {preview.stop_after_s:g} s, it stops its services with a standby."
+    yield f"If a host is cut off from the others for {proposal.stop_after_s:g} s, it stops its services with a standby."
     yield "This safeguard (the fence) keeps two hosts from running the same database after a failover."
-    yield f"A failover loses about {preview.interval_s:g} s of writes, and {preview.max_loss_s:g} s in the worst case."
-    if any(standby.action == "protect" for standby in preview.standbys):
+    yield (
+        f"A failover loses about {proposal.interval_s:g} s of writes, and {proposal.max_loss_s:g} s in the worst case."
+    )
+    if any(standby.action == "protect" for standby in proposal.standbys):
         yield "To leave a volume without a standby, add --exclude VOLUME."

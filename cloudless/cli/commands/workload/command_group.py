@@ -252,7 +252,7 @@ def delete(
 ) -> None:
     """Stop all tasks of the given workloads and then delete the workloads."""
     from cloudless.cli.interaction.batch_errors import defer_errors
-    from cloudless.cli.interaction.removal_effects import preview_workload_deletion
+    from cloudless.cli.interaction.removal_effects import describe_workload_deletion
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.object_views import qualified
     from cloudless.client.operations.polling import wait_deleted
@@ -271,7 +271,7 @@ def delete(
         for namespace, name in refs:
             with attempt():
                 if dry_run:
-                    status = preview_workload_deletion(client, namespace, name)
+                    status = describe_workload_deletion(client, namespace, name)
                     show_done(options, "workload", qualified(namespace, name), status)
                     continue
                 delete_workload(client, namespace, name, if_revision=if_revision, request_id=request_id)

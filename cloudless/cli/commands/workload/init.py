@@ -257,7 +257,7 @@ def _build_exists_error(path: Path) -> AlreadyExists:
 
 
 def _write_manifest(path: Path, text: str) -> None:
-    from cloudless.errors import InvalidSpec, Problem
+    from cloudless.errors import FieldViolation, InvalidSpec
 
     try:
         with path.open("x", encoding="utf-8") as file:
@@ -265,4 +265,4 @@ def _write_manifest(path: Path, text: str) -> None:
     except FileExistsError:
         raise _build_exists_error(path) from None
     except OSError as error:
-        raise InvalidSpec([Problem(str(path), error.strerror or str(error))]) from error
+        raise InvalidSpec([FieldViolation(str(path), error.strerror or str(error))]) from error

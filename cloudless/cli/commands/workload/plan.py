@@ -1,4 +1,4 @@
-"""The `workload plan` command, which previews the effect of applying a manifest."""
+"""The `workload plan` command, which shows the effect of applying a manifest."""
 
 from __future__ import annotations
 

@@ -63,7 +63,7 @@ class RollingReboot:
 
     def plan(self, selected: Sequence[ClusterHost]) -> list[HostPlan]:
         """Connect to all hosts and check them, without changing anything."""
-        health.require_maintenance_support(self._client, "node reboot")
+        health.require_host_maintenance_support(self._client, "node reboot")
         self._selection = sorted(host.name for host in selected)
         self._require_no_other_reboot(self._selection)
         leader = get_status(self._client).header.leader_id

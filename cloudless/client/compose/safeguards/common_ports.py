@@ -12,7 +12,7 @@ from cloudless.core.cluster.seeds.common_ports import FREE_PORTS_COMMAND, UNCOMM
 from cloudless.core.compose.plan.manifests import Manifest, copy_manifest
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.versions import has_reached
-from cloudless.errors import Conflict, Problem
+from cloudless.errors import Conflict, FieldViolation
 
 if TYPE_CHECKING:
     from cloudless.client.compose.deployment import Deployment
@@ -94,7 +94,7 @@ def _list_blocked_ports(deployment: Deployment, error: Conflict) -> list[int]:
     return ports
 
 
-def _find_port(problem: Problem) -> int:
+def _find_port(problem: FieldViolation) -> int:
     """Return the common port that a problem reports as reserved, or 0."""
     subject = ReasonCode.PORT_RESERVED.find_subject(problem.message, problem.reason_code)
     return next((port for port in UNCOMMON_PORTS if subject == f"{port}/tcp"), 0)

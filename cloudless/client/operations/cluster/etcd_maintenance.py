@@ -7,7 +7,7 @@ from cloudless.client.transport.sync_client import Client
 from cloudless.rpc.v1.maintenance_pb2 import MakeRoomRequest, MakeRoomResponse
 
 
-def run_maintenance(client: Client, *, dry_run: bool = False) -> MakeRoomResponse:
+def run_etcd_maintenance(client: Client, *, dry_run: bool = False) -> MakeRoomResponse:
     """Compact the store, defragment one member at a time, and clear the space alarm if enough space was freed.
 
     This can take minutes, so the timeout of `client` does not apply.

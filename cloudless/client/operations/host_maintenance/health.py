@@ -34,7 +34,7 @@ class Defect(NamedTuple):
     is_transient: bool = False
 
 
-def require_maintenance_support(client: Client, command: str) -> None:
+def require_host_maintenance_support(client: Client, command: str) -> None:
     if not has_reached(get_status(client).feature_level, feature_gates.HOST_MAINTENANCE):
         raise Conflict(
             f"`{command}` requires feature level {feature_gates.HOST_MAINTENANCE}",

@@ -10,7 +10,7 @@ from itertools import takewhile
 from pathlib import Path
 
 import cloudless
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 PREFIX = "example:"
 EXAMPLES_DIRECTORY = Path(cloudless.__path__[0]) / "examples"
@@ -34,7 +34,7 @@ def find_example(name: str) -> str:
     names = list_examples()
     if stem not in names:
         available = ", ".join(names) or "none in this installation"
-        raise InvalidSpec([Problem(name, f"no such example; available examples: {available}")])
+        raise InvalidSpec([FieldViolation(name, f"no such example; available examples: {available}")])
     return str(EXAMPLES_DIRECTORY / f"{stem}.yaml")
 
 

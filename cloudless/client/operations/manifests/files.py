@@ -14,7 +14,7 @@ from pathlib import Path
 
 from cloudless.client.operations.manifests.examples import PREFIX, find_example, suggest_example
 from cloudless.core.text.encodings import InvalidTextError
-from cloudless.errors import InvalidSpec, Problem, TooLarge
+from cloudless.errors import FieldViolation, InvalidSpec, TooLarge
 
 EXTENSIONS = (".json", ".yaml", ".yml")
 """The file extensions that are read from a directory."""
@@ -73,7 +73,7 @@ def read_manifests(
     Raises InvalidSpec if a file cannot be read.
     """
     if not names:
-        raise InvalidSpec([Problem("", "at least one manifest file or directory is required")])
+        raise InvalidSpec([FieldViolation("", "at least one manifest file or directory is required")])
     files = [file for name in names for file in list_manifest_files(name, recursive=recursive)]
     texts = [(name, read_manifest_file(name, read_stdin)) for name in files]
     return Manifests(texts[0][1]) if len(texts) == 1 else _join(texts)
@@ -89,7 +89,7 @@ def list_manifest_files(name: str, *, recursive: bool) -> list[str]:
     if not matches:
         raise InvalidSpec(
             [
-                Problem(
+                FieldViolation(
                     name, f"the directory contains no manifest files ({', '.join(EXTENSIONS[:-1])} or {EXTENSIONS[-1]})"
                 )
             ]
@@ -103,10 +103,10 @@ def read_manifest_file(name: str, read_stdin: Callable[[], bytes] | None) -> str
     try:
         return decode_text(read_stdin() if read_stdin and name == STDIN else Path(name).read_bytes())
     except OSError as error:
-        raise InvalidSpec([Problem(name, (error.strerror or str(error)) + suggest_example(name))]) from error
+        raise InvalidSpec([FieldViolation(name, (error.strerror or str(error)) + suggest_example(name))]) from error
     except ValueError as error:
         line = error.line if isinstance(error, InvalidTextError) else 0
-        raise InvalidSpec([Problem(name, str(error), line=line)]) from error
+        raise InvalidSpec([FieldViolation(name, str(error), line=line)]) from error
 
 
 def _join(texts: list[tuple[str, str]]) -> Manifests:
@@ -120,13 +120,13 @@ def _join(texts: list[tuple[str, str]]) -> Manifests:
 
     parts: list[str] = []
     sources: list[str] = []
-    problems: list[Problem] = []
+    problems: list[FieldViolation] = []
     for name, text in texts:
         label = "standard input" if name == STDIN else name
         try:
             documents = load_documents(text)
         except InvalidSpec as error:
-            problems += [Problem(label, problem.message) for problem in error.problems]
+            problems += [FieldViolation(label, problem.message) for problem in error.problems]
             continue
         several = len(documents) > 1
         if several and text.lstrip()[:1] == "{":  # Unlike JSON, YAML requires a separator between documents.

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from cloudless.client.identity.namespace_source import NamespaceSource
 from cloudless.core.name_patterns import NAME_PATTERN
-from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
 
 if TYPE_CHECKING:
     from cloudless.client.operations.manifests.files import Manifests
@@ -33,7 +33,7 @@ def apply_namespace(manifests: Manifests, namespace: str, source: NamespaceSourc
 
     if not NAME_PATTERN.fullmatch(namespace):
         message = f"{namespace!r} is not a valid namespace: use 1 to 63 lower-case letters, digits, '-' or '.'"
-        raise InvalidSpec([Problem(source.value, message)])
+        raise InvalidSpec([FieldViolation(source.value, message)])
     documents = load_documents(manifests.text)
     metadata = _find_metadata(documents)
     if source is not NamespaceSource.CONTEXT:
@@ -91,7 +91,7 @@ def _reject_conflicts(
     metadata: dict[int, dict[Any, Any]], namespace: str, source: NamespaceSource, *, numbered: bool
 ) -> None:
     problems = [
-        Problem(
+        FieldViolation(
             f"document {number}: metadata.namespace" if numbered else "metadata.namespace",
             f"the manifest specifies namespace {written}, which conflicts with namespace {namespace} "
             f"(selected by {source.value})",

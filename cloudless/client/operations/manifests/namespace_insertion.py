@@ -13,7 +13,7 @@ from typing import Any
 import yaml
 
 from cloudless.adapters.yaml_documents import load_documents
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 _Loader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
@@ -37,7 +37,7 @@ def insert_namespace(text: str, documents: Sequence[Any], numbers: Sequence[int]
             return edited
     except InvalidSpec:
         pass
-    problem = Problem(
+    problem = FieldViolation(
         "metadata.namespace", "the manifest has no namespace, and cloudless cannot insert one automatically"
     )
     raise InvalidSpec([problem], hint=f"write `namespace: {namespace}` under `metadata`")

@@ -13,7 +13,7 @@ from cloudless.core.manifest.declarations import SPEC
 from cloudless.core.manifest.fields.declaration import locate_fields
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.text.field_reader import to_camel
-from cloudless.errors import Problem
+from cloudless.errors import FieldViolation
 
 _Loader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _ALIASES = {alias: located.field.name for located in locate_fields(SPEC) for alias in located.field.aliases}
@@ -27,7 +27,7 @@ class SourceLines:
     def __init__(self, text: str) -> None:
         self._documents = _compose(text)
 
-    def find_line(self, document_index: int, problem: Problem) -> int:
+    def find_line(self, document_index: int, problem: FieldViolation) -> int:
         """Return the line of the problem's field. If the field is omitted, return the line of its closest parent.
 
         Lines start at 1. The result is 0 if the position is unknown.

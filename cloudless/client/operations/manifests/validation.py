@@ -13,7 +13,7 @@ from cloudless.client.operations.manifests.files import STDIN, list_manifest_fil
 from cloudless.client.operations.manifests.source_lines import SourceLines
 from cloudless.core.manifest import parse_manifest, require_dns_name
 from cloudless.core.manifest.warnings import find_warnings
-from cloudless.errors import InvalidSpec, Problem, TooLarge
+from cloudless.errors import FieldViolation, InvalidSpec, TooLarge
 
 CLUSTER_CHECKS = (
     "your permissions, including privileges and priority",
@@ -28,7 +28,7 @@ CLUSTER_CHECKS = (
 
 
 @dataclass(frozen=True, slots=True)
-class SourceProblem:
+class SourceViolation:
     """A problem in a manifest file. `line` is 0 and `field` is empty if the problem concerns the whole file."""
 
     file: str
@@ -41,7 +41,7 @@ class SourceProblem:
         return f"{self.file}:{self.line}" if self.line else self.file
 
     def __str__(self) -> str:
-        return f"{self.position}: {Problem(self.field, self.message)}"
+        return f"{self.position}: {FieldViolation(self.field, self.message)}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,8 +57,8 @@ class ValidWorkload:
 @dataclass(slots=True)
 class ValidationReport:
     workloads: list[ValidWorkload] = field(default_factory=list)
-    problems: list[SourceProblem] = field(default_factory=list)
-    warnings: list[SourceProblem] = field(default_factory=list)
+    problems: list[SourceViolation] = field(default_factory=list)
+    warnings: list[SourceViolation] = field(default_factory=list)
 
 
 def validate_manifests(
@@ -75,7 +75,7 @@ def validate_manifests(
         for file in files:
             validator.validate_file(file)
     if not validator.report.workloads and not validator.report.problems:
-        validator.report.problems += [SourceProblem(file, 0, "", "contains no workload") for file in validator.files]
+        validator.report.problems += [SourceViolation(file, 0, "", "contains no workload") for file in validator.files]
     return validator.report
 
 
@@ -88,7 +88,7 @@ class _Validator:
 
     def add_file_problems(self, file: str, error: InvalidSpec) -> None:
         for problem in error.problems:
-            self.report.problems.append(SourceProblem(file, problem.line, "", problem.message))
+            self.report.problems.append(SourceViolation(file, problem.line, "", problem.message))
 
     def validate_file(self, name: str) -> None:
         file = "standard input" if name == STDIN else name
@@ -99,33 +99,33 @@ class _Validator:
         except InvalidSpec as error:
             return self.add_file_problems(file, error)
         except TooLarge as error:
-            return self.report.problems.append(SourceProblem(file, 0, "", f"{error.message}; {error.hint}"))
+            return self.report.problems.append(SourceViolation(file, 0, "", f"{error.message}; {error.hint}"))
         lines = SourceLines(text)
         for index, document in enumerate(documents):
             if document is not None:
                 self._validate_document(document, file, lines, index)
 
     def _validate_document(self, document: object, file: str, lines: SourceLines, index: int) -> None:
-        def locate(problem: Problem) -> SourceProblem:
-            return SourceProblem(file, lines.find_line(index, problem), problem.field, problem.message)
+        def locate(problem: FieldViolation) -> SourceViolation:
+            return SourceViolation(file, lines.find_line(index, problem), problem.field, problem.message)
 
         namespace, name = _find_identity(document)
-        start = locate(Problem("metadata.name", ""))
+        start = locate(FieldViolation("metadata.name", ""))
         problems = self._check_unique(namespace or "default", name, start.position)
         try:
             manifest = parse_manifest(document)
         except InvalidSpec as error:
             problems += error.problems
         else:
-            warnings = [Problem("spec", warning) for warning in find_warnings(manifest.spec)]
+            warnings = [FieldViolation("spec", warning) for warning in find_warnings(manifest.spec)]
             self.report.warnings += map(locate, (*_check_dns_name(manifest.namespace, name), *warnings))
         self.report.problems += sorted(map(locate, problems), key=lambda problem: problem.line)
         if not problems:
             self.report.workloads.append(ValidWorkload(file, start.line, namespace, name))
 
-    def _check_unique(self, namespace: str, name: str, position: str) -> list[Problem]:
+    def _check_unique(self, namespace: str, name: str, position: str) -> list[FieldViolation]:
         if name and (first := self._positions.get((namespace, name))):
-            return [Problem("metadata.name", f"workload {namespace}/{name} is already defined at {first}")]
+            return [FieldViolation("metadata.name", f"workload {namespace}/{name} is already defined at {first}")]
         self._positions[namespace, name] = position
         return []
 
@@ -137,10 +137,10 @@ def _find_identity(document: object) -> tuple[str, str]:
     return namespace if isinstance(namespace, str) else "", name if isinstance(name, str) else ""
 
 
-def _check_dns_name(namespace: str, name: str) -> list[Problem]:
+def _check_dns_name(namespace: str, name: str) -> list[FieldViolation]:
     try:
         require_dns_name(namespace, name)
     except InvalidSpec as error:
         suffix = "; a cluster accepts this name only if the workload already exists"
-        return [Problem(problem.field, problem.message + suffix) for problem in error.problems]
+        return [FieldViolation(problem.field, problem.message + suffix) for problem in error.problems]
     return []

@@ -6,7 +6,7 @@ This lets users delete workloads even if their manifest is invalid.
 from __future__ import annotations
 
 from cloudless.adapters.yaml_documents import load_documents
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 
 def list_workload_names(text: str) -> list[str]:
@@ -17,7 +17,7 @@ def list_workload_names(text: str) -> list[str]:
         name = metadata.get("name") if isinstance(metadata, dict) else None
         if not isinstance(name, str) or not name:
             problems.append(
-                Problem(f"document {number}: metadata.name", "is required to identify the workload to delete")
+                FieldViolation(f"document {number}: metadata.name", "is required to identify the workload to delete")
             )
             continue
         namespace = metadata.get("namespace") if isinstance(metadata, dict) else None

@@ -29,7 +29,7 @@ class ProjectPlan:
     namespace: str
     exclude: tuple[str, ...]
     standbys_declined: bool | None
-    preview: pb.ProtectProjectResponse
+    proposal: pb.ProtectProjectResponse
     target: str
     new_target_url: str
     destination: DestinationPlan | None
@@ -50,9 +50,9 @@ def plan_project(
     declined = None if standbys is None else not standbys
     request = pb.ProtectProjectRequest(namespace=namespace, exclude=names, standbys_declined=declined, dry_run=True)
     with _explain_old_coordinator():
-        preview = client.call(rpc.PROTECT_PROJECT, request)
+        proposal = client.call(rpc.PROTECT_PROJECT, request)
     name = to_object_name(namespace, NAME_LENGTH_MAX)
-    target, url = _select_target(client, name, backup_url, s3_endpoint) if backup_url else (preview.target, "")
+    target, url = _select_target(client, name, backup_url, s3_endpoint) if backup_url else (proposal.target, "")
     if not target:
         raise UserError(
             f"cannot protect project {namespace}, because the cluster has no backup target",
@@ -62,7 +62,7 @@ def plan_project(
         namespace=namespace,
         exclude=names,
         standbys_declined=declined,
-        preview=preview,
+        proposal=proposal,
         target=target,
         new_target_url=url,
         destination=plan_destination(client, name, notify_url) if notify_url else None,

@@ -40,8 +40,10 @@ def protect_project(client: Client, plan: ProjectPlan, timeout_s: float) -> None
 
 
 def _run_steps(client: Client, plan: ProjectPlan, timeout_s: float) -> None:
-    namespace, standbys = plan.namespace, [other for other in plan.preview.standbys if other.action != "skip"]
-    if plan.exclude or plan.preview.obstacle:  # Otherwise, an earlier setting would convert volumes after their backup.
+    namespace, standbys = plan.namespace, [other for other in plan.proposal.standbys if other.action != "skip"]
+    if (
+        plan.exclude or plan.proposal.obstacle
+    ):  # Otherwise, an earlier setting would convert volumes after their backup.
         _store_settings(client, plan, no_standbys=True)
     verified = _back_up_volumes(client, plan, timeout_s)
     unready = check_protection(client, namespace, skip_hosts=True).unready_workloads
@@ -50,7 +52,7 @@ def _run_steps(client: Client, plan: ProjectPlan, timeout_s: float) -> None:
         later = [name for other in standbys if other.stage > stage for name in other.restarted_workloads]
         _wait_for_services(client, namespace, [*unready, *later], min(timeout_s, RESTART_TIMEOUT_S))
     # This request triggers the upload, so the stored state contains no unfinished conversion.
-    _store_settings(client, plan, no_standbys=bool(plan.preview.obstacle))
+    _store_settings(client, plan, no_standbys=bool(plan.proposal.obstacle))
     _wait_for_upload(client, plan, timeout_s)
 
 

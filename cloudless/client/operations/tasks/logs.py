@@ -15,7 +15,7 @@ from cloudless.client.transport import cancellation
 from cloudless.client.transport.rpc_catalog import READ_LOGS
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.text.control_characters import escape_controls
-from cloudless.errors import AgentUnreachable, CloudlessError, InvalidSpec, Problem, Unavailable, UserError
+from cloudless.errors import AgentUnreachable, CloudlessError, FieldViolation, InvalidSpec, Unavailable, UserError
 from cloudless.rpc.v1.workload_pb2 import ReadLogsRequest, ReadLogsResponse
 
 _JUST_NOW_S = 0.001
@@ -80,9 +80,9 @@ def build_log_request(
     `tail` is the number of lines per task, or -1 for all lines. `since` is a number of seconds.
     """
     if follow and previous:
-        raise InvalidSpec([Problem("previous", "cannot be combined with `follow`")])
+        raise InvalidSpec([FieldViolation("previous", "cannot be combined with `follow`")])
     if attempt and (follow or previous):
-        raise InvalidSpec([Problem("attempt", "cannot be combined with `follow` or `previous`")])
+        raise InvalidSpec([FieldViolation("attempt", "cannot be combined with `follow` or `previous`")])
     # In the request, 0 lines selects the default. A tail of 0 therefore asks for the output from now on.
     lines, since_s = (1, _JUST_NOW_S) if tail == 0 else (tail or 0, since or 0)
     return ReadLogsRequest(

@@ -19,7 +19,7 @@ from typing import Any
 
 from cloudless.client.environment import copy_environment
 from cloudless.client.progress import bind_handler, warn
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 CHUNK_BYTES = 1 << 20
 _OPENERS: dict[bytes, Callable[[Any], Any]] = {b"\x1f\x8b": gzip.open, b"BZh9": bz2.open, b"\xfd7zXZ\0": lzma.open}
@@ -57,7 +57,7 @@ def _convert_read_errors(name: str) -> Iterator[None]:
     try:
         yield
     except (OSError, EOFError, zlib.error, lzma.LZMAError) as error:
-        raise InvalidSpec([Problem("--file", f"cannot read {name}: {error}")]) from error
+        raise InvalidSpec([FieldViolation("--file", f"cannot read {name}: {error}")]) from error
 
 
 def _read(file: io.BufferedReader) -> Iterator[bytes]:
@@ -85,7 +85,7 @@ def _pack(directory: str, report_warning: Callable[[str], None]) -> Iterator[byt
             f"tar could not read all files in {directory}; stop any process that writes to it, and run as a "
             "user with read permission"
         )
-        raise InvalidSpec([Problem("--file", message)])
+        raise InvalidSpec([FieldViolation("--file", message)])
 
 
 def _is_gnu_tar() -> bool:

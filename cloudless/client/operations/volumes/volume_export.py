@@ -19,7 +19,7 @@ from cloudless.client.operations.backups.volumes.transfer_progress import report
 from cloudless.client.progress import report_detail, report_step
 from cloudless.client.transport.rpc_catalog import EXPORT_VOLUME
 from cloudless.client.transport.sync_client import Client
-from cloudless.errors import BackupError, InvalidSpec, Problem, Unavailable
+from cloudless.errors import BackupError, FieldViolation, InvalidSpec, Unavailable
 from cloudless.rpc.v1.volume_restore_pb2 import DownloadBackupFileResponse, ExportVolumeRequest, ExportVolumeResponse
 
 Write = Callable[[bytes], object]
@@ -75,7 +75,9 @@ def create_file(path: Path, compress: Callable[[Any], Any] = nullcontext) -> Ite
     """Write a private file, which replaces `path` only if the block succeeds."""
     try:
         if path.is_symlink() or (path.exists() and not path.is_file()):
-            raise InvalidSpec([Problem("--file", f"{path} is not a regular file; use `--file -` for standard output")])
+            raise InvalidSpec(
+                [FieldViolation("--file", f"{path} is not a regular file; use `--file -` for standard output")]
+            )
         descriptor, temporary = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name[:50]}.", suffix=".partial")
         try:
             with open(descriptor, "wb") as file:

@@ -21,7 +21,7 @@ def move_volume(
     return list(client.call(MOVE_VOLUME, request).volumes)
 
 
-def preview_move(client: Client, namespace: str, name: str, node_id: str) -> list[PersistentVolume]:
+def dry_run_move(client: Client, namespace: str, name: str, node_id: str) -> list[PersistentVolume]:
     """Validate a move without starting it, and return the volumes that would move."""
     request = MoveVolumeRequest(namespace=namespace, name=name, dry_run_node_id=node_id)
     try:

@@ -11,7 +11,7 @@ from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.client.transport.sync_client import Client
-from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1 import volume_protection_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
@@ -33,7 +33,7 @@ def protect_volume(
 ) -> pb.ProtectVolumeResponse:
     """Protect a volume's group. A setting that is None keeps its value. `write` contains fields of WriteOptions."""
     if settings.get("failover") not in _MODES:
-        raise InvalidSpec([Problem("failover", "must be manual or auto")])
+        raise InvalidSpec([FieldViolation("failover", "must be manual or auto")])
     fields: dict[str, Any] = {**settings, "failover": _MODES[settings.get("failover")], "dry_run": dry_run}
     request = pb.ProtectVolumeRequest(options=WriteOptions(**write), namespace=namespace, name=name, **fields)
     return client.call(rpc.PROTECT_VOLUME, request)

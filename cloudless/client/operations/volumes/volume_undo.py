@@ -8,7 +8,7 @@ from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.transport.rpc_catalog import LIST_UNDO_SNAPSHOTS, REVERT_VOLUME
 from cloudless.client.transport.sync_client import Client
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1 import volume_undo_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
@@ -29,7 +29,7 @@ def revert_volume(
 ) -> pb.RevertVolumeResponse:
     """Start a revert. `write` contains fields of WriteOptions."""
     if not 1 <= number <= NUMBER_MAX:
-        raise InvalidSpec([Problem("snapshot", "must be a number that `cloudless volume snapshots` shows")])
+        raise InvalidSpec([FieldViolation("snapshot", "must be a number that `cloudless volume snapshots` shows")])
     options = WriteOptions(**write)
     request = pb.RevertVolumeRequest(options=options, namespace=namespace, name=name, number=number, dry_run=dry_run)
     return client.call(REVERT_VOLUME, request)

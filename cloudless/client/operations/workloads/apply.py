@@ -1,4 +1,4 @@
-"""Apply manifests or preview their effect, after the safety checks that only a client can make."""
+"""Apply manifests or predict their effect, after the safety checks that only a client can make."""
 
 from __future__ import annotations
 

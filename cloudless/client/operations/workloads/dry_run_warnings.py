@@ -22,13 +22,13 @@ WorkloadWarning = tuple[str, str, str]
 
 def warn_before_apply(client: Client, request: ApplyWorkloadRequest) -> set[WorkloadWarning]:
     """Send `request` as a dry run, then report and return the resulting warnings."""
-    preview = ApplyWorkloadRequest()
-    preview.CopyFrom(request)
-    preview.dry_run = True
-    preview.options.request_id = ""
+    dry_run = ApplyWorkloadRequest()
+    dry_run.CopyFrom(request)
+    dry_run.dry_run = True
+    dry_run.options.request_id = ""
     warnings: list[WorkloadWarning] = []
     with suppress(UserError):
-        results = client.call(APPLY_WORKLOAD, preview).results
+        results = client.call(APPLY_WORKLOAD, dry_run).results
         warnings = [(result.namespace, result.name, warning) for result in results for warning in result.warnings]
     for warning in warnings:
         warn_about_workload(*warning)

@@ -16,7 +16,7 @@ from cloudless.client.progress import warn
 from cloudless.client.transport.rpc_catalog import GET_ROLLOUT, LIST_REVISIONS, UPDATE_ROLLOUT
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.text.task_counts import format_task_counts
-from cloudless.errors import CloudlessError, InvalidSpec, Problem, RolloutFailed, UserError, WaitTimeout
+from cloudless.errors import CloudlessError, FieldViolation, InvalidSpec, RolloutFailed, UserError, WaitTimeout
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
 from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING, RestartCondition
 from cloudless.rpc.v1.workload_pb2 import (
@@ -196,14 +196,14 @@ def wait_completed(client: Client, namespace: str, name: str, timeout_s: float) 
         condition, summary = workload.record.spec.restart_policy.condition, workload.summary
         if workload.record.spec.HasField("schedule"):
             raise InvalidSpec(
-                [Problem("schedule", "a workload with a schedule never completes")],
+                [FieldViolation("schedule", "a workload with a schedule never completes")],
                 hint=f"run `cloudless workload run {job} --wait` to start a run and wait for it",
             )
         if RestartCondition.Name(condition).endswith("_ALWAYS"):
             message = (
                 "the restart policy of a job must be ON_FAILURE or NEVER; with ALWAYS, the job's tasks never complete"
             )
-            raise InvalidSpec([Problem("restartPolicy.policy", message)])
+            raise InvalidSpec([FieldViolation("restartPolicy.policy", message)])
         raise_if_blocked(response)
         if summary.state == "FAILED":
             raise RolloutFailed(

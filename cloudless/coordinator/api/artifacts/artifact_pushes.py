@@ -47,7 +47,7 @@ from cloudless.core.state import View
 from cloudless.core.state.cluster_view import feature_level_of, require_level
 from cloudless.core.state.preview_catalog import get_project
 from cloudless.core.versions import has_reached
-from cloudless.errors import CloudlessError, Conflict, Denied, InvalidSpec, Problem, TooLarge, Unauthenticated
+from cloudless.errors import CloudlessError, Conflict, Denied, FieldViolation, InvalidSpec, TooLarge, Unauthenticated
 from cloudless.rpc.v1 import artifact_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
 
@@ -93,7 +93,7 @@ class ArtifactPushHandler:
 
     async def FindImageLayers(self, request: pb.FindImageLayersRequest, context: Any) -> pb.FindImageLayersResponse:
         if len(request.diff_ids) > DIFF_IDS_MAX:
-            raise InvalidSpec([Problem("diff_ids", f"must have at most {DIFF_IDS_MAX} entries")])
+            raise InvalidSpec([FieldViolation("diff_ids", f"must have at most {DIFF_IDS_MAX} entries")])
         namespace = request.namespace or "default"
         name = parse_artifact_name(ArtifactKind.IMAGE, namespace, request.name)
         push = _Push(namespace, ArtifactKind.IMAGE, name, digest="", image_id="")
@@ -240,7 +240,7 @@ async def _read_begin(requests: AsyncIterator[pb.PushArtifactRequest]) -> pb.Pus
         async with asyncio.timeout(IDLE_TIMEOUT_S):
             if (first := await anext(requests)).HasField("begin"):
                 return first.begin
-    raise InvalidSpec([Problem("begin", "must be the first message")])
+    raise InvalidSpec([FieldViolation("begin", "must be the first message")])
 
 
 def _validate_push(begin: pb.PushArtifactRequest.Begin) -> _Push:
@@ -263,7 +263,7 @@ def _validate_push(begin: pb.PushArtifactRequest.Begin) -> _Push:
             f"must be at most {IMAGE_ID_LENGTH_MAX} characters long",
         ),
     )
-    if problems := [Problem(field, message) for is_valid, field, message in checks if not is_valid]:
+    if problems := [FieldViolation(field, message) for is_valid, field, message in checks if not is_valid]:
         raise InvalidSpec(problems)
     check_index_limits(0, begin.index_bytes)
     return _Push(namespace, kind, name, begin.digest, begin.image_id, built=begin.built and kind is ArtifactKind.IMAGE)

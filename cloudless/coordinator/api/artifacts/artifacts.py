@@ -37,7 +37,16 @@ from cloudless.core.model import ArtifactHolder, ArtifactKind
 from cloudless.core.plan import Change, Precondition
 from cloudless.core.standbys.downloads import list_standby_downloads
 from cloudless.core.state import View
-from cloudless.errors import CloudlessError, Conflict, Denied, InvalidSpec, NoSpace, NotFound, Problem, Unavailable
+from cloudless.errors import (
+    CloudlessError,
+    Conflict,
+    Denied,
+    FieldViolation,
+    InvalidSpec,
+    NoSpace,
+    NotFound,
+    Unavailable,
+)
 from cloudless.rpc.v1 import artifact_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
@@ -110,7 +119,7 @@ class ArtifactHandlers:
         self, request: pb.InspectArtifactRequest, context: Any
     ) -> AsyncGenerator[pb.ArtifactData, None]:
         if len(request.heads) > HEADS_MAX:
-            raise InvalidSpec([Problem("heads", f"must have at most {HEADS_MAX} entries")])
+            raise InvalidSpec([FieldViolation("heads", f"must have at most {HEADS_MAX} entries")])
         ref = pb.ArtifactRef(namespace=request.namespace or "default", digest=request.digest)
         view = await self._access.read_view(request.read, context)
         sources = list_sources(view, ref.namespace, ref.digest, "")
@@ -191,7 +200,7 @@ def parse_artifact_kind(number: int) -> ArtifactKind:
     """Convert a protobuf artifact kind to an ArtifactKind, or raise InvalidSpec."""
     kind = next((kind for kind, kind_number in _KINDS.items() if kind_number == number), None)
     if kind is None:
-        raise InvalidSpec([Problem("kind", "must be IMAGE or FOLDER")])
+        raise InvalidSpec([FieldViolation("kind", "must be IMAGE or FOLDER")])
     return kind
 
 

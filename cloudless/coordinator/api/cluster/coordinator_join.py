@@ -25,7 +25,7 @@ from cloudless.core.cluster.membership.membership_queries import autopilot_statu
 from cloudless.core.model import JoinRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
-from cloudless.errors import BootstrapRefused, Conflict, InvalidSpec, NotFound, Problem, Unavailable
+from cloudless.errors import BootstrapRefused, Conflict, FieldViolation, InvalidSpec, NotFound, Unavailable
 from cloudless.etcd.upgrade_paths import find_join_incompatibility
 from cloudless.etcd.version_policy import Version
 from cloudless.rpc.v1 import cluster_pb2 as pb
@@ -105,7 +105,7 @@ class JoinHandler:
         try:
             version = Version.parse(joiner.etcd_version)
         except ValueError as error:
-            raise InvalidSpec([Problem("etcd_version", str(error))]) from error
+            raise InvalidSpec([FieldViolation("etcd_version", str(error))]) from error
         coordinators = self._access.view.coordinators.values()
         incompatibility = find_join_incompatibility(
             version,

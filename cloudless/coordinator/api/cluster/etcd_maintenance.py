@@ -10,24 +10,24 @@ from cloudless.adapters.etcd.admin_client import EtcdAdmin
 from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.grpc.error_status import from_rpc_error
 from cloudless.coordinator.api.state_access import StateAccess
-from cloudless.coordinator.cluster.etcd_maintenance.compaction import StoreMaintenance
+from cloudless.coordinator.cluster.etcd_maintenance.compaction import EtcdMaintenance
 from cloudless.coordinator.cluster.etcd_maintenance.quota import QuotaMonitor
 from cloudless.core.cluster.etcd_maintenance.free_space import FREE_SPACE_HINT
-from cloudless.errors import InvalidSpec, Problem, Unavailable
+from cloudless.errors import FieldViolation, InvalidSpec, Unavailable
 from cloudless.rpc.v1 import maintenance_pb2 as pb
 from cloudless.rpc.v1.maintenance_pb2_grpc import MaintenanceServiceStub
 
 FREE_SPACE_TIMEOUT_S = 300.0
 
 
-class MaintenanceHandlers:
+class EtcdMaintenanceHandlers:
     """Handle the MaintenanceService RPCs on a coordinator whose etcd member is a voter.
 
     InspectCoordinator is handled elsewhere, because it must also work before the member becomes a voter.
     """
 
     def __init__(
-        self, access: StateAccess, maintenance: StoreMaintenance, admin: EtcdAdmin, quota: QuotaMonitor, dialler: Dialer
+        self, access: StateAccess, maintenance: EtcdMaintenance, admin: EtcdAdmin, quota: QuotaMonitor, dialler: Dialer
     ) -> None:
         self._access = access
         self._maintenance = maintenance
@@ -40,7 +40,7 @@ class MaintenanceHandlers:
 
     async def MoveRaftLeader(self, request: pb.MoveRaftLeaderRequest, context: Any) -> pb.MoveRaftLeaderResponse:
         if not request.to_member_id:
-            raise InvalidSpec([Problem("to_member_id", "is required")])
+            raise InvalidSpec([FieldViolation("to_member_id", "is required")])
         await self._admin.move_leader(request.to_member_id)
         return pb.MoveRaftLeaderResponse()
 

@@ -30,7 +30,7 @@ from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
 from cloudless.core.text.setting_parsers import parse_address
-from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem, Unavailable
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound, Unavailable
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
@@ -271,7 +271,7 @@ def _with_linked(view: MemberView, linked: bool) -> MemberView:
 
 def _require_coordinator_id(coordinator_id: str) -> None:
     if not coordinator_id:
-        raise InvalidSpec([Problem("coordinator_id", "is required")])
+        raise InvalidSpec([FieldViolation("coordinator_id", "is required")])
 
 
 def _check_replacement(request: pb.ReplaceMemberRequest) -> None:
@@ -280,9 +280,11 @@ def _check_replacement(request: pb.ReplaceMemberRequest) -> None:
         value = getattr(request, field)
         optional = field == "new_coordinator_id"
         if not (optional and not value) and not NAME_PATTERN.fullmatch(value):
-            problems.append(Problem(field, "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'"))
+            problems.append(
+                FieldViolation(field, "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'")
+            )
     if request.cancel and request.new_coordinator_id:
-        problems.append(Problem("new_coordinator_id", "cannot be combined with cancel"))
+        problems.append(FieldViolation("new_coordinator_id", "cannot be combined with cancel"))
     if problems:
         raise InvalidSpec(problems)
 
@@ -291,7 +293,7 @@ def _check_address(field: str, address: str) -> str:
     try:
         return parse_address(address)
     except ValueError as error:
-        raise InvalidSpec([Problem(field, str(error))]) from error
+        raise InvalidSpec([FieldViolation(field, str(error))]) from error
 
 
 def _check_member(id_field: str, coordinator_id: str, raft_address: str) -> str:
@@ -301,12 +303,14 @@ def _check_member(id_field: str, coordinator_id: str, raft_address: str) -> str:
     """
     problems = []
     if not NAME_PATTERN.fullmatch(coordinator_id):
-        problems.append(Problem(id_field, "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'"))
+        problems.append(
+            FieldViolation(id_field, "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'")
+        )
     address = raft_address
     try:
         address = parse_address(raft_address)
     except ValueError as error:
-        problems.append(Problem("raft_address", str(error)))
+        problems.append(FieldViolation("raft_address", str(error)))
     if problems:
         raise InvalidSpec(problems)
     return address

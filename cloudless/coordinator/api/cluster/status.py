@@ -27,7 +27,7 @@ from cloudless.core.monitoring.problems.problem_list import select_for_namespace
 from cloudless.core.orchestration.task_statistics import ClusterCounts, count_cluster
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.errors import HistoryUnavailable, InvalidSpec, NotFound, Problem, Unavailable
+from cloudless.errors import FieldViolation, HistoryUnavailable, InvalidSpec, NotFound, Unavailable
 from cloudless.ports import Clock
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import cluster_pb2 as pb
@@ -133,7 +133,7 @@ class ClusterHandlers:
     async def GetDigest(self, request: pb.GetDigestRequest, context: Any) -> pb.GetDigestResponse:
         replica = self._access.replica
         if request.revision < 0:
-            raise InvalidSpec([Problem("revision", "must not be negative")])
+            raise InvalidSpec([FieldViolation("revision", "must not be negative")])
         if request.revision:
             await replica.wait_for(request.revision, timeout_s=deadline_s(context))
         revision = request.revision or replica.machine.revision

@@ -40,7 +40,7 @@ from cloudless.core.compose.self_contained.inputs_and_outputs import (
     ConvertedProject,
     DeploymentContents,
     NamespaceFacts,
-    SourceProblem,
+    SourceViolation,
 )
 from cloudless.core.compose.self_contained.safeguards import describe_detached_data, find_blockers, find_checkout
 from cloudless.core.compose.self_contained.stored_source import StoredSource, encode_source
@@ -240,16 +240,16 @@ class Deployment:
         ]
 
 
-def _find_missing_docker(view: View, manifests: Manifests) -> Iterator[SourceProblem]:
+def _find_missing_docker(view: View, manifests: Manifests) -> Iterator[SourceViolation]:
     has_docker = any(node.info and "docker" in node.info.executors for node in view.nodes.values())
     if view.nodes and not has_docker and any(manifest.spec.executor is ExecutorKind.DOCKER for manifest in manifests):
-        yield SourceProblem("containers cannot run because no node has Docker", hint="install Docker on a node")
+        yield SourceViolation("containers cannot run because no node has Docker", hint="install Docker on a node")
 
 
-def _find_placeholders(desired: DesiredProject, applied: Mapping[str, WorkloadRecord]) -> Iterator[SourceProblem]:
+def _find_placeholders(desired: DesiredProject, applied: Mapping[str, WorkloadRecord]) -> Iterator[SourceViolation]:
     """Find the placeholders in fields for which an apply does not restore the stored value."""
     for record in applied.values():
         if REDACTED in str(to_manifest(record)):
             path = ("services", get_service_name(record))
             message = f"a setting of the service contains {REDACTED}"
-            yield SourceProblem(message, desired.project.find_location(path), path, PLACEHOLDER_HINT)
+            yield SourceViolation(message, desired.project.find_location(path), path, PLACEHOLDER_HINT)

@@ -37,7 +37,7 @@ from cloudless.core.compose.self_contained.cluster_problems import locate_proble
 from cloudless.core.compose.self_contained.inputs_and_outputs import (
     ENV_FILE,
     MAIN_FILE,
-    SourceProblem,
+    SourceViolation,
     SubmittedProject,
 )
 from cloudless.core.compose.self_contained.safeguards import find_checkout
@@ -49,7 +49,7 @@ from cloudless.core.state import View
 from cloudless.core.state.cluster_view import require_level
 from cloudless.core.state.pending_view import with_pending_writes
 from cloudless.core.text.control_characters import escape_controls
-from cloudless.errors import Conflict, InvalidSpec, Problem, TooLarge
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec, TooLarge
 from cloudless.observability.secret_filter import register_secret
 from cloudless.rpc.v1 import compose_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
@@ -104,7 +104,7 @@ class ComposeDeployHandler:
 
     async def _convert(
         self, request: pb.DeployComposeRequest, namespace: str, context: Any
-    ) -> Submission | Sequence[SourceProblem]:
+    ) -> Submission | Sequence[SourceViolation]:
         """Problems are returned, because the retry of a committed request must get the stored response."""
         files = {MAIN_FILE: request.compose_file.encode(), ENV_FILE: request.env_file.encode()}
         async with self._queue.acquire(current_actor()):
@@ -121,7 +121,7 @@ class ComposeDeployHandler:
         except InvalidSpec as error:
             return list(locate_problems(converted.desired, error))
         if any(manifest.namespace != namespace for manifest in manifests):  # Only this namespace was authorized.
-            return [SourceProblem(f"all services must be in namespace {namespace}")]
+            return [SourceViolation(f"all services must be in namespace {namespace}")]
         return Submission(
             facts=facts,
             converted=converted,
@@ -133,10 +133,10 @@ class ComposeDeployHandler:
 
     async def _resolve_images(
         self, submission: Submission, context: Any, *, dry_run: bool
-    ) -> Submission | Sequence[SourceProblem]:
+    ) -> Submission | Sequence[SourceViolation]:
         resolver, warnings = self._context.image_resolver, list(submission.converted.warnings)
         resolutions = await resolver.resolve(submission.manifests, "policy", deadline_s(context) / 2)
-        if problems := [SourceProblem(item.error) for item in resolutions if item.blocks_deployment]:
+        if problems := [SourceViolation(item.error) for item in resolutions if item.blocks_deployment]:
             return problems
         for item in resolutions:
             known = select_digests(self._access.view, item.lookup.workloads[0]).get(item.lookup.image, item.digest)
@@ -161,7 +161,7 @@ class ComposeDeployHandler:
         return replace(submission, converted=converted, database_risks=risks)
 
     def _decide(
-        self, view: View, request: pb.DeployComposeRequest, submission: Submission | Sequence[SourceProblem]
+        self, view: View, request: pb.DeployComposeRequest, submission: Submission | Sequence[SourceViolation]
     ) -> WriteDecision:
         if not isinstance(submission, Submission):
             raise _to_error(submission)
@@ -180,7 +180,7 @@ class ComposeDeployHandler:
         change, response = deployment.build_transaction()
         return WriteDecision(change if change.keys() else None, response)
 
-    async def _add_plan(self, response: pb.DeployComposeResponse, submission: Submission) -> Sequence[SourceProblem]:
+    async def _add_plan(self, response: pb.DeployComposeResponse, submission: Submission) -> Sequence[SourceViolation]:
         converted, desired = submission.converted, submission.desired
         deployment = Deployment(self._context, self._workloads, self._access.view, submission)
         if deployment.problems:
@@ -202,20 +202,20 @@ class ComposeDeployHandler:
             if (requirement.kind, requirement.name) in deployment.values.written
         ]
         edits = {manifest.name: deployment.list_overwritten_edits(manifest.name) for manifest in deployment.manifests}
-        plans = dict(zip(converted.manifests, await self._preview(deployment), strict=True))
+        plans = dict(zip(converted.manifests, await self._dry_run(deployment), strict=True))
         for plan in plans.values():
             plan.ClearField("overwritten_edits")
             plan.overwritten_edits.extend(edits[plan.name])
         add_services(response.plan, converted, desired, deployment.observed, plans, written, deployment.outdated)
         return ()
 
-    async def _preview(self, deployment: Deployment) -> list[PlannedWorkload]:
+    async def _dry_run(self, deployment: Deployment) -> list[PlannedWorkload]:
         view, manifests = self._access.view, deployment.manifests
         tasks = sum(count_planned(view, manifest.namespace, manifest.name, manifest.spec) for manifest in manifests)
         check_task_limit(tasks)
-        preview, puts = self._workloads.preview, deployment.first_step.puts
+        dry_run, puts = self._workloads.dry_run, deployment.first_step.puts
         return await self._context.planner.make(
-            view, tasks, current_actor(), lambda view: preview(with_pending_writes(view, puts), manifests)
+            view, tasks, current_actor(), lambda view: dry_run(with_pending_writes(view, puts), manifests)
         )
 
 
@@ -226,13 +226,13 @@ def _validate(request: pb.DeployComposeRequest) -> str:
             f"the Compose file and its variables have {size} bytes, but the limit is {REQUEST_BYTES_MAX} bytes",
             hint="deploy the project from a checkout",
         )
-    problems = [] if request.compose_file else [Problem("compose_file", "is required")]
+    problems = [] if request.compose_file else [FieldViolation("compose_file", "is required")]
     if not request.dry_run and not request.plan_token:
-        problems.append(Problem("plan_token", "is required; send the request with `dry_run` to get a token"))
+        problems.append(FieldViolation("plan_token", "is required; send the request with `dry_run` to get a token"))
     if problems:
         raise InvalidSpec(problems)
     return parse_namespace(request.namespace)
 
 
-def _to_error(problems: Sequence[SourceProblem]) -> InvalidSpec:
-    return InvalidSpec([Problem(str(problem.place), problem.message) for problem in problems[:PROBLEMS_MAX]])
+def _to_error(problems: Sequence[SourceViolation]) -> InvalidSpec:
+    return InvalidSpec([FieldViolation(str(problem.place), problem.message) for problem in problems[:PROBLEMS_MAX]])

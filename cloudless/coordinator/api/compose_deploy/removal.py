@@ -29,7 +29,7 @@ from cloudless.core.secrets import find_uses
 from cloudless.core.state import View
 from cloudless.core.volumes.data_directory_selection import COPY
 from cloudless.core.volumes.status import list_volumes
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import compose_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 
@@ -45,7 +45,7 @@ class ComposeRemovalHandler:
         if request.dry_run:
             await self._access.read_view(ReadOptions(), context)
         elif request.plan_revision <= 0:
-            raise InvalidSpec([Problem("plan_revision", "is required; use the revision of a dry run")])
+            raise InvalidSpec([FieldViolation("plan_revision", "is required; use the revision of a dry run")])
         else:
 
             def decide(view: View) -> WriteDecision:

@@ -11,7 +11,7 @@ from cloudless.coordinator.api.secrets.service import SecretHandlers
 from cloudless.coordinator.identity.secret_encryption import decrypt_secret_version
 from cloudless.coordinator.state.release_transactions import merge
 from cloudless.core.compose.plan.observed_state import ObservedProject
-from cloudless.core.compose.self_contained.inputs_and_outputs import SourceProblem, SubmittedValue
+from cloudless.core.compose.self_contained.inputs_and_outputs import SourceViolation, SubmittedValue
 from cloudless.core.compose.self_contained.stored_source import PLACEHOLDER, restore_secret
 from cloudless.core.keys import Kind
 from cloudless.core.plan import Change, Precondition
@@ -31,7 +31,7 @@ class ValuePlan:
     change: Change = field(default_factory=Change)
     written: list[tuple[str, str]] = field(default_factory=list)
     confirmations: list[str] = field(default_factory=list)
-    problems: list[SourceProblem] = field(default_factory=list)
+    problems: list[SourceViolation] = field(default_factory=list)
 
 
 class ValuePlanner:
@@ -49,7 +49,7 @@ class ValuePlanner:
                 self._add(plan, view, observed, value)
             except UserError as error:
                 path = (f"{value.kind.value}s", value.name)
-                plan.problems.append(SourceProblem(error.message, value.place, path, error.hint))
+                plan.problems.append(SourceViolation(error.message, value.place, path, error.hint))
         return plan
 
     def _add(self, plan: ValuePlan, view: View, observed: ObservedProject, submitted: SubmittedValue) -> None:

@@ -1,1 +1,1 @@
-"""The RPC PlanCompose, which previews the deployment of a self-contained Compose project."""
+"""The RPC PlanCompose, which plans the deployment of a self-contained Compose project."""

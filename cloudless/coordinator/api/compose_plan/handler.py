@@ -37,13 +37,13 @@ from cloudless.core.compose.self_contained.inputs_and_outputs import (
     MAIN_FILE,
     ConvertedProject,
     Requirement,
-    SourceProblem,
+    SourceViolation,
     SubmittedProject,
 )
 from cloudless.core.compose.self_contained.virtual_directory import find_path_problems
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.state.cluster_view import View
-from cloudless.errors import Conflict, Denied, InvalidSpec, Problem, TooLarge
+from cloudless.errors import Conflict, Denied, FieldViolation, InvalidSpec, TooLarge
 from cloudless.rpc.v1 import compose_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import CONSISTENCY_STALE, ReadOptions
 from cloudless.rpc.v1.workload_pb2 import PlannedWorkload, PlanWorkloadRequest
@@ -80,7 +80,7 @@ class ComposePlanHandler:
 
     async def _plan_manifests(
         self, desired: DesiredProject, manifests: Mapping[str, str], context: Any
-    ) -> tuple[dict[str, PlannedWorkload], list[SourceProblem]]:
+    ) -> tuple[dict[str, PlannedWorkload], list[SourceViolation]]:
         """Return the plan of each service, or the reasons why the cluster would reject the manifests."""
         if not manifests:
             return {}, []
@@ -147,11 +147,11 @@ def _parse_request(request: pb.PlanComposeRequest) -> SubmittedProject:
     problems = list(find_path_problems(request.files))
     if not _PROJECT_NAME.fullmatch(request.project):
         rule = "must consist of 1 to 255 lowercase letters, digits, - and _, and must start with a letter or digit"
-        problems.append(Problem("project", rule))
+        problems.append(FieldViolation("project", rule))
     if request.namespace and not NAME_PATTERN.fullmatch(request.namespace):
-        problems.append(Problem("namespace", "is not a valid namespace name"))
+        problems.append(FieldViolation("namespace", "is not a valid namespace name"))
     if not request.compose_file:
-        problems.append(Problem("compose_file", "is required"))
+        problems.append(FieldViolation("compose_file", "is required"))
     if problems:
         raise InvalidSpec(problems)
     files = {name: text.encode() for name, text in {**request.files, MAIN_FILE: request.compose_file}.items()}

@@ -8,11 +8,11 @@ from cloudless.core.compose.compose_terms import merge_warnings
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.observed_state import ObservedProject
 from cloudless.core.compose.project import format_path
-from cloudless.core.compose.self_contained.dry_run import Action, WorkloadChange, preview_services
+from cloudless.core.compose.self_contained.dry_run import Action, WorkloadChange, predict_services
 from cloudless.core.compose.self_contained.inputs_and_outputs import (
     ConvertedProject,
     Requirement,
-    SourceProblem,
+    SourceViolation,
 )
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.rpc.v1 import compose_pb2 as pb
@@ -33,18 +33,18 @@ def add_services(
     changes = {
         service: WorkloadChange(plan.action != "unchanged", plan.changes_template) for service, plan in plans.items()
     }
-    for preview in preview_services(desired, observed, changes, requirements, outdated):
-        is_orphan = preview.action is Action.ORPHAN
-        if preview.restart_reason and not is_orphan:
-            plans[preview.service].interrupted = bool(plans[preview.service].interruption_reason)
+    for outcome in predict_services(desired, observed, changes, requirements, outdated):
+        is_orphan = outcome.action is Action.ORPHAN
+        if outcome.restart_reason and not is_orphan:
+            plans[outcome.service].interrupted = bool(plans[outcome.service].interruption_reason)
         response.services.add(
-            service=preview.service,
-            workload=preview.workload,
-            action=preview.action.value,
-            restart_reason=preview.restart_reason.value if preview.restart_reason else "",
-            may_change=preview.may_change,
-            manifest="" if is_orphan else converted.manifests[preview.service],
-            plan=None if is_orphan else plans[preview.service],
+            service=outcome.service,
+            workload=outcome.workload,
+            action=outcome.action.value,
+            restart_reason=outcome.restart_reason.value if outcome.restart_reason else "",
+            may_change=outcome.may_change,
+            manifest="" if is_orphan else converted.manifests[outcome.service],
+            plan=None if is_orphan else plans[outcome.service],
         )
     for requirement in requirements:
         response.requirements.add(
@@ -56,7 +56,7 @@ def add_services(
         )
 
 
-def finish_response(response: pb.PlanComposeResponse, problems: Sequence[SourceProblem]) -> None:
+def finish_response(response: pb.PlanComposeResponse, problems: Sequence[SourceViolation]) -> None:
     """Add the problems, and escape control characters in the text that comes from the Compose file."""
     warned = [service for service in response.services if service.plan.warnings]
     response.warnings.extend(merge_warnings({service.service: service.plan.warnings for service in warned}))
@@ -65,7 +65,7 @@ def finish_response(response: pb.PlanComposeResponse, problems: Sequence[SourceP
     response.problems.extend(_to_messages(problems))
 
 
-def _to_messages(problems: Sequence[SourceProblem]) -> Iterator[pb.ComposeProblem]:
+def _to_messages(problems: Sequence[SourceViolation]) -> Iterator[pb.ComposeProblem]:
     for problem in problems[:PROBLEMS_MAX]:
         yield pb.ComposeProblem(
             service=escape_controls(problem.service),

@@ -36,8 +36,8 @@ from cloudless.core.state import View
 from cloudless.errors import (
     BadCredentials,
     Denied,
+    FieldViolation,
     InvalidSpec,
-    Problem,
     RateLimited,
     Unauthenticated,
     Unavailable,
@@ -54,7 +54,7 @@ Renewals must work without a quorum.
 """
 CI_FRESH_TIMEOUT_S = 3.0
 """How long a request for a CI certificate waits for the latest state before the client tries another coordinator."""
-_INVALID_NAME = Problem("name", "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'")
+_INVALID_NAME = FieldViolation("name", "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'")
 _WIRE_ROLES = {getattr(objects_pb2, f"ROLE_{role.name}"): role for role in Role}
 
 
@@ -133,7 +133,7 @@ class EnrollmentHandlers:
             certificate = read_certificates(request.certificate_pem)[0]
             identity, peer = read_identity(certificate), read_peer(request.certificate_pem.encode())
         except (BadCredentials, UnicodeEncodeError) as error:
-            raise InvalidSpec([Problem("certificate_pem", "is not a valid identity certificate")]) from error
+            raise InvalidSpec([FieldViolation("certificate_pem", "is not a valid identity certificate")]) from error
         try:
             if identity.cluster_id != self._issuer.cluster_id:
                 raise Unauthenticated(f"identity {identity} does not belong to cluster {self._issuer.cluster_id}")
@@ -277,7 +277,7 @@ def parse_role(wire: int, field: str = "role") -> Role | None:
     Raises InvalidSpec for an unknown role.
     """
     if wire and wire not in _WIRE_ROLES:
-        raise InvalidSpec([Problem(field, "must be coordinator, agent, viewer, operator or admin")])
+        raise InvalidSpec([FieldViolation(field, "must be coordinator, agent, viewer, operator or admin")])
     return _WIRE_ROLES.get(wire)
 
 
@@ -294,7 +294,7 @@ def _validate_enrollment(request: pb.EnrolRequest) -> tuple[Token, Role | None]:
     token = parse_token(request.token)
     if token is None:
         problems.append(
-            Problem("token", "is not a complete join token; a join token starts with `cl1.` and has four parts")
+            FieldViolation("token", "is not a complete join token; a join token starts with `cl1.` and has four parts")
         )
     if not NAME_PATTERN.fullmatch(request.name):
         problems.append(_INVALID_NAME)

@@ -34,7 +34,7 @@ from cloudless.core.model import AuthorityPurpose, TokenRecord
 from cloudless.core.plan import Change, merge_changes
 from cloudless.core.state import Token as HeldToken
 from cloudless.core.state import View
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import identity_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
@@ -81,7 +81,7 @@ class IdentityAdmin:
             raise InvalidSpec(problems)
         role = parse_role(request.role)
         if role is None:
-            raise InvalidSpec([Problem("role", "must be coordinator, agent, viewer, operator or admin")])
+            raise InvalidSpec([FieldViolation("role", "must be coordinator, agent, viewer, operator or admin")])
         now_ms = self._access.clock.wall_ms()
         record = TokenRecord(
             id=token.id,
@@ -114,7 +114,7 @@ class IdentityAdmin:
 
     async def RevokeToken(self, request: pb.RevokeTokenRequest, context: Any) -> pb.RevokeTokenResponse:
         if not request.id:
-            raise InvalidSpec([Problem("id", "is required")])
+            raise InvalidSpec([FieldViolation("id", "is required")])
 
         def decide(view: View) -> WriteDecision:
             _, change = plan_token_revocation(view, request.id, self._access.clock.wall_ms())
@@ -149,7 +149,7 @@ class IdentityAdmin:
     async def RevokeIdentity(self, request: pb.RevokeIdentityRequest, context: Any) -> pb.RevokeIdentityResponse:
         _check_kind(request.kind)
         if len(request.reason) > REASON_LENGTH_MAX:
-            raise InvalidSpec([Problem("reason", f"must be at most {REASON_LENGTH_MAX} characters long")])
+            raise InvalidSpec([FieldViolation("reason", f"must be at most {REASON_LENGTH_MAX} characters long")])
 
         def decide(view: View) -> WriteDecision:
             now_ms = self._access.clock.wall_ms()
@@ -202,10 +202,14 @@ def _check_rotation(request: pb.RotateCaRequest) -> list[AuthorityPurpose]:
     unknown = any(purpose not in _WIRE_PURPOSES for purpose in request.purposes)
     if unknown or len(request.purposes) > PURPOSES_MAX:
         problems.append(
-            Problem("purposes", "must list only these certificate authorities: `cluster`, `etcd-peers`, `etcd-clients`")
+            FieldViolation(
+                "purposes", "must list only these certificate authorities: `cluster`, `etcd-peers`, `etcd-clients`"
+            )
         )
     if request.leaf_lifetime_s and not LEAF_LIFETIME_MIN_S <= request.leaf_lifetime_s <= LEAF_LIFETIME_MAX_S:
-        problems.append(Problem("leaf_lifetime_s", f"must be from {LEAF_LIFETIME_MIN_S} to {LEAF_LIFETIME_MAX_S}"))
+        problems.append(
+            FieldViolation("leaf_lifetime_s", f"must be from {LEAF_LIFETIME_MIN_S} to {LEAF_LIFETIME_MAX_S}")
+        )
     if problems:
         raise InvalidSpec(problems)
     return list(dict.fromkeys(_WIRE_PURPOSES[purpose] for purpose in request.purposes)) or list(AuthorityPurpose)
@@ -214,7 +218,7 @@ def _check_rotation(request: pb.RotateCaRequest) -> list[AuthorityPurpose]:
 def _check_kind(kind: str) -> None:
     valid_kinds = [member.value for member in IdentityKind]
     if kind not in valid_kinds:
-        raise InvalidSpec([Problem("kind", f"must be one of {', '.join(valid_kinds)}")])
+        raise InvalidSpec([FieldViolation("kind", f"must be one of {', '.join(valid_kinds)}")])
 
 
 def _to_token(stored: HeldToken, pin: str, now_ms: int) -> pb.Token:

@@ -45,7 +45,7 @@ from cloudless.core import feature_gates
 from cloudless.core.manifest import DEFAULT_NAMESPACE
 from cloudless.core.state import Applied, Task, View
 from cloudless.core.versions import has_reached, level_of
-from cloudless.errors import AgentUnreachable, CloudlessError, InvalidSpec, NotFound, Problem, Unavailable
+from cloudless.errors import AgentUnreachable, CloudlessError, FieldViolation, InvalidSpec, NotFound, Unavailable
 from cloudless.rpc.v1 import agent_pb2
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.agent_pb2_grpc import AgentLogServiceStub
@@ -351,24 +351,30 @@ def _require_previous_support(view: View, task: Task) -> None:
         )
 
 
-def _find_problems(request: pb.ReadLogsRequest) -> list[Problem]:
+def _find_problems(request: pb.ReadLogsRequest) -> list[FieldViolation]:
     problems = []
     if request.tail_lines < -1:
-        problems.append(Problem("tail_lines", "must be -1 (all retained lines), 0 (the default) or a positive number"))
+        problems.append(
+            FieldViolation("tail_lines", "must be -1 (all retained lines), 0 (the default) or a positive number")
+        )
     if request.previous and request.follow:
         problems.append(
-            Problem(
+            FieldViolation(
                 "previous", "cannot be combined with `follow`, because a previous run of a task produces no new output"
             )
         )
     if request.previous and request.history:
-        problems.append(Problem("previous", "cannot be combined with `history`, which includes all attempts"))
+        problems.append(FieldViolation("previous", "cannot be combined with `history`, which includes all attempts"))
     if request.all_workloads and (request.workload or request.task_id or not request.history):
-        problems.append(Problem("all_workloads", "requires `history`, and cannot be combined with a workload or task"))
+        problems.append(
+            FieldViolation("all_workloads", "requires `history`, and cannot be combined with a workload or task")
+        )
     if request.attempt < 0:
-        problems.append(Problem("attempt", "must not be negative"))
+        problems.append(FieldViolation("attempt", "must not be negative"))
     if request.attempt and (request.follow or not (request.history and request.task_id)):
-        problems.append(Problem("attempt", "requires `history` and `task_id`, and cannot be combined with `follow`"))
+        problems.append(
+            FieldViolation("attempt", "requires `history` and `task_id`, and cannot be combined with `follow`")
+        )
     if not 0 <= request.since_s <= SINCE_MAX_S:
-        problems.append(Problem("since_s", f"must be between 0 and {SINCE_MAX_S:g} seconds"))
+        problems.append(FieldViolation("since_s", f"must be between 0 and {SINCE_MAX_S:g} seconds"))
     return problems

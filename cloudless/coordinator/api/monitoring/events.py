@@ -21,7 +21,7 @@ from cloudless.core.keys import Kind
 from cloudless.core.manifest import redact_record
 from cloudless.core.model import EventRecord
 from cloudless.core.state import Applied, Transition, View
-from cloudless.errors import Denied, HistoryUnavailable, InvalidSpec, Problem, TooLarge
+from cloudless.errors import Denied, FieldViolation, HistoryUnavailable, InvalidSpec, TooLarge
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import event_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
@@ -44,7 +44,7 @@ class EventHandlers:
 
     async def ListEvents(self, request: pb.ListEventsRequest, context: Any) -> pb.ListEventsResponse:
         if not 0 <= request.limit <= EVENTS_SHOWN_MAX:
-            raise InvalidSpec([Problem("limit", f"must be from 0 to {EVENTS_SHOWN_MAX}")])
+            raise InvalidSpec([FieldViolation("limit", f"must be from 0 to {EVENTS_SHOWN_MAX}")])
         view = await self._access.read_view(request.read, context)
         matching = [event for event in view.events.values() if request.subject in ("", event.subject)]
         if namespaces := allowed_namespaces():
@@ -60,7 +60,7 @@ class EventHandlers:
     async def Watch(self, request: pb.WatchRequest, context: Any) -> AsyncIterator[pb.WatchResponse]:
         kinds = _parse_kinds(request)
         if request.from_revision < 0:
-            raise InvalidSpec([Problem("from_revision", "must not be negative")])
+            raise InvalidSpec([FieldViolation("from_revision", "must not be negative")])
         keepalive_s = _parse_keepalive_interval(request)
         replica = self._access.replica
         await replica.loaded.wait()
@@ -125,7 +125,7 @@ class AuditTrailHandler:
 
     async def ListAuditEvents(self, request: pb.ListAuditEventsRequest, context: Any) -> pb.ListAuditEventsResponse:
         if not _PAGE_TOKEN.fullmatch(request.page_token):
-            raise InvalidSpec([Problem("page_token", "must be the `next_token` of the previous page")])
+            raise InvalidSpec([FieldViolation("page_token", "must be the `next_token` of the previous page")])
         await self._access.read_view(ReadOptions(), context)
         start_after = audit_trail.build_time_key(request.since_ms)
         if request.page_token:
@@ -203,7 +203,7 @@ def _parse_kinds(request: pb.WatchRequest) -> frozenset[Kind]:
     if len(request.kinds) > len(Kind):
         raise InvalidSpec(
             [
-                Problem(
+                FieldViolation(
                     "kinds",
                     f"must have at most {len(known)} entries, one for each object kind, but has {len(request.kinds)}",
                 )
@@ -212,7 +212,11 @@ def _parse_kinds(request: pb.WatchRequest) -> frozenset[Kind]:
     unknown = sorted(set(request.kinds) - known.keys())
     if unknown:
         raise InvalidSpec(
-            [Problem("kinds", f"unknown kind {unknown[0][:40]!r}; the valid kinds are {', '.join(sorted(known))}")]
+            [
+                FieldViolation(
+                    "kinds", f"unknown kind {unknown[0][:40]!r}; the valid kinds are {', '.join(sorted(known))}"
+                )
+            ]
         )
     if Kind.IDENTITY.value in request.kinds and not manages_identities():
         raise Denied(
@@ -225,7 +229,7 @@ def _parse_keepalive_interval(request: pb.WatchRequest) -> float:
     requested_s = float(request.sign_of_life_s)
     if requested_s and not KEEPALIVE_MIN_S <= requested_s <= KEEPALIVE_MAX_S:  # also rejects NaN
         message = f"must be 0, or between {KEEPALIVE_MIN_S:g} and {KEEPALIVE_MAX_S:g} seconds"
-        raise InvalidSpec([Problem("sign_of_life_s", message)])
+        raise InvalidSpec([FieldViolation("sign_of_life_s", message)])
     return requested_s or KEEPALIVE_S
 
 

@@ -14,7 +14,7 @@ from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.coordinator.api.workloads import find_workload
 from cloudless.core.state import Task, View
 from cloudless.core.tasks.resource_usage import UNKNOWN
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import usage_pb2 as pb
 
 _UNKNOWN_USAGE = pb.Usage(cpu_millicores=UNKNOWN, memory_bytes=UNKNOWN)
@@ -85,4 +85,4 @@ def _to_entry(task: Task, usage: pb.Usage) -> pb.ReadTaskUsageResponse.Entry:
 
 def _check_count(node_ids: Iterable[str]) -> None:
     if len(list(node_ids)) > NODES_MAX:
-        raise InvalidSpec([Problem("node_ids", f"must have at most {NODES_MAX} entries")])
+        raise InvalidSpec([FieldViolation("node_ids", f"must have at most {NODES_MAX} entries")])

@@ -13,7 +13,7 @@ from cloudless.core.model import Silence, SilenceList
 from cloudless.core.monitoring.cluster_problem import ClusterProblem
 from cloudless.core.monitoring.notifications.messages import format_time
 from cloudless.core.monitoring.problem_groups.faults import key_of
-from cloudless.core.monitoring.problem_groups.host_maintenance import MAINTENANCE_PREFIX, build_maintenance_silence
+from cloudless.core.monitoring.problem_groups.host_maintenance import MAINTENANCE_PREFIX, build_host_maintenance_silence
 from cloudless.core.monitoring.problem_groups.silences import add_silence, build_silence, check_silence, read_silences
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
@@ -65,7 +65,7 @@ class SilenceHandlers:
             host = problem_id.removeprefix(MAINTENANCE_PREFIX)
             if host not in view.nodes and host not in view.coordinators:
                 raise NotFound(f"there is no node or running coordinator named {host!r:.300}")
-            return build_maintenance_silence(host)
+            return build_host_maintenance_silence(host)
         problems = self._problems.list_visible()
         if (problem := _find_problem(problems, problem_id)) is None:
             raise NotFound(f"there is no problem with the ID {problem_id!r:.300}", hint=_FIND_ID)

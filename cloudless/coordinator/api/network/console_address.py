@@ -22,7 +22,7 @@ from cloudless.core.network.console.status import describe_console
 from cloudless.core.network.external_access import console_publishing
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import revision_of
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import console_address_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
@@ -137,11 +137,11 @@ class ConsoleAddressHandlers:
 def _read_certificate(request: pb.PublishConsoleRequest) -> ServerCertificate | None:
     """Validate the TLS settings of a request, and return its custom certificate if it has one."""
     if request.tls not in _TLS_MODES:
-        raise InvalidSpec([Problem("tls", "must be auto, internal or own, because the console requires HTTPS")])
+        raise InvalidSpec([FieldViolation("tls", "must be auto, internal or own, because the console requires HTTPS")])
     if not request.certificate and not request.private_key:
         return None
     if _TLS_MODES[request.tls] not in (None, RouteTls.OWN):
-        raise InvalidSpec([Problem("tls", "must be omitted or own if you provide a certificate")])
+        raise InvalidSpec([FieldViolation("tls", "must be omitted or own if you provide a certificate")])
     if not request.certificate:
-        raise InvalidSpec([Problem("certificate", "is required if you provide a private key")])
+        raise InvalidSpec([FieldViolation("certificate", "is required if you provide a private key")])
     return read_pem_fields({"certificate": request.certificate}, request.private_key)

@@ -45,7 +45,7 @@ from cloudless.core.network.private_routes import parse_auth_address
 from cloudless.core.state import View
 from cloudless.core.text.field_reader import quote
 from cloudless.core.text.urls import ANY_HOST, parse_route_host, split_url
-from cloudless.errors import InvalidSpec, NotFound, Problem
+from cloudless.errors import FieldViolation, InvalidSpec, NotFound
 from cloudless.rpc.v1 import network_pb2 as pb
 
 
@@ -134,7 +134,7 @@ def _parse_url(text: str) -> tuple[str, str]:
         url = split_url(text)
         return ANY_HOST if is_ip(url.host.strip("[]")) else parse_route_host(url.host), unquote(url.path)
     except ValueError as error:
-        raise InvalidSpec([Problem("url", f"{error}, not {quote(text)}")]) from error
+        raise InvalidSpec([FieldViolation("url", f"{error}, not {quote(text)}")]) from error
 
 
 def _get_routes(view: View, host: str, path: str) -> list[HostPath]:

@@ -16,7 +16,7 @@ from cloudless.core.network.settings import encryption_of, is_proxy_node, networ
 from cloudless.core.network.settings_validation import check_network, count_services
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View, require_level, revision_of
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import network_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
@@ -78,12 +78,12 @@ def _parse_updates(request: Any) -> dict[str, Any]:
     return updates
 
 
-def _validate_acme_roots(roots: str) -> list[Problem]:
+def _validate_acme_roots(roots: str) -> list[FieldViolation]:
     try:
         if roots:
             ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=roots)
     except (ssl.SSLError, ValueError, TypeError):  # TypeError is raised for non-ASCII text
-        return [Problem("acme_roots", "must contain PEM-encoded certificates")]
+        return [FieldViolation("acme_roots", "must contain PEM-encoded certificates")]
     return []
 
 

@@ -30,7 +30,7 @@ from cloudless.core.state import View
 from cloudless.core.state.releases import is_compose_service
 from cloudless.core.tasks.image_name import find_image_name_error, normalize_image
 from cloudless.core.tasks.registry_digests import DIGEST, read_digests
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import image_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 from cloudless.rpc.v1.workload_pb2 import PlannedWorkload
@@ -59,7 +59,7 @@ class ImageUpdateHandlers:
         _validate_update(request)
         namespace, image = request.namespace or "default", normalize_image(request.image)
         if request.dry_run:
-            return await self._preview(namespace, image, context)
+            return await self._dry_run(namespace, image, context)
         decide = partial(self._decide_update, namespace, image, request)
         written = await self._access.write(request.options, serialize_request(request), decide, context)
         header = self._access.header(written.revision)
@@ -70,7 +70,7 @@ class ImageUpdateHandlers:
         written = await self._access.write(request.options, serialize_request(request), decide, context)
         return pb.SetImageNoticesResponse(header=self._access.header(written.revision))
 
-    async def _preview(self, namespace: str, image: str, context: Any) -> pb.UpdateImageResponse:
+    async def _dry_run(self, namespace: str, image: str, context: Any) -> pb.UpdateImageResponse:
         resolution = await self._resolve(namespace, image, context)
         view = self._access.view
         updates = plan_tag_update(view, namespace, image, resolution.digest, self._access.clock.wall_ms())
@@ -135,9 +135,9 @@ class ImageUpdateHandlers:
 
 
 def _validate_update(request: pb.UpdateImageRequest) -> None:
-    problems = [Problem("image", error)] if (error := find_image_name_error(request.image)) else []
+    problems = [FieldViolation("image", error)] if (error := find_image_name_error(request.image)) else []
     if not request.dry_run and not DIGEST.fullmatch(request.digest):
-        problems.append(Problem("digest", "must be the digest from a dry run, such as sha256:…"))
+        problems.append(FieldViolation("digest", "must be the digest from a dry run, such as sha256:…"))
     if problems:
         raise InvalidSpec(problems)
 

@@ -16,7 +16,7 @@ from cloudless.core.registry_images.selection import follows_tag, is_in_project
 from cloudless.core.state import View
 from cloudless.core.state.releases import is_compose_service
 from cloudless.core.tasks.registry_digests import DIGEST, Digests, read_digests, with_digests
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest
 
 _LOADED_IMAGE_WARNING = (
@@ -36,7 +36,7 @@ async def resolve_for_apply(
     if request.HasField("images"):
         digests = dict(request.images.digests)
         if not all(map(DIGEST.fullmatch, digests.values())):
-            raise InvalidSpec([Problem("images.digests", "must contain only digests such as sha256:…")])
+            raise InvalidSpec([FieldViolation("images.digests", "must contain only digests such as sha256:…")])
         return tuple(replace(manifest, spec=with_digests(manifest.spec, digests)) for manifest in manifests), []
     if request.dry_run or resolver is None or not any(read_digests(manifest.spec) for manifest in manifests):
         return manifests, []

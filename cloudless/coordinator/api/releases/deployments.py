@@ -27,7 +27,7 @@ from cloudless.core.registry_images.lookups import record_pulls
 from cloudless.core.state import View
 from cloudless.core.state.releases import is_compose_service, stores_releases
 from cloudless.core.tasks.registry_digests import Digests
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import workload_pb2 as pb
 
@@ -59,7 +59,7 @@ def check_preconditions(view: View, namespace: str, request: pb.ApplyWorkloadReq
 
 def read_source(request: pb.ApplyWorkloadRequest) -> ReleaseSource | None:
     if request.source.ByteSize() > SOURCE_BYTES_MAX:
-        raise InvalidSpec([Problem("source", f"must have at most {SOURCE_BYTES_MAX} bytes")])
+        raise InvalidSpec([FieldViolation("source", f"must have at most {SOURCE_BYTES_MAX} bytes")])
     return codec.from_message(request.source, ReleaseSource) if request.HasField("source") else None
 
 
@@ -77,9 +77,9 @@ def add_startup(
     require_releases(view)
     namespaces = {manifest.namespace for manifest in manifests}
     if len(namespaces) != 1:
-        raise InvalidSpec([Problem("compose", "can be set only if all manifests are in the same namespace")])
+        raise InvalidSpec([FieldViolation("compose", "can be set only if all manifests are in the same namespace")])
     if len(startup.restarts) + len(startup.starts) > STEPS_MAX:
-        raise InvalidSpec([Problem("compose", f"must have at most {STEPS_MAX} restarts and starts")])
+        raise InvalidSpec([FieldViolation("compose", f"must have at most {STEPS_MAX} restarts and starts")])
     (namespace,) = namespaces
     restarts = [Restart(restart.workload, restart.new_values, restart.recreate) for restart in startup.restarts]
     restarted = add_restarts(view, namespace, {update.record.name: update for update in updates}, restarts, now_ms)

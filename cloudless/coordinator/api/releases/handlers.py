@@ -22,7 +22,7 @@ from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change
 from cloudless.core.state import View
 from cloudless.core.state.releases import defaults_to_safe_releases, find_project
-from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1 import release_pb2 as pb
@@ -60,7 +60,7 @@ class ReleaseHandlers:
     async def RestoreRelease(self, request: pb.RestoreReleaseRequest, context: Any) -> pb.RestoreReleaseResponse:
         namespace = parse_namespace(request.namespace)
         if request.number < 0:
-            raise InvalidSpec([Problem("number", "must be a release number, or 0 for the default release")])
+            raise InvalidSpec([FieldViolation("number", "must be a release number, or 0 for the default release")])
 
         def decide(view: View) -> WriteDecision:
             return self._decide_rollback(view, namespace, request)
@@ -112,7 +112,7 @@ class ReleaseHandlers:
 def parse_namespace(namespace: str) -> str:
     if namespace and not NAME_PATTERN.fullmatch(namespace):
         message = "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'"
-        raise InvalidSpec([Problem("namespace", message)])
+        raise InvalidSpec([FieldViolation("namespace", message)])
     return namespace or "default"
 
 

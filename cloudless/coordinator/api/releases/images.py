@@ -15,7 +15,7 @@ from cloudless.core.registry_images.lookups import ON_START, PULL_OPTIONS
 from cloudless.core.registry_images.rollbacks import describe_rejected_pulls
 from cloudless.core.state import View
 from cloudless.core.tasks.registry_digests import read_digests
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 
@@ -60,10 +60,10 @@ class ImageHandlers:
 async def read_image_request(read: ReadManifests, text: str, pull: str) -> Manifests:
     """Validate the manifests and the pull option of a request that looks up images. Raises InvalidSpec."""
     if pull not in (*PULL_OPTIONS, ON_START):
-        raise InvalidSpec([Problem("pull", f"must be one of {', '.join(PULL_OPTIONS)}")])
+        raise InvalidSpec([FieldViolation("pull", f"must be one of {', '.join(PULL_OPTIONS)}")])
     manifests = await read_once(read, text, current_actor())
     if len({manifest.namespace for manifest in manifests}) != 1:
-        raise InvalidSpec([Problem("manifest", "must contain the workloads of exactly one namespace")])
+        raise InvalidSpec([FieldViolation("manifest", "must contain the workloads of exactly one namespace")])
     return manifests
 
 

@@ -1,4 +1,4 @@
-"""Compute the updates of an EditWorkloadRequest, for both its preview and its transaction."""
+"""Compute the updates of an EditWorkloadRequest, for both its dry run and its transaction."""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ from cloudless.core.compose.edited_settings import WorkloadEdit
 from cloudless.core.model import RouteTls
 from cloudless.core.network.external_access.route_edits import RouteAction, RouteEdit
 from cloudless.core.text.urls import parse_path, parse_route_host
-from cloudless.errors import InvalidSpec, Problem, TooLarge
+from cloudless.errors import FieldViolation, InvalidSpec, TooLarge
 from cloudless.rpc.v1 import edit_pb2 as pb
 
 VARIABLES_MAX = 5_000
@@ -23,7 +23,7 @@ def parse_edit(request: pb.EditWorkloadRequest) -> WorkloadEdit:
     if request.ByteSize() > TEXT_BYTES_MAX or len(request.set_env) + len(request.remove_env) > VARIABLES_MAX:
         raise TooLarge(f"an edit can contain at most {VARIABLES_MAX} variables and {TEXT_BYTES_MAX} bytes")
     if any(name in request.set_env for name in request.remove_env):
-        raise InvalidSpec([Problem("remove_env", "must not contain a variable that is also in `set_env`")])
+        raise InvalidSpec([FieldViolation("remove_env", "must not contain a variable that is also in `set_env`")])
     edit = WorkloadEdit(
         set_env=dict(request.set_env),
         remove_env=frozenset(request.remove_env),
@@ -32,11 +32,11 @@ def parse_edit(request: pb.EditWorkloadRequest) -> WorkloadEdit:
         route=_parse_route(request.route) if request.HasField("route") else None,
     )
     if request.HasField("running") and (edit != WorkloadEdit() or request.update_source):
-        raise InvalidSpec([Problem("running", "cannot be combined with other changes")])
+        raise InvalidSpec([FieldViolation("running", "cannot be combined with other changes")])
     if edit.route and edit != WorkloadEdit(route=edit.route):
-        raise InvalidSpec([Problem("route", "cannot be combined with other changes")])
+        raise InvalidSpec([FieldViolation("route", "cannot be combined with other changes")])
     if request.update_source and (edit.image is not None or edit.replicas is not None):
-        raise InvalidSpec([Problem("update_source", "applies only to variables and routes")])
+        raise InvalidSpec([FieldViolation("update_source", "applies only to variables and routes")])
     return edit
 
 
@@ -59,7 +59,7 @@ def _parse_port(text: str) -> int | str:
 
 def _parse_choice(name: str, choices: type[_Choice], text: str) -> _Choice:
     if text not in choices.__members__:
-        raise InvalidSpec([Problem(f"route.{name}", f"must be one of {', '.join(choices.__members__)}")])
+        raise InvalidSpec([FieldViolation(f"route.{name}", f"must be one of {', '.join(choices.__members__)}")])
     return choices[text]
 
 
@@ -67,4 +67,4 @@ def _parse_field(name: str, parse: Callable[[str], _T], text: str) -> _T:
     try:
         return parse(text)
     except ValueError as error:
-        raise InvalidSpec([Problem(f"route.{name}", str(error))]) from error
+        raise InvalidSpec([FieldViolation(f"route.{name}", str(error))]) from error

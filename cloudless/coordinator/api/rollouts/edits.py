@@ -1,4 +1,4 @@
-"""EditService handlers that edit single settings of a workload, and preview edits, restarts and rollbacks."""
+"""EditService handlers that edit single settings of a workload, and plan edits, restarts and rollbacks."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from cloudless.core.state.cluster_view import feature_level_of, require_level
 from cloudless.core.state.releases import is_compose_service
 from cloudless.core.tasks.image_name import find_image_name_error
 from cloudless.core.versions import has_reached
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import edit_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 from cloudless.rpc.v1.workload_pb2 import (
@@ -89,7 +89,7 @@ class EditHandlers:
         warnings = find_replacement_warnings(view, record, update.record.spec) if update is not None else ()
         return pb.PlanRolloutResponse(
             header=self._access.header(),
-            plan=(await self._preview(view, existing, [update] if update else [], warnings))[0],
+            plan=(await self._dry_run(view, existing, [update] if update else [], warnings))[0],
             revision=existing.mod_revision,
             task_generation=(update.record if update is not None else record).task_generation,
         )
@@ -125,12 +125,12 @@ class EditHandlers:
             updates_source=updates_source,
             compose_fragment=plan.format_compose_fragment(),
         )
-        planned, *others = await self._preview(view, plan.existing, plan.predict_updates(), list(plan.list_warnings()))
+        planned, *others = await self._dry_run(view, plan.existing, plan.predict_updates(), list(plan.list_warnings()))
         response.plan.CopyFrom(planned)
         response.other_plans.extend(others)
         return response
 
-    async def _preview(
+    async def _dry_run(
         self, view: View, existing: Workload, updates: Sequence[SpecChange], warnings: Sequence[str]
     ) -> list[PlannedWorkload]:
         """Check updates as their commit would. The first plan belongs to `existing`, and includes the `warnings`."""
@@ -164,6 +164,6 @@ def _get_changeable(view: View, namespace: str, name: str) -> Workload:
 
 def _validate_plan_request(request: pb.PlanRolloutRequest) -> None:
     if request.action not in (ROLLOUT_ACTION_RESTART, ROLLOUT_ACTION_UNDO):
-        raise InvalidSpec([Problem("action", "must be RESTART or UNDO")])
+        raise InvalidSpec([FieldViolation("action", "must be RESTART or UNDO")])
     if request.to_generation and request.action != ROLLOUT_ACTION_UNDO:
-        raise InvalidSpec([Problem("to_generation", "can be set only if the rollout action is UNDO")])
+        raise InvalidSpec([FieldViolation("to_generation", "can be set only if the rollout action is UNDO")])

@@ -41,7 +41,7 @@ from cloudless.core.tasks.registry_digests import Digests, read_digests, with_di
 from cloudless.core.tasks.task_template import with_template
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.versions import has_reached
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc import codec
 from cloudless.rpc.rollout_outcome import build_outcome
 from cloudless.rpc.v1 import objects_pb2
@@ -70,7 +70,9 @@ class RolloutHandlers:
 
     async def GetRollout(self, request: pb.GetRolloutRequest, context: Any) -> pb.GetRolloutResponse:
         if not 0 <= request.generation <= GENERATION_MAX:
-            raise InvalidSpec([Problem("generation", "must be a generation number, or 0 for the latest rollout")])
+            raise InvalidSpec(
+                [FieldViolation("generation", "must be a generation number, or 0 for the latest rollout")]
+            )
         waited_s = await wait_for_change(self._access, request, context)
         view = await self._access.read_view(request.read, context)
         record = find_workload(view, request.namespace, request.name).record
@@ -251,12 +253,14 @@ def _describe_revision(record: WorkloadRecord, generation: int, specs: Mapping[i
 def _validate_update_request(request: pb.UpdateRolloutRequest) -> None:
     if request.action not in _ACTION_PAST_TENSE:
         actions = ", ".join(name.removeprefix("ROLLOUT_ACTION_") for name in pb.RolloutAction.keys()[1:])
-        raise InvalidSpec([Problem("action", f"must be one of {actions}")])
+        raise InvalidSpec([FieldViolation("action", f"must be one of {actions}")])
     if not 0 <= request.to_generation <= GENERATION_MAX:
-        raise InvalidSpec([Problem("to_generation", "must be a generation number, or 0 for the previous generation")])
+        raise InvalidSpec(
+            [FieldViolation("to_generation", "must be a generation number, or 0 for the previous generation")]
+        )
     if request.to_generation and request.action != pb.ROLLOUT_ACTION_UNDO:
-        raise InvalidSpec([Problem("to_generation", "can be set only if the rollout action is UNDO")])
+        raise InvalidSpec([FieldViolation("to_generation", "can be set only if the rollout action is UNDO")])
     if request.new_values and request.action != pb.ROLLOUT_ACTION_RESTART:
-        raise InvalidSpec([Problem("new_values", "can be set only if the rollout action is RESTART")])
+        raise InvalidSpec([FieldViolation("new_values", "can be set only if the rollout action is RESTART")])
     if request.keep_files and request.action != pb.ROLLOUT_ACTION_RESTART:
-        raise InvalidSpec([Problem("keep_files", "can be set only if the rollout action is RESTART")])
+        raise InvalidSpec([FieldViolation("keep_files", "can be set only if the rollout action is RESTART")])

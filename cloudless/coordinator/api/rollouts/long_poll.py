@@ -17,7 +17,7 @@ from cloudless.core.model import RunHistory, TaskDesired, TaskObserved, Workload
 from cloudless.core.orchestration import find_rollout
 from cloudless.core.orchestration.readiness import available_in_s
 from cloudless.core.state import Applied, Transition, View
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1.workload_pb2 import GetRolloutRequest
 
 WAIT_S_MAX = 5.0
@@ -60,9 +60,9 @@ def find_available_in_s(view: View, record: WorkloadRecord, now_ms: int) -> floa
 
 def _validate_wait(request: GetRolloutRequest) -> None:
     if not request.wait_s >= 0:  # also rejects NaN
-        raise InvalidSpec([Problem("wait_s", "must be a non-negative number of seconds")])
+        raise InvalidSpec([FieldViolation("wait_s", "must be a non-negative number of seconds")])
     if len(request.wait_names) > WAIT_NAMES_MAX:
-        raise InvalidSpec([Problem("wait_names", f"must not have more than {WAIT_NAMES_MAX} entries")])
+        raise InvalidSpec([FieldViolation("wait_names", f"must not have more than {WAIT_NAMES_MAX} entries")])
 
 
 def _has_changed(view: View, namespace: str, name: str, revision: int) -> bool:

@@ -34,7 +34,7 @@ from cloudless.core.network.certificates.status import CertificateStatus, list_c
 from cloudless.core.network.certificates.tls_hosts import CertificateSource
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import revision_of
-from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
 from cloudless.rpc.v1 import certificate_pb2 as pb
 
 PEM_LENGTH_MAX = 64 * 1024
@@ -142,7 +142,9 @@ class CertificateHandlers:
 def _parse_certificate_ref(namespace: str, name: str) -> tuple[str, str]:
     values = {"namespace": namespace or "default", "name": name}
     message = "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'"
-    if problems := [Problem(field, message) for field, text in values.items() if not NAME_PATTERN.fullmatch(text)]:
+    if problems := [
+        FieldViolation(field, message) for field, text in values.items() if not NAME_PATTERN.fullmatch(text)
+    ]:
         raise InvalidSpec(problems)
     return values["namespace"], name
 
@@ -151,7 +153,7 @@ def read_pem_fields(chain_fields: dict[str, str], private_key: str) -> ServerCer
     """Parse the certificate of a request. `chain_fields` maps field names to PEM text. Raises InvalidSpec."""
     pem_fields = chain_fields | ({"private_key": private_key} if private_key else {})
     message = f"exceeds the limit of {PEM_LENGTH_MAX} characters"
-    if problems := [Problem(field, message) for field, text in pem_fields.items() if len(text) > PEM_LENGTH_MAX]:
+    if problems := [FieldViolation(field, message) for field, text in pem_fields.items() if len(text) > PEM_LENGTH_MAX]:
         raise InvalidSpec(problems)
     return read_certificate_files({field: text.encode() for field, text in pem_fields.items()})
 

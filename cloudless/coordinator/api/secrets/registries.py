@@ -29,7 +29,7 @@ from cloudless.core.registry_logins import (
 )
 from cloudless.core.state import View
 from cloudless.core.text.control_characters import escape_controls
-from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
 from cloudless.observability.secret_filter import register_secret
 from cloudless.rpc.v1 import secret_pb2 as pb
 
@@ -145,7 +145,7 @@ class RegistryLoginHandlers:
 def _parse_namespace(namespace: str) -> str:
     if namespace and not NAME_PATTERN.fullmatch(namespace):
         raise InvalidSpec(
-            [Problem("namespace", "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'")]
+            [FieldViolation("namespace", "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'")]
         )
     return namespace
 
@@ -156,7 +156,7 @@ def _check_login(request: pb.SetRegistryLoginRequest) -> None:
     if request.helper:
         if not _HELPER.fullmatch(request.helper):
             problems.append(
-                Problem(
+                FieldViolation(
                     "helper",
                     "must be the name of the credential helper without the prefix `docker-credential-`, such "
                     "as ecr-login",
@@ -164,19 +164,19 @@ def _check_login(request: pb.SetRegistryLoginRequest) -> None:
             )
         if request.username or request.password:
             problems.append(
-                Problem(
+                FieldViolation(
                     "helper",
                     "cannot be combined with a username or password, because the helper provides the credentials",
                 )
             )
     else:
         if not request.username or len(request.username) > USERNAME_LENGTH_MAX:
-            problems.append(Problem("username", f"must be 1 to {USERNAME_LENGTH_MAX} characters long"))
+            problems.append(FieldViolation("username", f"must be 1 to {USERNAME_LENGTH_MAX} characters long"))
         elif escape_controls(request.username) != request.username:
-            problems.append(Problem("username", "must be one line without control characters"))
+            problems.append(FieldViolation("username", "must be one line without control characters"))
         size = len(request.password.encode())
         if not 0 < size <= PASSWORD_BYTES_MAX:
-            problems.append(Problem("password", f"must be 1 to {PASSWORD_BYTES_MAX} bytes long, not {size}"))
+            problems.append(FieldViolation("password", f"must be 1 to {PASSWORD_BYTES_MAX} bytes long, not {size}"))
     if problems:
         raise InvalidSpec(problems)
 

@@ -36,7 +36,7 @@ from cloudless.core.secrets import (
 )
 from cloudless.core.state import View, Workload
 from cloudless.core.state.releases import stores_releases
-from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
 from cloudless.rpc.codec import encode_record
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.secret_pb2 import SetConfigRequest, SetSecretRequest
@@ -99,7 +99,7 @@ class VersionedValues:
         namespace = namespace or DEFAULT_NAMESPACE
         if not NAME_PATTERN.fullmatch(namespace):
             raise InvalidSpec(
-                [Problem("namespace", "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'")]
+                [FieldViolation("namespace", "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'")]
             )
         require_valid_name(name)
         return namespace, name
@@ -209,10 +209,12 @@ class VersionedValues:
         limit = LIMITS[self._kind].value_bytes_max
         if not value:
             raise InvalidSpec(
-                [Problem("value", f"must not be empty; a {self._kind_name} must contain at least 1 byte")]
+                [FieldViolation("value", f"must not be empty; a {self._kind_name} must contain at least 1 byte")]
             )
         if len(value) > limit:
-            raise InvalidSpec([Problem("value", f"must be at most {limit} bytes long, but has {len(value)} bytes")])
+            raise InvalidSpec(
+                [FieldViolation("value", f"must be at most {limit} bytes long, but has {len(value)} bytes")]
+            )
 
     def _decide_version(
         self, view: View, existing: StoredSecret | None, ref: Ref, value: bytes, *, from_compose: bool

@@ -19,7 +19,7 @@ from loguru import logger
 from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.grpc.snapshot_calls import read_message
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
-from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot
 from cloudless.core.model import HeldVolume
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state import View
@@ -53,7 +53,7 @@ class AgentStandbyStorage:
         async with self._connect(disk) as agent:
             await _wait_until_done(disk, agent.ConvertVolume(request))
 
-    async def capture(self, disk: Disk, snapshots: Sequence[Snapshot], *, final: bool = False) -> None:
+    async def capture(self, disk: Disk, snapshots: Sequence[PoolSnapshot], *, final: bool = False) -> None:
         request = pb.CaptureSnapshotsRequest(agent_id=disk.agent_id, snapshots=map(_encode, snapshots), final=final)
         async with self._connect(disk, OPERATION_TIMEOUT_S) as agent:
             await _wait_until_done(disk, agent.CaptureSnapshots(request))
@@ -71,7 +71,7 @@ class AgentStandbyStorage:
         async with self._connect(disk, OPERATION_TIMEOUT_S) as agent:
             await _wait_until_done(disk, agent.CloneSnapshot(request))
 
-    async def list_snapshots(self, disk: Disk, compared_ids: Sequence[str] = ()) -> Sequence[Snapshot]:
+    async def list_snapshots(self, disk: Disk, compared_ids: Sequence[str] = ()) -> Sequence[PoolSnapshot]:
         request = pb.ListPoolSnapshotsRequest(agent_id=disk.agent_id, compared_volume_ids=compared_ids)
         async with self._connect(disk, QUERY_TIMEOUT_S) as agent:
             response = await agent.ListPoolSnapshots(request)
@@ -84,7 +84,7 @@ class AgentStandbyStorage:
             await _wait_until_done(disk, agent.DeletePoolSnapshots(request))
 
     async def transfer(
-        self, source: Disk, target: Disk, snapshot: Snapshot, on_copied: OnCopied, base_volume_id: str = ""
+        self, source: Disk, target: Disk, snapshot: PoolSnapshot, on_copied: OnCopied, base_volume_id: str = ""
     ) -> None:
         """Copy a snapshot. `on_copied` receives the number of bytes that the current attempt has copied so far."""
         volume_ids = (snapshot.volume_id, base_volume_id)
@@ -104,7 +104,7 @@ class AgentStandbyStorage:
             await self._copy(source, target, snapshot, (), on_copied)
 
     async def _copy(
-        self, source: Disk, target: Disk, snapshot: Snapshot, existing: Sequence[Snapshot], on_copied: OnCopied
+        self, source: Disk, target: Disk, snapshot: PoolSnapshot, existing: Sequence[PoolSnapshot], on_copied: OnCopied
     ) -> None:
         async def attempt(source_address: str) -> None:
             start = pb.ReceiveSnapshotRequest.Start(
@@ -133,7 +133,7 @@ class AgentStandbyStorage:
         return node.info.address
 
     async def _request_offer(
-        self, source: Disk, target: Disk, snapshot: Snapshot, existing: Sequence[Snapshot]
+        self, source: Disk, target: Disk, snapshot: PoolSnapshot, existing: Sequence[PoolSnapshot]
     ) -> pb.SnapshotOffer:
         request = pb.OfferSnapshotRequest(
             agent_id=source.agent_id,
@@ -222,12 +222,12 @@ async def _wait_until_done(disk: Disk, call: Any, on_copied: OnCopied = lambda _
         on_copied(progress.copied_bytes)
 
 
-def _encode(snapshot: Snapshot) -> pb.PoolSnapshot:
+def _encode(snapshot: PoolSnapshot) -> pb.PoolSnapshot:
     return pb.PoolSnapshot(**asdict(snapshot))
 
 
-def _decode(message: pb.PoolSnapshot) -> Snapshot:
-    return Snapshot(
+def _decode(message: pb.PoolSnapshot) -> PoolSnapshot:
+    return PoolSnapshot(
         volume_id=message.volume_id,
         id=message.id,
         captured_at_ms=message.captured_at_ms,

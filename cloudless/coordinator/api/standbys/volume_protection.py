@@ -21,7 +21,7 @@ from cloudless.core.standbys.switch_records import get_switch
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import require_level
 from cloudless.core.volumes.status import list_volumes
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import volume_protection_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 from cloudless.rpc.v1.objects_pb2 import FAILOVER_MODE_AUTO, FAILOVER_MODE_MANUAL
@@ -114,7 +114,7 @@ class ProtectionHandlers:
 
 def _parse_overrides(request: pb.ProtectVolumeRequest) -> dict[str, Any]:
     if request.failover and request.failover not in _MODES:
-        raise InvalidSpec([Problem("failover", "must be manual or auto")])
+        raise InvalidSpec([FieldViolation("failover", "must be manual or auto")])
     overrides = {field.name: value for field, value in request.ListFields() if field.name in RANGES_S}
     return overrides | ({"failover": _MODES[request.failover]} if request.failover else {})
 

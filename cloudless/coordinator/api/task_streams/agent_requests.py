@@ -13,7 +13,7 @@ from cloudless.coordinator.api.task_streams.relay import get_authorized_task, re
 from cloudless.coordinator.api.tasks import find_task
 from cloudless.core.state import Task, View
 from cloudless.core.tasks.signals import parse_signal
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import exec_pb2 as pb
 from cloudless.rpc.v1.agent_pb2_grpc import AgentExecServiceStub
 
@@ -47,7 +47,7 @@ class AgentRequestHandlers:
         try:
             signal = parse_signal(request.signal)
         except ValueError as error:
-            raise InvalidSpec([Problem("signal", str(error))]) from error
+            raise InvalidSpec([FieldViolation("signal", str(error))]) from error
         task = get_authorized_task(await self._read_view(request.task_id, context), request.task_id, "send a signal to")
         require_container(task, "send a signal to", hint="use `exec` with `kill` instead")
         async with self._connect(task) as agent:
@@ -58,14 +58,14 @@ class AgentRequestHandlers:
     async def SetTaskStopTimeout(self, request: pb.SetTaskStopTimeoutRequest, context: Any) -> Any:
         """Like stopping a task, this needs no privileges. It writes nothing to etcd, so it works if etcd is full."""
         if not 0 <= request.timeout_s <= STOP_TIMEOUT_MAX_S:
-            raise InvalidSpec([Problem("timeout_s", f"must be between 0 and {STOP_TIMEOUT_MAX_S}")])
+            raise InvalidSpec([FieldViolation("timeout_s", f"must be between 0 and {STOP_TIMEOUT_MAX_S}")])
         task = find_task(await self._read_view(request.task_id, context), request.task_id)
         async with self._connect(task) as agent:
             return await agent.SetTaskStopTimeout(request, timeout=AGENT_TIMEOUT_S)
 
     async def _read_view(self, task_id: str, context: Any) -> View:
         if not task_id:
-            raise InvalidSpec([Problem("task_id", "is required")])
+            raise InvalidSpec([FieldViolation("task_id", "is required")])
         await self._access.replica.linearize(timeout_s=deadline_s(context))
         return self._access.view
 

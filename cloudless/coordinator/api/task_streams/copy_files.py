@@ -19,7 +19,7 @@ from cloudless.coordinator.api.task_streams.relay import (
     require_container,
     write_audit_event,
 )
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.call_cancellation import preserve_status
 from cloudless.rpc.v1 import exec_pb2 as pb
 from cloudless.rpc.v1.agent_pb2_grpc import AgentExecServiceStub
@@ -46,7 +46,7 @@ class CopyHandlers:
         path, direction = first.start.path, "to" if first.start.upload else "from"
         if not path.startswith("/") or len(path) > PATH_CHARACTERS_MAX or "\0" in path:
             reason = f"must be an absolute path of at most {PATH_CHARACTERS_MAX} characters, without NUL characters"
-            raise InvalidSpec([Problem("start.path", reason)])
+            raise InvalidSpec([FieldViolation("start.path", reason)])
         await self._access.replica.linearize(timeout_s=deadline_s(context))
         action = f"copy files {direction}"
         task = get_authorized_task(self._access.view, first.start.task_id, action, as_any_user=True)
@@ -62,6 +62,6 @@ class CopyHandlers:
 
 def _validate_followup(request: pb.CopyTaskFilesRequest) -> None:
     if request.HasField("start"):
-        raise InvalidSpec([Problem("start", "must be sent only once")])
+        raise InvalidSpec([FieldViolation("start", "must be sent only once")])
     if len(request.data) > DATA_BYTES_MAX:
-        raise InvalidSpec([Problem("data", f"must be at most {DATA_BYTES_MAX} bytes per message")])
+        raise InvalidSpec([FieldViolation("data", f"must be at most {DATA_BYTES_MAX} bytes per message")])

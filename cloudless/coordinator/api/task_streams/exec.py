@@ -22,7 +22,7 @@ from cloudless.coordinator.api.task_streams.relay import (
     require_container,
     write_audit_event,
 )
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.call_cancellation import preserve_status
 from cloudless.rpc.v1 import exec_pb2 as pb
 from cloudless.rpc.v1.agent_pb2_grpc import AgentExecServiceStub
@@ -79,31 +79,33 @@ class ExecHandlers:
                     yield response
 
 
-def _find_user_problems(user: str, as_user: bool) -> Iterator[Problem]:
+def _find_user_problems(user: str, as_user: bool) -> Iterator[FieldViolation]:
     if user and not as_user:
-        yield Problem("start.user", "is supported only by the method ExecTaskAsUser")
+        yield FieldViolation("start.user", "is supported only by the method ExecTaskAsUser")
     elif as_user and not re.fullmatch(_USER_PATTERN, user):
-        yield Problem("start.user", "must be USER or USER:GROUP, where each part is a name or a number")
+        yield FieldViolation("start.user", "must be USER or USER:GROUP, where each part is a name or a number")
 
 
-def _find_problems(start: pb.ExecStart) -> Iterator[Problem]:
+def _find_problems(start: pb.ExecStart) -> Iterator[FieldViolation]:
     if not start.task_id:
-        yield Problem("start.task_id", "is required")
+        yield FieldViolation("start.task_id", "is required")
     if not start.command or not start.command[0]:
-        yield Problem("start.command", "is required and must contain the program and its arguments")
+        yield FieldViolation("start.command", "is required and must contain the program and its arguments")
     if len(start.command) > COMMAND_ARGS_MAX or sum(len(word) for word in start.command) > COMMAND_BYTES_MAX:
-        yield Problem(
+        yield FieldViolation(
             "start.command", f"must have at most {COMMAND_ARGS_MAX} arguments and {COMMAND_BYTES_MAX} characters"
         )
     if any("\0" in word for word in start.command):
-        yield Problem("start.command", "must not contain NUL characters")
+        yield FieldViolation("start.command", "must not contain NUL characters")
 
 
 def _validate_followup(start: pb.ExecStart, request: pb.ExecTaskRequest) -> None:
     match request.WhichOneof("body"):
         case "start":
-            raise InvalidSpec([Problem("start", "must be sent only once")])
+            raise InvalidSpec([FieldViolation("start", "must be sent only once")])
         case "input" if not start.stdin:
-            raise InvalidSpec([Problem("input", "requires `start.stdin` to be set when the exec session starts")])
+            raise InvalidSpec(
+                [FieldViolation("input", "requires `start.stdin` to be set when the exec session starts")]
+            )
         case "input" if len(request.input) > INPUT_BYTES_MAX:
-            raise InvalidSpec([Problem("input", f"must be at most {INPUT_BYTES_MAX} bytes per message")])
+            raise InvalidSpec([FieldViolation("input", f"must be at most {INPUT_BYTES_MAX} bytes per message")])

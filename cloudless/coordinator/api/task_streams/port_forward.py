@@ -22,7 +22,7 @@ from cloudless.coordinator.api.task_streams.relay import (
 )
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.core.state import Task
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.call_cancellation import preserve_status
 from cloudless.rpc.v1 import exec_pb2 as pb
 from cloudless.rpc.v1.agent_pb2_grpc import AgentExecServiceStub
@@ -48,7 +48,7 @@ class PortForwardHandlers:
     ) -> AsyncGenerator[pb.ForwardPortResponse, None]:
         first = await read_start_message(requests)
         if not 0 < len(first.start.port) <= PORT_CHARACTERS_MAX:
-            raise InvalidSpec([Problem("start.port", "must be a port number or the name of a port of the task")])
+            raise InvalidSpec([FieldViolation("start.port", "must be a port number or the name of a port of the task")])
         await self._access.replica.linearize(timeout_s=deadline_s(context))
         task = get_authorized_task(self._access.view, first.start.task_id, "connect to")
         with self._limit.count_stream():
@@ -70,6 +70,6 @@ class PortForwardHandlers:
 
 def _validate_followup(request: pb.ForwardPortRequest) -> None:
     if request.HasField("start"):
-        raise InvalidSpec([Problem("start", "must be sent only once")])
+        raise InvalidSpec([FieldViolation("start", "must be sent only once")])
     if len(request.data) > DATA_BYTES_MAX:
-        raise InvalidSpec([Problem("data", f"must be at most {DATA_BYTES_MAX} bytes per message")])
+        raise InvalidSpec([FieldViolation("data", f"must be at most {DATA_BYTES_MAX} bytes per message")])

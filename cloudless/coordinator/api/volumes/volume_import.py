@@ -27,7 +27,7 @@ from cloudless.core.volumes.imports import (
 )
 from cloudless.core.volumes.names import is_claim, is_valid_name, parse_name
 from cloudless.core.volumes.volume_lookup import find_volume
-from cloudless.errors import AlreadyExists, Conflict, InvalidSpec, Problem, Unavailable
+from cloudless.errors import AlreadyExists, Conflict, FieldViolation, InvalidSpec, Unavailable
 from cloudless.rpc.v1 import volume_pb2 as pb
 from cloudless.rpc.v1.agent_pb2 import VolumePart
 
@@ -132,20 +132,24 @@ class VolumeImportHandler:
 def _validate_first_message(first: pb.ImportVolumeRequest) -> None:
     problems = []
     if first.WhichOneof("body"):
-        problems.append(Problem("data", "must not be set in the first message, which only identifies the volume"))
+        problems.append(
+            FieldViolation("data", "must not be set in the first message, which only identifies the volume")
+        )
     if not is_claim(first.name) and not _is_volume_of_slot(first.name):
         problems.append(
-            Problem(
+            FieldViolation(
                 "name",
                 "must be either WORKLOAD.VOLUME.SLOT or a volume claim name of 1 to 63 lowercase letters, "
                 "digits or hyphens",
             )
         )
     if first.namespace and not NAME_PATTERN.fullmatch(first.namespace):
-        problems.append(Problem("namespace", "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'"))
+        problems.append(
+            FieldViolation("namespace", "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'")
+        )
     if first.options.request_id and not REQUEST_ID_PATTERN.fullmatch(first.options.request_id):
         problems.append(
-            Problem(
+            FieldViolation(
                 "options.request_id",
                 "must be 1 to 128 characters long and contain only letters, digits, '.', '_' and '-'",
             )
@@ -164,7 +168,7 @@ async def _read_request(requests: Requests, timeout_s: float) -> pb.ImportVolume
         async with asyncio.timeout(timeout_s):
             return await anext(requests, None)
     except TimeoutError as error:
-        raise InvalidSpec([Problem("data", f"the client sent no archive data for {timeout_s:.0f} s")]) from error
+        raise InvalidSpec([FieldViolation("data", f"the client sent no archive data for {timeout_s:.0f} s")]) from error
 
 
 async def _read_parts(requests: Requests) -> AsyncGenerator[VolumePart, None]:
@@ -173,4 +177,6 @@ async def _read_parts(requests: Requests) -> AsyncGenerator[VolumePart, None]:
             yield VolumePart(sha256=request.sha256)
             return
         yield VolumePart(data=request.data)
-    raise InvalidSpec([Problem("sha256", "the upload ended without a checksum, so the archive may be truncated")])
+    raise InvalidSpec(
+        [FieldViolation("sha256", "the upload ended without a checksum, so the archive may be truncated")]
+    )

@@ -17,7 +17,7 @@ from cloudless.core.state import View
 from cloudless.core.volumes.names import is_valid_name
 from cloudless.core.volumes.status import list_volumes
 from cloudless.core.volumes.trash_restoration import Restore, UndeleteRequest, plan_restore, record_restore
-from cloudless.errors import InvalidSpec, Problem, UserError
+from cloudless.errors import FieldViolation, InvalidSpec, UserError
 from cloudless.rpc.v1 import volume_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 
@@ -81,14 +81,14 @@ class VolumeUndeleteHandler:
                 "must be a claim name (1 to 63 characters from a-z, 0-9 and '-'), WORKLOAD.VOLUME.SLOT or "
                 "WORKLOAD.VOLUME"
             )
-            problems.append(Problem("new_name", problem))
+            problems.append(FieldViolation("new_name", problem))
         if not NAME_PATTERN.fullmatch(namespace):
             problems.append(
-                Problem("namespace", "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'")
+                FieldViolation("namespace", "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'")
             )
         if not REQUEST_ID_PATTERN.fullmatch(request_id):
             problems.append(
-                Problem(
+                FieldViolation(
                     "options.request_id",
                     "must be 1 to 128 characters long and contain only letters, digits, '.', '_' and '-'",
                 )

@@ -35,7 +35,7 @@ from cloudless.core.volumes.claims import belongs_to_workload
 from cloudless.core.volumes.data_directory_selection import COPY
 from cloudless.core.volumes.names import is_claim, parse_name
 from cloudless.core.volumes.status import VolumeStatus, list_volumes
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1 import volume_pb2 as pb
@@ -123,7 +123,7 @@ class VolumeHandlers:
         namespace, name = parse_volume_ref(request)
         request.node_id = request.dry_run_node_id or request.node_id
         if not request.node_id:
-            raise InvalidSpec([Problem("node_id", "is required")])
+            raise InvalidSpec([FieldViolation("node_id", "is required")])
         order_id = self._access.ids.new()
         view = await self._access.read_view(ReadOptions(), context)
         sizes: dict[str, int] = {}
@@ -236,7 +236,7 @@ def parse_volume_ref(request: Any) -> tuple[str, str]:
     """Return the namespace and volume name of a request, or raise InvalidSpec if the name is invalid."""
     if parse_name(request.name) is None and not is_claim(request.name):
         problem = "must be a claim name, WORKLOAD.VOLUME.SLOT or WORKLOAD.VOLUME, as shown by `volume list`"
-        raise InvalidSpec([Problem("name", problem)])
+        raise InvalidSpec([FieldViolation("name", problem)])
     return request.namespace or "default", request.name
 
 

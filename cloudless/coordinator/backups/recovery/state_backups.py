@@ -19,8 +19,8 @@ from typing import Any
 from loguru import logger
 
 from cloudless.coordinator.backups.recovery.staging import staging_directory
-from cloudless.coordinator.backups.recovery.state_maintenance import maintain_target
 from cloudless.coordinator.backups.recovery.state_uploader import StateUploader
+from cloudless.coordinator.backups.recovery.target_maintenance import maintain_target
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes

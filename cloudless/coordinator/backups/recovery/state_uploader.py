@@ -25,7 +25,7 @@ from cloudless.core.backups.recovery.state_backups import (
 )
 from cloudless.core.backups.recovery.volume_sources import map_backup_times, map_repository_paths
 from cloudless.core.backups.volumes.catalog import get_generation
-from cloudless.core.backups.volumes.snapshot_tags import Snapshot
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.model import BackupTargetRecord
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import feature_level_of
@@ -43,7 +43,7 @@ class StateUploader:
     repositories: Repositories
     read_artifact: ReadArtifact
 
-    async def upload_state(self, target: BackupTargetRecord, work_dir: Path) -> tuple[Snapshot, list[str]]:
+    async def upload_state(self, target: BackupTargetRecord, work_dir: Path) -> tuple[ResticSnapshot, list[str]]:
         """Return the new state, and the keys of its artifacts that were not found in the target."""
         generation = get_generation(self.view)
         await self._initialize(target, generation)

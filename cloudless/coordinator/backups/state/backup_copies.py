@@ -21,7 +21,7 @@ from cloudless.adapters.grpc.error_status import from_rpc_error
 from cloudless.core.backups.state import parse_name
 from cloudless.core.identity.identity_uri import IdentityKind, server_name
 from cloudless.core.state import View
-from cloudless.errors import CloudlessError, CorruptBackup, InvalidSpec, Problem, Unavailable
+from cloudless.errors import CloudlessError, CorruptBackup, FieldViolation, InvalidSpec, Unavailable
 from cloudless.offline.backup_verification import require_free_space
 from cloudless.rpc.v1 import backup_pb2 as pb
 from cloudless.rpc.v1.backup_pb2_grpc import BackupServiceStub
@@ -52,7 +52,7 @@ async def distribute_backup(view: View, dialer: Dialer, own_id: str, path: Path)
 async def download_backup(view: View, dialer: Dialer, request: pb.CopyBackupRequest, directory: Path) -> Path:
     """Download a backup into `directory`, sync it to disk and verify it. Raises CloudlessError or OSError."""
     if parse_name(request.name) is None:
-        raise InvalidSpec([Problem("name", "must be the name of a backup")])
+        raise InvalidSpec([FieldViolation("name", "must be the name of a backup")])
     require_free_space(directory, request.size_bytes)
     path = directory / request.name
     path.touch(mode=0o600)

@@ -9,14 +9,14 @@ from cloudless.adapters.restic.checker import CheckResult
 from cloudless.coordinator.backups.volumes.job_context import JobContext
 from cloudless.coordinator.backups.volumes.job_steps import run_on_coordinator
 from cloudless.core.backups.volumes.catalog import can_prune
-from cloudless.core.backups.volumes.snapshot_tags import Snapshot
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.model import BackupRepository
 from cloudless.rpc.v1.repository_step_pb2 import ListedSnapshot, RepositoryStepResult
 
 
 async def run_listing(
-    context: JobContext, record: BackupRepository, list_snapshots: Callable[[], Awaitable[list[Snapshot]]]
-) -> list[Snapshot]:
+    context: JobContext, record: BackupRepository, list_snapshots: Callable[[], Awaitable[list[ResticSnapshot]]]
+) -> list[ResticSnapshot]:
     async def work() -> RepositoryStepResult:
         return RepositoryStepResult(snapshots=[ListedSnapshot(**asdict(listed)) for listed in await list_snapshots()])
 
@@ -38,6 +38,6 @@ async def run_check(context: JobContext, record: BackupRepository, subset: str) 
     )
 
 
-def _decode_snapshot(message: ListedSnapshot) -> Snapshot:
-    values = {field.name: getattr(message, field.name) for field in fields(Snapshot) if field.name != "tags"}
-    return Snapshot(tags=tuple(message.tags), **values)
+def _decode_snapshot(message: ListedSnapshot) -> ResticSnapshot:
+    values = {field.name: getattr(message, field.name) for field in fields(ResticSnapshot) if field.name != "tags"}
+    return ResticSnapshot(tags=tuple(message.tags), **values)

@@ -8,7 +8,7 @@ from cloudless.coordinator.backups.volumes.job_context import JobContext
 from cloudless.coordinator.backups.volumes.repository_steps import run_listing
 from cloudless.coordinator.backups.volumes.target_probe import PROBE_PATH
 from cloudless.core.backups.volumes import catalog, transitions
-from cloudless.core.backups.volumes.snapshot_tags import Snapshot
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.backups.volumes.suspicious_backups import mark_unrequested
 from cloudless.core.model import BackupRepository
 from cloudless.core.reason_codes import ReasonCode
@@ -25,7 +25,7 @@ async def refresh_snapshots(context: JobContext, record: BackupRepository) -> bo
     return bool(listed)
 
 
-async def record_listing(context: JobContext, record: BackupRepository, listed: list[Snapshot]) -> None:
+async def record_listing(context: JobContext, record: BackupRepository, listed: list[ResticSnapshot]) -> None:
     ring, now_ms = context.dependencies.repositories.decrypt_keys(), context.now_ms()
 
     def apply(current: BackupRepository) -> BackupRepository:
@@ -34,7 +34,7 @@ async def record_listing(context: JobContext, record: BackupRepository, listed: 
     await context.update(record, apply)
 
 
-async def _list_snapshots(context: JobContext, record: BackupRepository) -> list[Snapshot]:
+async def _list_snapshots(context: JobContext, record: BackupRepository) -> list[ResticSnapshot]:
     expected_ids = [snapshot.id for snapshot in record.snapshots]
     async with context.dependencies.repositories.open(record) as repository:
         try:

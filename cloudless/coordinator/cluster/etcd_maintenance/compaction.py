@@ -1,6 +1,6 @@
 """Reclaim space in etcd by compacting history, defragmenting members one at a time, and clearing the space alarm.
 
-`StoreMaintenance` inspects all members and executes the next step that `core.cluster.etcd_maintenance` plans. The
+`EtcdMaintenance` inspects all members and executes the next step that `core.cluster.etcd_maintenance` plans. The
 leader runs it automatically through `controllers.etcd_maintenance`, and users request it through
 `api.cluster.etcd_maintenance`. A lock ensures that only one step runs at a time.
 
@@ -26,11 +26,11 @@ from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core.cluster.etcd_maintenance import (
-    MaintenanceContext,
-    MaintenanceDecision,
-    MaintenanceStep,
+    EtcdMaintenanceContext,
+    EtcdMaintenanceDecision,
+    EtcdMaintenanceStep,
     MemberSpace,
-    plan_maintenance,
+    plan_etcd_maintenance,
 )
 from cloudless.core.orchestration.etcd_nospace_cleanup import plan_full_store_cleanup
 from cloudless.errors import CloudlessError, Unavailable
@@ -42,13 +42,13 @@ from cloudless.rpc.v1.maintenance_pb2_grpc import MaintenanceServiceStub
 T = TypeVar("T")
 
 _STEP_DESCRIPTIONS = {
-    MaintenanceStep.REST: "nothing to do",
-    MaintenanceStep.WAIT: "wait",
-    MaintenanceStep.REMOVE: "purge deleted records",
-    MaintenanceStep.COMPACT: "compact the history",
-    MaintenanceStep.MOVE_LEADER: "transfer etcd leadership",
-    MaintenanceStep.DEFRAGMENT: "defragment",
-    MaintenanceStep.DISARM: "disarm the space alarm",
+    EtcdMaintenanceStep.REST: "nothing to do",
+    EtcdMaintenanceStep.WAIT: "wait",
+    EtcdMaintenanceStep.REMOVE: "purge deleted records",
+    EtcdMaintenanceStep.COMPACT: "compact the history",
+    EtcdMaintenanceStep.MOVE_LEADER: "transfer etcd leadership",
+    EtcdMaintenanceStep.DEFRAGMENT: "defragment",
+    EtcdMaintenanceStep.DISARM: "disarm the space alarm",
 }
 
 INSPECT_TIMEOUT_S = 3.0
@@ -79,7 +79,7 @@ class _History:
     defragmented_s: dict[int, float] = field(default_factory=dict)
 
 
-class StoreMaintenance:
+class EtcdMaintenance:
     """Plans and executes compaction and defragmentation steps for all etcd members.
 
     `inspect` returns this coordinator's own status report. `hand_over` transfers the leadership to another coordinator
@@ -156,12 +156,12 @@ class StoreMaintenance:
                 except Unavailable as error:  # transient: a previous step may have transferred etcd leadership
                     if waits >= WAITS_MAX or dry_run:
                         raise
-                    decision = MaintenanceDecision(MaintenanceStep.WAIT, reason=error.message)
-                if decision.step is MaintenanceStep.WAIT:
+                    decision = EtcdMaintenanceDecision(EtcdMaintenanceStep.WAIT, reason=error.message)
+                if decision.step is EtcdMaintenanceStep.WAIT:
                     waits += 1
                     if waits > WAITS_MAX or dry_run:
                         return steps, decision.reason
-                elif decision.step is MaintenanceStep.REST:
+                elif decision.step is EtcdMaintenanceStep.REST:
                     return steps, ""
                 else:
                     waits = 0
@@ -173,11 +173,11 @@ class StoreMaintenance:
             await self._clock.sleep(WAIT_PAUSE_S)
         return steps, f"gave up after {STEPS_MAX} steps"
 
-    async def take_step(self) -> MaintenanceDecision:
+    async def take_step(self) -> EtcdMaintenanceDecision:
         """Execute the next automatic maintenance step, if one is due. Raises CloudlessError."""
         async with self._step_lock:
             decision = await self._decide()
-            if decision.step in (MaintenanceStep.REST, MaintenanceStep.WAIT):
+            if decision.step in (EtcdMaintenanceStep.REST, EtcdMaintenanceStep.WAIT):
                 self._set_status(f"waiting: {decision.reason}" if decision.reason else "")
             else:
                 await self._execute(decision, KEEP_REVISIONS)
@@ -214,7 +214,7 @@ class StoreMaintenance:
 
     # --- inspection and planning ---
 
-    async def _decide(self, ordered_s: float | None = None) -> MaintenanceDecision:
+    async def _decide(self, ordered_s: float | None = None) -> EtcdMaintenanceDecision:
         """Choose the next etcd maintenance step, such as compaction or defragmentation.
 
         `ordered_s` is the time at which a user requested maintenance. Steps that were executed before that time are
@@ -228,13 +228,13 @@ class StoreMaintenance:
 
         spaces = await asyncio.gather(*(self._inspect_member(member, ago_s) for member in self._members.list))
         own = self._members.status
-        since = MaintenanceContext(
+        since = EtcdMaintenanceContext(
             ordered=ordered_s is not None,
             compacted_s=ago_s(self._history.compacted_s),
             written=own is None or own.revision > self._history.compacted_at,
             deleted=len(plan_full_store_cleanup(self._replica.machine)) if self._nospace() else 0,
         )
-        return plan_maintenance(
+        return plan_etcd_maintenance(
             spaces, since, nospace=self._nospace(), own_member_id=own.member_id if own is not None else 0
         )
 
@@ -287,22 +287,22 @@ class StoreMaintenance:
 
     # --- execution ---
 
-    async def _execute(self, decision: MaintenanceDecision, keep_revisions: int) -> None:
+    async def _execute(self, decision: EtcdMaintenanceDecision, keep_revisions: int) -> None:
         self._set_status(_describe_step(decision))
         match decision.step:
-            case MaintenanceStep.REMOVE:
+            case EtcdMaintenanceStep.REMOVE:
                 await commit_changes(self._committer, self._replica, plan_full_store_cleanup(self._replica.machine))
-            case MaintenanceStep.COMPACT:
+            case EtcdMaintenanceStep.COMPACT:
                 newest = await self._store.current_revision(timeout_s=COMPACT_TIMEOUT_S)
                 revision = newest - (KEEP_REVISIONS_FULL if self._nospace() else keep_revisions)
                 if revision > 0:
                     await self._store.compact(revision, timeout_s=COMPACT_TIMEOUT_S)
                 self._history.compacted_s, self._history.compacted_at = self._clock.monotonic_s(), newest
-            case MaintenanceStep.MOVE_LEADER:
+            case EtcdMaintenanceStep.MOVE_LEADER:
                 await self._move_leader(decision.member_id)
-            case MaintenanceStep.DEFRAGMENT:
+            case EtcdMaintenanceStep.DEFRAGMENT:
                 await self._defragment(decision.member_id)
-            case MaintenanceStep.DISARM:
+            case EtcdMaintenanceStep.DISARM:
                 for alarm in await self._admin.alarms():
                     if alarm.kind == "NOSPACE":
                         await self._admin.disarm(alarm)
@@ -392,5 +392,5 @@ def _is_safe(version: str) -> bool:
         return False
 
 
-def _describe_step(decision: MaintenanceDecision) -> str:
+def _describe_step(decision: EtcdMaintenanceDecision) -> str:
     return f"{_STEP_DESCRIPTIONS[decision.step]} ({decision.reason})"

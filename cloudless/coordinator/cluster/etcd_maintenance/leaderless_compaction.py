@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from loguru import logger
 
-from cloudless.coordinator.cluster.etcd_maintenance.compaction import StoreMaintenance
+from cloudless.coordinator.cluster.etcd_maintenance.compaction import EtcdMaintenance
 from cloudless.coordinator.cluster.etcd_maintenance.quota import QuotaMonitor
 from cloudless.coordinator.cluster.membership.members import Members
 from cloudless.errors import CloudlessError
@@ -20,7 +20,7 @@ PERIOD_S = 3.0
 
 
 async def maintain_without_leader(
-    maintenance: StoreMaintenance, quota: QuotaMonitor, members: Members, has_leader: Callable[[], bool], clock: Clock
+    maintenance: EtcdMaintenance, quota: QuotaMonitor, members: Members, has_leader: Callable[[], bool], clock: Clock
 ) -> None:
     """Periodically compact and defragment etcd while it is full and the coordinators have no leader."""
     while True:

@@ -18,7 +18,7 @@ from cloudless.coordinator.state.failure_backoff import FailureBackoff
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core.keys import Kind
-from cloudless.core.network.certificates.renewal_and_cleanup import plan_maintenance
+from cloudless.core.network.certificates.renewal_and_cleanup import plan_renewals
 from cloudless.core.network.certificates.tls_hosts import TlsHost, map_tls_hosts
 from cloudless.core.network.console.publication import CONSOLE_NAMESPACE
 from cloudless.core.state import Applied
@@ -86,7 +86,7 @@ class RouteCertificateController:
             is_discarded = attempt.for_console != (host in hosts and hosts[host].namespace == CONSOLE_NAMESPACE)
             if is_discarded or (host in hosts and hosts[host].issuer != attempt.issuer):
                 attempt.task.cancel()
-        upkeep = plan_maintenance(view, hosts, self._running, now_ms)
+        upkeep = plan_renewals(view, hosts, self._running, now_ms)
         delay_s = (upkeep.next_poll_ms - now_ms) / 1000
         for tls_host in upkeep.due:
             if retry_in_s := self._backoff.retry_in_s(f"certificate {tls_host.host}"):

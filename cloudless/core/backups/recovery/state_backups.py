@@ -14,7 +14,7 @@ from cloudless.core.backups.recovery.project_changes import has_due_project
 from cloudless.core.backups.state.file_names import BackupName
 from cloudless.core.backups.state.retention import RetentionPolicy, plan_prune
 from cloudless.core.backups.volumes.catalog import find_recovery_key, list_repositories, list_volumes_with_data
-from cloudless.core.backups.volumes.snapshot_tags import Snapshot
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.model import ArtifactVersion, BackupTargetRecord, ClusterRecord, SkippedPeriod, StateBackupStatus
 from cloudless.core.state.cluster_view import View, find_record
 from cloudless.core.state.preview_catalog import find_preview
@@ -133,7 +133,7 @@ def record_backup(status: StateBackupStatus, now_ms: int, error: str = "") -> St
 
 
 def record_state(
-    status: StateBackupStatus, now_ms: int, state: Snapshot, volumes_hash: str, missing: Iterable[str]
+    status: StateBackupStatus, now_ms: int, state: ResticSnapshot, volumes_hash: str, missing: Iterable[str]
 ) -> StateBackupStatus:
     if state.time_ms < status.saved_at_ms <= now_ms:  # Another coordinator has stored a newer state.
         return status
@@ -188,7 +188,7 @@ def list_skipped_periods(cluster: ClusterRecord | None) -> tuple[SkippedPeriod, 
 
 
 def list_expired_states(
-    states: Sequence[Snapshot], now_ms: int, skipped: Sequence[SkippedPeriod] = ()
+    states: Sequence[ResticSnapshot], now_ms: int, skipped: Sequence[SkippedPeriod] = ()
 ) -> tuple[str, ...]:
     """Return the IDs of the snapshots to remove. Future and skipped states are kept, and do not displace others."""
     backups = (

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from cloudless.core.backups.recovery.outcomes import format_time
 from cloudless.core.backups.volumes.snapshot_list import CLOCK_SKEW_MAX_MS
-from cloudless.core.backups.volumes.snapshot_tags import Snapshot
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.errors import NotFound
 
 REVOKED_CREDENTIALS_WARNING = (
@@ -22,7 +22,7 @@ _LEAKED_STATE_WARNING = (
 
 class StoredState(NamedTuple):
     generation: int
-    snapshot: Snapshot
+    snapshot: ResticSnapshot
 
 
 def rank_states(states: Sequence[StoredState], at_ms: int, now_ms: int) -> tuple[list[StoredState], list[str]]:

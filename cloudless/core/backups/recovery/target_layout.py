@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from cloudless.core.backups.volumes.snapshot_tags import Snapshot
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 
 STATE_DIR, STATE_FILE, ARTIFACT_LIST_FILE = "state", "cluster.backup", "artifacts.json"
 VOLUME_TIMES_FILE = "volumes.json"
@@ -46,22 +46,22 @@ def format_artifact_tags(digest: str, file_count: int) -> list[str]:
     return [f"digest={digest}", f"files={file_count}"]
 
 
-def list_tag_values(snapshot: Snapshot, name: str) -> list[str]:
+def list_tag_values(snapshot: ResticSnapshot, name: str) -> list[str]:
     return [tag.partition("=")[2] for tag in snapshot.tags if tag.startswith(f"{name}=")]
 
 
-def select_states(snapshots: Iterable[Snapshot]) -> list[Snapshot]:
+def select_states(snapshots: Iterable[ResticSnapshot]) -> list[ResticSnapshot]:
     """Return the snapshots that contain a cluster state, newest first."""
     states = (snapshot for snapshot in snapshots if list_tag_values(snapshot, "target"))
     return sorted(states, key=lambda snapshot: snapshot.time_ms, reverse=True)
 
 
-def list_namespaces(states: Iterable[Snapshot]) -> list[str]:
+def list_namespaces(states: Iterable[ResticSnapshot]) -> list[str]:
     """Return the namespaces whose artifacts the states refer to."""
     return sorted({name for state in states for name in list_tag_values(state, "namespace")})
 
 
-def index_artifacts(snapshots: Iterable[Snapshot]) -> dict[str, Snapshot]:
+def index_artifacts(snapshots: Iterable[ResticSnapshot]) -> dict[str, ResticSnapshot]:
     """Return the last complete snapshot of each artifact version, by digest."""
     return {
         digest: snapshot

@@ -18,7 +18,7 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 FORMAT = 1
 """The backup format that this version writes, which is also the newest format that it can read."""
@@ -79,12 +79,12 @@ def parse_manifest(document: Any) -> Manifest:
     Unknown fields from newer releases are ignored. Raises InvalidSpec with the name of the invalid field.
     """
     if not isinstance(document, Mapping):
-        raise InvalidSpec([Problem("manifest", "must be an object")])
+        raise InvalidSpec([FieldViolation("manifest", "must be an object")])
     number = document.get("format")
     if not isinstance(number, int) or not 1 <= number <= FORMAT:
         raise InvalidSpec(
             [
-                Problem(
+                FieldViolation(
                     "manifest.format",
                     f"format {number!r} is not supported; this version supports only formats up to {FORMAT}",
                 )
@@ -97,7 +97,7 @@ def parse_manifest(document: Any) -> Manifest:
     if len({part.name for part in parts}) != len(parts) or STATE not in {part.name for part in parts}:
         raise InvalidSpec(
             [
-                Problem(
+                FieldViolation(
                     "manifest.parts",
                     "must include the cluster state, and each part must have a unique name",
                 )
@@ -123,17 +123,17 @@ def _read_field(document: Mapping[str, Any], name: str, kind: type, path: str = 
     value: Any = document.get(name)
     has_type = isinstance(value, kind) and isinstance(value, bool) is (kind is bool)
     if not has_type or (isinstance(value, int) and value < 0):
-        raise InvalidSpec([Problem(f"{path}.{name}", f"has an invalid value: {value!r:.60}")])
+        raise InvalidSpec([FieldViolation(f"{path}.{name}", f"has an invalid value: {value!r:.60}")])
     return value
 
 
 def _parse_part(entry: Any, index: int) -> Part:
     path = f"manifest.parts[{index}]"
     if not isinstance(entry, Mapping):
-        raise InvalidSpec([Problem(path, "must be an object")])
+        raise InvalidSpec([FieldViolation(path, "must be an object")])
     sha256 = _read_field(entry, "sha256", str, path)
     if len(sha256) != 64 or not set(sha256) <= set("0123456789abcdef"):
-        raise InvalidSpec([Problem(f"{path}.sha256", "must be a SHA-256 hash")])
+        raise InvalidSpec([FieldViolation(f"{path}.sha256", "must be a SHA-256 hash")])
     return Part(
         name=_read_field(entry, "name", str, path),
         size_bytes=_read_field(entry, "size_bytes", int, path),
@@ -144,7 +144,7 @@ def _parse_part(entry: Any, index: int) -> Part:
 def _parse_member(entry: Any, index: int) -> BackupMember:
     path = f"manifest.members[{index}]"
     if not isinstance(entry, Mapping):
-        raise InvalidSpec([Problem(path, "must be an object")])
+        raise InvalidSpec([FieldViolation(path, "must be an object")])
     return BackupMember(
         name=_read_field(entry, "name", str, path),
         peer_urls=tuple(str(url) for url in _read_field(entry, "peer_urls", list, path)),

@@ -22,7 +22,7 @@ from cloudless.core.backoff import compute_backoff
 from cloudless.core.backups.state.schedule_and_status_queries import settings_of, status_of
 from cloudless.core.model import BackupSettings, BackupStatus
 from cloudless.core.state import View
-from cloudless.errors import Problem
+from cloudless.errors import FieldViolation
 
 FIRST_AFTER_S = 600
 RETRY_DELAY_S = 60
@@ -74,18 +74,24 @@ def _next_due_time(settings: BackupSettings, status: BackupStatus, created_at_ms
     return created_at_ms + min(FIRST_AFTER_S, settings.interval_s) * 1000, "no backup has been created yet"
 
 
-def check_settings(settings: BackupSettings) -> list[Problem]:
+def check_settings(settings: BackupSettings) -> list[FieldViolation]:
     """Validate the backup settings and return all problems."""
     problems = []
     if not INTERVAL_MIN_S <= settings.interval_s <= INTERVAL_MAX_S:
-        problems.append(Problem("settings.interval_s", f"must be from {INTERVAL_MIN_S} to {INTERVAL_MAX_S} seconds"))
+        problems.append(
+            FieldViolation("settings.interval_s", f"must be from {INTERVAL_MIN_S} to {INTERVAL_MAX_S} seconds")
+        )
     for name in ("keep_last", "keep_daily", "keep_weekly"):
         if not 0 <= getattr(settings, name) <= KEEP_MAX:
-            problems.append(Problem(f"settings.{name}", f"must be from 0 to {KEEP_MAX}"))
+            problems.append(FieldViolation(f"settings.{name}", f"must be from 0 to {KEEP_MAX}"))
     if settings.keep_last + settings.keep_daily + settings.keep_weekly == 0:
-        problems.append(Problem("settings.keep_last", "at least one of the retention counts must be greater than 0"))
+        problems.append(
+            FieldViolation("settings.keep_last", "at least one of the retention counts must be greater than 0")
+        )
     if settings.target and not settings.target.startswith(("/", "s3://")):
-        problems.append(Problem("settings.target", "must be an absolute path, an s3://bucket/prefix URL, or empty"))
+        problems.append(
+            FieldViolation("settings.target", "must be an absolute path, an s3://bucket/prefix URL, or empty")
+        )
     elif settings.target.startswith("s3://") and not settings.target.removeprefix("s3://").partition("/")[0]:
-        problems.append(Problem("settings.target", "must include a bucket name"))
+        problems.append(FieldViolation("settings.target", "must include a bucket name"))
     return problems

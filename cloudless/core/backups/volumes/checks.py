@@ -14,7 +14,7 @@ from cloudless.core.backups.volumes.snapshot_list import MISSING, SUSPECTED
 from cloudless.core.model import BackupRepository, BackupTargetRecord
 from cloudless.core.state.cluster_view import View, feature_level_of, require_level
 from cloudless.core.versions import has_reached
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 ALL_DATA = "1/1"
 PARTS_MAX = 256
@@ -31,7 +31,7 @@ def can_record_checks(view: View) -> bool:
 def configure_checks(view: View, target: BackupTargetRecord, parts: int) -> BackupTargetRecord:
     """Set the number of parts, unless it is 0. A new S3 target reads less by default, because downloads are billed."""
     if not 0 <= parts <= PARTS_MAX:
-        raise InvalidSpec([Problem("check_parts", f"must be between 1 and {PARTS_MAX}")])
+        raise InvalidSpec([FieldViolation("check_parts", f"must be between 1 and {PARTS_MAX}")])
     if parts:
         require_level(view, "partial checks", feature_gates.PARTIAL_CHECKS)
     if can_record_checks(view) and target.url.startswith("s3://") and catalog.find_target(view, target.name) is None:

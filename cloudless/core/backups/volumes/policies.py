@@ -12,7 +12,7 @@ from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.data_directory_selection import COPY
 from cloudless.core.volumes.names import parse_name
 from cloudless.core.volumes.status import list_volumes
-from cloudless.errors import Problem, UserError
+from cloudless.errors import FieldViolation, UserError
 
 KEEP_FIELDS = ("keep_last", "keep_daily", "keep_weekly", "keep_monthly")
 COMMAND_FIELDS = ("dump_command", "restore_command", "check_command")
@@ -28,37 +28,39 @@ class Uncovered(NamedTuple):
     reason: str
 
 
-def validate_policy(policy: BackupPolicy) -> Iterator[Problem]:
+def validate_policy(policy: BackupPolicy) -> Iterator[FieldViolation]:
     for name, parse in (("schedule", parse_cron), ("time_zone", parse_time_zone)):
         try:
             parse(getattr(policy, name))
         except UserError as error:
-            yield Problem(name, error.message)
+            yield FieldViolation(name, error.message)
     for name in KEEP_FIELDS:
         if getattr(policy, name) < (minimum := 1 if name == "keep_last" else 0):
-            yield Problem(name, f"must be at least {minimum}")
+            yield FieldViolation(name, f"must be at least {minimum}")
     if sum(getattr(policy, name) for name in KEEP_FIELDS) > KEPT_BACKUPS_MAX:
-        yield Problem("keep_last", f"the retention settings must add up to at most {KEPT_BACKUPS_MAX} backups")
+        yield FieldViolation("keep_last", f"the retention settings must add up to at most {KEPT_BACKUPS_MAX} backups")
     if not 0 < policy.freeze_timeout_s <= FREEZE_TIMEOUT_MAX_S:
-        yield Problem("freeze_timeout_s", f"must be more than 0 and at most {FREEZE_TIMEOUT_MAX_S} seconds")
+        yield FieldViolation("freeze_timeout_s", f"must be more than 0 and at most {FREEZE_TIMEOUT_MAX_S} seconds")
     if not 0 <= policy.verify_interval_s <= VERIFY_INTERVAL_MAX_S:
-        yield Problem("verify_interval_s", "must be between 0 and one year")
+        yield FieldViolation("verify_interval_s", "must be between 0 and one year")
     if policy.method not in ("", *methods.SELECTABLE):
-        yield Problem("method", f"must be one of {', '.join(methods.SELECTABLE)}")
+        yield FieldViolation("method", f"must be one of {', '.join(methods.SELECTABLE)}")
     elif policy.method and policy.dump_command:
-        yield Problem("method", "cannot be combined with a dump command; remove the command with --dump-command ''")
+        yield FieldViolation(
+            "method", "cannot be combined with a dump command; remove the command with --dump-command ''"
+        )
     yield from _validate_commands(policy)
 
 
-def _validate_commands(policy: BackupPolicy) -> Iterator[Problem]:
+def _validate_commands(policy: BackupPolicy) -> Iterator[FieldViolation]:
     for name in (*COMMAND_FIELDS, "workload", "method"):
         if getattr(policy, name) and not policy.volume:
-            yield Problem(name, "can be set only for a single volume")
+            yield FieldViolation(name, "can be set only for a single volume")
     for name in COMMAND_FIELDS:
         command = getattr(policy, name)
         text = " ".join(command)
         if command and (not command[0] or "\0" in text or len(text) > COMMAND_LENGTH_MAX):
-            yield Problem(name, f"must name a program, and have at most {COMMAND_LENGTH_MAX} characters of text")
+            yield FieldViolation(name, f"must name a program, and have at most {COMMAND_LENGTH_MAX} characters of text")
 
 
 def list_uncovered(view: View, namespace: str, name: str, now_ms: int) -> Iterator[Uncovered]:

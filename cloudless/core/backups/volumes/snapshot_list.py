@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from cloudless.core.backups.volumes.snapshot_tags import Snapshot, is_complete, parse_tags
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot, is_complete, parse_tags
 from cloudless.core.model import VolumeSnapshot
 
 SNAPSHOTS_MAX = 300
@@ -19,7 +19,7 @@ _TAG_LENGTH_MAX = 64
 
 
 def merge_listing(
-    recorded: Sequence[VolumeSnapshot], listed: Sequence[Snapshot], now_ms: int, at_ms: int = 0
+    recorded: Sequence[VolumeSnapshot], listed: Sequence[ResticSnapshot], now_ms: int, at_ms: int = 0
 ) -> tuple[VolumeSnapshot, ...]:
     """Mark the backups that have disappeared from the target, and adopt complete snapshots that are not recorded.
 
@@ -38,7 +38,7 @@ def merge_listing(
     return sort_snapshots((*merged, *preferred_first[: max(0, SNAPSHOTS_MAX - len(merged))]))
 
 
-def list_incomplete(listed: Sequence[Snapshot]) -> list[str]:
+def list_incomplete(listed: Sequence[ResticSnapshot]) -> list[str]:
     """Return the IDs of the snapshots that failed backups have left, but none that a user has created or repaired."""
     own = (snapshot for snapshot in listed if parse_tags(snapshot) is not None and "repaired" not in snapshot.tags)
     return [snapshot.id for snapshot in own if not is_complete(snapshot)]
@@ -54,7 +54,7 @@ def _with_presence(snapshot: VolumeSnapshot, is_present: bool) -> VolumeSnapshot
     return replace(snapshot, damage="") if snapshot.damage == MISSING else snapshot
 
 
-def _adopt(snapshot: Snapshot, now_ms: int) -> VolumeSnapshot | None:
+def _adopt(snapshot: ResticSnapshot, now_ms: int) -> VolumeSnapshot | None:
     tags = parse_tags(snapshot)
     if tags is None or not is_complete(snapshot) or not 0 < tags.captured_at_ms <= now_ms + CLOCK_SKEW_MAX_MS:
         return None

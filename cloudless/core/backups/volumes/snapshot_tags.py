@@ -26,7 +26,7 @@ _HOSTNAME_TAG = re.compile(r"hostname:([a-z0-9.-]{1,63}/[0-9]{1,6})=(.+)")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Snapshot:
+class ResticSnapshot:
     """A snapshot as restic reports it. The counts cover regular files, and include every hard link."""
 
     id: str
@@ -70,7 +70,7 @@ def format_tags(tags: SnapshotTags) -> tuple[str, ...]:
     )
 
 
-def parse_tags(snapshot: Snapshot) -> SnapshotTags | None:
+def parse_tags(snapshot: ResticSnapshot) -> SnapshotTags | None:
     """Return the description of a volume backup, or None if cloudless did not create the snapshot."""
     values = dict(tag.split("=", 1) for tag in snapshot.tags if "=" in tag)
     if streamed := _STREAMED in snapshot.tags:
@@ -91,13 +91,13 @@ def parse_tags(snapshot: Snapshot) -> SnapshotTags | None:
         return None
 
 
-def _parse_hostnames(snapshot: Snapshot) -> dict[str, str]:
+def _parse_hostnames(snapshot: ResticSnapshot) -> dict[str, str]:
     matches = filter(None, map(_HOSTNAME_TAG.fullmatch, snapshot.tags))
     valid = [(match[1], match[2]) for match in matches if is_hostname(match[2])]
     return dict(valid[:VOLUME_HOSTNAMES_MAX])
 
 
-def is_complete(snapshot: Snapshot) -> bool:
+def is_complete(snapshot: ResticSnapshot) -> bool:
     """Return whether a snapshot is a volume backup that contains all captured files."""
     tags = parse_tags(snapshot)
     if tags is None or (tags.streamed and "repaired" in snapshot.tags):  # `restic repair snapshots` removed lost data
@@ -105,7 +105,7 @@ def is_complete(snapshot: Snapshot) -> bool:
     return (tags.file_count, tags.size_bytes) == (snapshot.file_count, snapshot.size_bytes)
 
 
-def require_complete(snapshot: Snapshot) -> SnapshotTags:
+def require_complete(snapshot: ResticSnapshot) -> SnapshotTags:
     """Return the description of a complete volume backup. Raises BackupVerificationFailed for any other snapshot."""
     tags = parse_tags(snapshot)
     if tags is None:

@@ -10,7 +10,7 @@ from enum import StrEnum
 
 from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from cloudless.core.model import BackupTargetRecord
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 MARKER_FILE = ".cloudless-backup-target"
 """Exists in a directory target, but not in the empty mount point of an unmounted target."""
@@ -52,7 +52,7 @@ def parse_url(text: str) -> str:
     if is_plain and (url.startswith("/") or _S3.fullmatch(url) or is_sftp):
         return url
     forms = "s3://BUCKET/PREFIX, sftp://USER@HOST[:PORT]/PATH or the absolute path of a directory"
-    raise InvalidSpec([Problem("url", f"must be {forms}, without a password, a query or '..'")])
+    raise InvalidSpec([FieldViolation("url", f"must be {forms}, without a password, a query or '..'")])
 
 
 def parse_target(url: str, environment: Mapping[str, str]) -> tuple[BackupTargetRecord, TargetCredentials]:
@@ -88,7 +88,7 @@ def find_ssh_server(url: str) -> tuple[str, int] | None:
 
 def validate_target(
     target: BackupTargetRecord, credentials: TargetCredentials, pruning: TargetCredentials | None = None
-) -> list[Problem]:
+) -> list[FieldViolation]:
     problems = [
         *_validate_credentials(target.url, "credentials", credentials),
         *(_validate_credentials(target.url, "pruning_credentials", pruning) if pruning else ()),
@@ -96,29 +96,29 @@ def validate_target(
         *_validate_text("ca_pem", target.ca_pem),
     ]
     if (target.s3_endpoint or target.s3_region) and not is_s3(target.url):
-        problems.append(Problem("s3_endpoint", "an endpoint and a region apply only to an s3:// target"))
+        problems.append(FieldViolation("s3_endpoint", "an endpoint and a region apply only to an s3:// target"))
     if target.s3_endpoint and (len(target.s3_endpoint) > URL_LENGTH_MAX or not _ENDPOINT.fullmatch(target.s3_endpoint)):
-        problems.append(Problem("s3_endpoint", "must be https://HOST[:PORT] or http://HOST[:PORT]"))
+        problems.append(FieldViolation("s3_endpoint", "must be https://HOST[:PORT] or http://HOST[:PORT]"))
     if not _REGION.fullmatch(target.s3_region):
-        problems.append(Problem("s3_region", "must be the name of a region, such as eu-central-1"))
+        problems.append(FieldViolation("s3_region", "must be the name of a region, such as eu-central-1"))
     if target.append_only and is_directory(target.url):
-        problems.append(Problem("append_only", "is not supported for a directory, which every host can modify"))
+        problems.append(FieldViolation("append_only", "is not supported for a directory, which every host can modify"))
     if pruning == credentials:
-        problems.append(Problem("pruning_credentials", "must differ from the credentials that agents receive"))
+        problems.append(FieldViolation("pruning_credentials", "must differ from the credentials that agents receive"))
     return problems
 
 
-def _validate_credentials(url: str, name: str, credentials: TargetCredentials) -> Iterator[Problem]:
+def _validate_credentials(url: str, name: str, credentials: TargetCredentials) -> Iterator[FieldViolation]:
     if is_s3(url) and not (credentials.s3_access_key_id and credentials.s3_secret_access_key):
-        yield Problem(name, "an S3 target requires an access key ID and a secret access key")
+        yield FieldViolation(name, "an S3 target requires an access key ID and a secret access key")
     if find_ssh_server(url) and "PRIVATE KEY" not in credentials.ssh_private_key:
-        yield Problem(name, "an SFTP target requires an SSH private key")
+        yield FieldViolation(name, "an SFTP target requires an SSH private key")
     yield from _validate_text(name, "".join(asdict(credentials).values()))
 
 
-def _validate_text(name: str, text: str) -> Iterator[Problem]:
+def _validate_text(name: str, text: str) -> Iterator[FieldViolation]:
     if len(text) > VALUE_LENGTH_MAX or "\0" in text:
-        yield Problem(name, f"must be text of at most {VALUE_LENGTH_MAX} characters")
+        yield FieldViolation(name, f"must be text of at most {VALUE_LENGTH_MAX} characters")
 
 
 def derive_password(recovery_key: str, path: str) -> str:

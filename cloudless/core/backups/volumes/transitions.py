@@ -17,7 +17,7 @@ from cloudless.core.backups.volumes.snapshot_list import (
     merge_listing,
     sort_snapshots,
 )
-from cloudless.core.backups.volumes.snapshot_tags import Snapshot
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.model import BackupOperation, BackupPolicy, BackupRepository, VolumeSnapshot
 from cloudless.core.text.control_characters import escape_controls
 
@@ -90,7 +90,7 @@ def add_snapshot(
     return drop_snapshots(updated, removable[: max(0, len(snapshots) - SNAPSHOTS_MAX)])
 
 
-def apply_listing(repository: BackupRepository, listed: Sequence[Snapshot], now_ms: int) -> BackupRepository:
+def apply_listing(repository: BackupRepository, listed: Sequence[ResticSnapshot], now_ms: int) -> BackupRepository:
     """Reconcile the record with the target. Backups that have disappeared are reported as damage."""
     updated = replace(repository, snapshots=merge_listing(repository.snapshots, listed, now_ms))
     updated = _report_new_damage(repository, updated, "have disappeared from the target", now_ms)
@@ -98,7 +98,7 @@ def apply_listing(repository: BackupRepository, listed: Sequence[Snapshot], now_
     return add_request(updated, Operation.PRUNING) if list_incomplete(listed) and not is_pending else updated
 
 
-def drop_externally_pruned(repository: BackupRepository, listed: Sequence[Snapshot]) -> BackupRepository:
+def drop_externally_pruned(repository: BackupRepository, listed: Sequence[ResticSnapshot]) -> BackupRepository:
     """Accept that a user has pruned a target that the cluster cannot prune. The newest backups must still exist."""
     verified = [snapshot for snapshot in repository.snapshots if snapshot.verified_at_ms]
     kept = {snapshot.id for snapshot in (*repository.snapshots[-1:], *verified[-1:])}

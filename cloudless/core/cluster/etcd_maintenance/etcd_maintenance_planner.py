@@ -48,7 +48,7 @@ ALARM_COOLDOWN_S = 5.0
 """The cooldown between compactions, and between defragmentations of a member, during a NOSPACE alarm."""
 
 
-class MaintenanceStep(Enum):
+class EtcdMaintenanceStep(Enum):
     REST = "rest"
     WAIT = "wait"
     REMOVE = "remove"
@@ -85,7 +85,7 @@ class MemberSpace:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class MaintenanceContext:
+class EtcdMaintenanceContext:
     """The context for a maintenance decision.
 
     `ordered` means that an operator requested the maintenance. `compacted_s` is the time since the last compaction, and
@@ -100,46 +100,50 @@ class MaintenanceContext:
 
 
 @dataclass(frozen=True, slots=True)
-class MaintenanceDecision:
+class EtcdMaintenanceDecision:
     """The next maintenance step.
 
     `member_id` is the affected member; for MOVE_LEADER, it is the new etcd leader. `reason` explains the step or the
     wait.
     """
 
-    step: MaintenanceStep
+    step: EtcdMaintenanceStep
     member_id: int = 0
     reason: str = ""
 
 
-def plan_maintenance(
-    members: Sequence[MemberSpace], context: MaintenanceContext, *, nospace: bool = False, own_member_id: int = 0
-) -> MaintenanceDecision:
+def plan_etcd_maintenance(
+    members: Sequence[MemberSpace], context: EtcdMaintenanceContext, *, nospace: bool = False, own_member_id: int = 0
+) -> EtcdMaintenanceDecision:
     """Return the next etcd maintenance step, such as compaction or defragmentation.
 
     `own_member_id` is the local member, which should not be the etcd leader if another member can be.
     """
     if nospace and context.deleted:
-        return MaintenanceDecision(MaintenanceStep.REMOVE, reason=f"{context.deleted} records of deleted workloads")
+        return EtcdMaintenanceDecision(
+            EtcdMaintenanceStep.REMOVE, reason=f"{context.deleted} records of deleted workloads"
+        )
     if nospace:
         members = _without_unresponsive(members)
     needs_compaction = nospace or context.ordered or any(_quota_usage(member) >= COMPACT_AT for member in members)
     members = _with_corrected_usage(members, context)
     due = [member for member in members if _should_defragment(member, context.ordered, nospace)]
     if not needs_compaction and not due:
-        return MaintenanceDecision(MaintenanceStep.REST)
+        return EtcdMaintenanceDecision(EtcdMaintenanceStep.REST)
     unhealthy = [member for member in members if member.unhealthy]
     if unhealthy:
-        return MaintenanceDecision(
-            MaintenanceStep.WAIT, unhealthy[0].member_id, f"{unhealthy[0].name} {unhealthy[0].unhealthy}"
+        return EtcdMaintenanceDecision(
+            EtcdMaintenanceStep.WAIT, unhealthy[0].member_id, f"{unhealthy[0].name} {unhealthy[0].unhealthy}"
         )
     if needs_compaction and _may_compact(context, nospace):
-        return MaintenanceDecision(MaintenanceStep.COMPACT, reason=_compaction_reason(members, context, nospace))
+        return EtcdMaintenanceDecision(
+            EtcdMaintenanceStep.COMPACT, reason=_compaction_reason(members, context, nospace)
+        )
     if due:
         return _next_to_defragment(due, members, own_member_id)
     if nospace:
         return _plan_disarm(members)
-    return MaintenanceDecision(MaintenanceStep.REST)
+    return EtcdMaintenanceDecision(EtcdMaintenanceStep.REST)
 
 
 def _without_unresponsive(members: Sequence[MemberSpace]) -> Sequence[MemberSpace]:
@@ -153,7 +157,7 @@ def _without_unresponsive(members: Sequence[MemberSpace]) -> Sequence[MemberSpac
     return responding if len(responding) > len(members) // 2 else members
 
 
-def _with_corrected_usage(members: Sequence[MemberSpace], context: MaintenanceContext) -> Sequence[MemberSpace]:
+def _with_corrected_usage(members: Sequence[MemberSpace], context: EtcdMaintenanceContext) -> Sequence[MemberSpace]:
     """Return the etcd members with outdated database usage figures replaced by the lowest figure of a healthy voter.
     The reported usage is outdated after a compaction.
 
@@ -171,7 +175,7 @@ def _with_corrected_usage(members: Sequence[MemberSpace], context: MaintenanceCo
     ]
 
 
-def _may_compact(context: MaintenanceContext, nospace: bool) -> bool:
+def _may_compact(context: EtcdMaintenanceContext, nospace: bool) -> bool:
     """Return whether enough time has passed since the last etcd compaction to compact again.
 
     The cooldown is shorter during an alarm, because recently deleted data takes up space until the next compaction.
@@ -206,7 +210,7 @@ def _should_defragment(member: MemberSpace, requested: bool, nospace: bool) -> b
 
 def _next_to_defragment(
     due: Sequence[MemberSpace], members: Sequence[MemberSpace], own_member_id: int
-) -> MaintenanceDecision:
+) -> EtcdMaintenanceDecision:
     """Choose the next member to defragment.
 
     Followers come first, then the etcd leader after a leadership transfer, and this coordinator's own member last.
@@ -218,26 +222,27 @@ def _next_to_defragment(
         return _defragment(chosen)
     waiting = frozenset(m.member_id for m in due)
     successor = min(candidates, key=lambda m: (m.member_id == own_member_id, m.member_id in waiting, m.member_id))
-    return MaintenanceDecision(
-        MaintenanceStep.MOVE_LEADER,
+    return EtcdMaintenanceDecision(
+        EtcdMaintenanceStep.MOVE_LEADER,
         successor.member_id,
         f"move the etcd leadership from {chosen.name} to {successor.name} before defragmenting {chosen.name}",
     )
 
 
-def _defragment(member: MemberSpace) -> MaintenanceDecision:
+def _defragment(member: MemberSpace) -> EtcdMaintenanceDecision:
     reason = (
         f"the database file of etcd member {member.name} is {size(member.size_bytes)}, of which "
         f"{size(member.free_bytes)} is unused"
     )
-    return MaintenanceDecision(MaintenanceStep.DEFRAGMENT, member.member_id, reason)
+    return EtcdMaintenanceDecision(EtcdMaintenanceStep.DEFRAGMENT, member.member_id, reason)
 
 
-def _plan_disarm(members: Sequence[MemberSpace]) -> MaintenanceDecision:
+def _plan_disarm(members: Sequence[MemberSpace]) -> EtcdMaintenanceDecision:
     full = [member for member in members if member.size_bytes >= DISARM_BELOW * member.quota_bytes]
     if not full:
-        return MaintenanceDecision(
-            MaintenanceStep.DISARM, reason="the database files of all etcd members are below the storage quota again"
+        return EtcdMaintenanceDecision(
+            EtcdMaintenanceStep.DISARM,
+            reason="the database files of all etcd members are below the storage quota again",
         )
     worst = max(full, key=lambda member: (member.size_bytes, member.member_id))
     if not worst.safe and worst.free_bytes >= RECLAIMABLE_MIN_BYTES:
@@ -245,16 +250,16 @@ def _plan_disarm(members: Sequence[MemberSpace]) -> MaintenanceDecision:
             f"automatic defragmentation is disabled for the etcd version on member {worst.name}; run `cloudless "
             "cluster maintenance run` to defragment the member manually"
         )
-        return MaintenanceDecision(MaintenanceStep.WAIT, worst.member_id, reason)
-    return MaintenanceDecision(
-        MaintenanceStep.WAIT,
+        return EtcdMaintenanceDecision(EtcdMaintenanceStep.WAIT, worst.member_id, reason)
+    return EtcdMaintenanceDecision(
+        EtcdMaintenanceStep.WAIT,
         worst.member_id,
         f"etcd member {worst.name} uses {size(worst.in_use_bytes)} of its {size(worst.quota_bytes)} storage quota, "
         f"and compaction cannot free enough space: {FREE_SPACE_HINT}",
     )
 
 
-def _compaction_reason(members: Sequence[MemberSpace], context: MaintenanceContext, nospace: bool) -> str:
+def _compaction_reason(members: Sequence[MemberSpace], context: EtcdMaintenanceContext, nospace: bool) -> str:
     if nospace:
         return "the cluster store is rejecting writes because of the NOSPACE alarm"
     if context.ordered:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from cloudless.core.model import AutopilotRecord
-from cloudless.errors import Problem
+from cloudless.errors import FieldViolation
 
 VOTERS_LIMIT = 7
 """The maximum that etcd recommends. More voters slow down every write without a practical benefit."""
@@ -20,13 +20,13 @@ _BOUNDS: tuple[tuple[str, float, float], ...] = (
 )
 
 
-def check_autopilot(record: AutopilotRecord) -> list[Problem]:
+def check_autopilot(record: AutopilotRecord) -> list[FieldViolation]:
     """Validate the autopilot settings and return all validation errors."""
     problems = []
     for field, minimum, maximum in _BOUNDS:
         value = getattr(record, field)
         if not minimum <= value <= maximum:  # Also rejects NaN.
-            problems.append(Problem(field, f"must be from {minimum:g} to {maximum:g}, not {value:g}"))
+            problems.append(FieldViolation(field, f"must be from {minimum:g} to {maximum:g}, not {value:g}"))
     if not problems and record.min_quorum > record.voters_max:
-        problems.append(Problem("min_quorum", f"must not exceed `voters_max` ({record.voters_max})"))
+        problems.append(FieldViolation("min_quorum", f"must not exceed `voters_max` ({record.voters_max})"))
     return problems

@@ -8,7 +8,7 @@ from typing import Any
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.manifest.declarations.protection import PROTECTION
 from cloudless.core.manifest.fields.reader import read_record
-from cloudless.core.text.field_reader import Fields, Problems
+from cloudless.core.text.field_reader import Fields, FieldViolations
 
 
 def read_protection(owner: ComposeSetting, *, is_persistent: bool) -> dict[str, Any] | None:
@@ -29,6 +29,6 @@ def _check_protection(value: object, *, is_persistent: bool) -> str:
         return "must be a mapping such as {failover: auto} or {failover: manual}"
     if not is_persistent:
         return "only volumes that the cluster manages can be protected, not host paths, tmpfs or external volumes"
-    problems = Problems()
+    problems = FieldViolations()
     read_record(PROTECTION, Fields(dict(value), "", problems))
     return "; ".join(map(str, problems.found()))

@@ -14,7 +14,7 @@ from cloudless.core.compose.plan.manifests import Manifest, list_dependencies, l
 from cloudless.core.compose.plan.project_workloads import sort_by_dependencies
 from cloudless.core.compose.project import Project, format_path
 from cloudless.core.compose.resolve.diagnostics import format_repetitions
-from cloudless.errors import InvalidSpec, NotFound, Problem
+from cloudless.errors import FieldViolation, InvalidSpec, NotFound
 
 
 def convert(project: Project, facts: DeploymentFacts) -> Conversion:
@@ -66,7 +66,9 @@ def require_accepted(conversion: Conversion) -> None:
                 path = path[:4]  # A mount cannot do without these keys.
             example = format_path(path).removeprefix("services.")
             hint += f", or skip a setting with `--ignore KEY`, for example `--ignore '{example}'`"
-        raise InvalidSpec([Problem(format_source_line(verdict), verdict.message) for verdict in refused], hint=hint)
+        raise InvalidSpec(
+            [FieldViolation(format_source_line(verdict), verdict.message) for verdict in refused], hint=hint
+        )
 
 
 def list_conversion_notes(conversion: Conversion) -> Iterator[str]:

@@ -9,7 +9,7 @@ from cloudless.core.artifacts.names import get_image_tag, normalize_image
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion, Prerequisites, SecretOrConfig
 from cloudless.core.compose.plan.manifests import Manifest, copy_manifest
 from cloudless.core.keys import Kind
-from cloudless.errors import Problem
+from cloudless.errors import FieldViolation
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,7 +60,7 @@ def list_contents(needs: Prerequisites) -> Iterator[tuple[Kind, SecretOrConfig]]
     yield from ((Kind.CONFIG, config) for config in needs.configs.values())
 
 
-def list_missing_external_values(conversion: Conversion, inventory: Inventory) -> Iterator[Problem]:
+def list_missing_external_values(conversion: Conversion, inventory: Inventory) -> Iterator[FieldViolation]:
     """Yield a validation error for each external secret or config that is missing from the cluster."""
     for kind, content in list_contents(conversion.prerequisites):
         if content.external and not inventory.has_value(kind, content.name):
@@ -68,7 +68,7 @@ def list_missing_external_values(conversion: Conversion, inventory: Inventory) -
                 f"to create the {kind.value}, run `cloudless {kind.value} set {content.name} -n "
                 f"{conversion.namespace} -f FILE`"
             )
-            yield Problem(
+            yield FieldViolation(
                 f"{content.place}: {kind.value} {content.name}",
                 f"external {kind.value} not found in the cluster; {remedy}",
             )

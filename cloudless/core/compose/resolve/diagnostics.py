@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from cloudless.core.compose.project import KeyPath, SourceLocation, format_path
 from cloudless.core.compose.resolve.document_tree import Node
 from cloudless.core.text.control_characters import escape_controls
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 LOCATIONS_MAX = 3
 
@@ -54,7 +54,7 @@ class Diagnostics:
         if self._errors:
             raise InvalidSpec([build_problem(*error) for error in self.list_errors()])
 
-    def _describe_unset_variables(self) -> list[Problem]:
+    def _describe_unset_variables(self) -> list[FieldViolation]:
         if not (names := list(self._unset_variables)):
             return []
         subject = f"the variable {names[0]} is" if len(names) == 1 else f"the variables {', '.join(names)} are"
@@ -68,6 +68,6 @@ def format_repetitions(occurrences: Iterable[str]) -> str:
     return f" (also {', '.join(others[:LOCATIONS_MAX])}{more})" if others else ""
 
 
-def build_problem(place: SourceLocation, path: KeyPath, message: str) -> Problem:
+def build_problem(place: SourceLocation, path: KeyPath, message: str) -> FieldViolation:
     field = ": ".join(part for part in (str(place), format_path(path)) if part)
-    return Problem(escape_controls(field), escape_controls(message))
+    return FieldViolation(escape_controls(field), escape_controls(message))

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum
 
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 OPT_IN_LINE = "x-cloudless: {confirmRisks: true}"
 
@@ -48,4 +48,6 @@ def parse_kinds(names: Iterable[str]) -> tuple[RiskKind, ...]:
     try:
         return tuple(map(RiskKind, names))
     except ValueError as error:
-        raise InvalidSpec([Problem("accept", f"must contain only these kinds: {', '.join(RiskKind)}")]) from error
+        raise InvalidSpec(
+            [FieldViolation("accept", f"must contain only these kinds: {', '.join(RiskKind)}")]
+        ) from error

@@ -1,1 +1,1 @@
-"""Resolve, convert and preview a Compose project whose files and variables are all part of a request."""
+"""Resolve, convert and plan a Compose project whose files and variables are all part of a request."""

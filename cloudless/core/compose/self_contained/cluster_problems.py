@@ -11,12 +11,12 @@ from cloudless.core.compose.plan.view_observation import observe_project
 from cloudless.core.compose.plan.write_conflicts import require_no_write_conflict
 from cloudless.core.compose.problem_locations import describe_problem, find_cause
 from cloudless.core.compose.safeguards.cluster_binding import require_bound_cluster
-from cloudless.core.compose.self_contained.inputs_and_outputs import SourceProblem
+from cloudless.core.compose.self_contained.inputs_and_outputs import SourceViolation
 from cloudless.core.state.cluster_view import View
-from cloudless.errors import Conflict, Problem, UserError
+from cloudless.errors import Conflict, FieldViolation, UserError
 
 
-def find_conflicts(view: View, desired: DesiredProject, *, is_complete: bool) -> Iterator[SourceProblem]:
+def find_conflicts(view: View, desired: DesiredProject, *, is_complete: bool) -> Iterator[SourceViolation]:
     """Find the conflicts with deployed workloads for which `compose up` rejects a project.
 
     `is_complete` is false if `desired` omits services that have problems. These services would look like orphans.
@@ -27,35 +27,35 @@ def find_conflicts(view: View, desired: DesiredProject, *, is_complete: bool) ->
         if is_complete:
             require_no_write_conflict(desired, observed)
     except Conflict as error:
-        yield SourceProblem(error.message, hint=error.hint)
+        yield SourceViolation(error.message, hint=error.hint)
     observed = observe_project(view, desired.conversion.namespace)
     for service in desired.conversion.manifests:
         try:
             require_no_foreign_workload(observed, [service])
         except Conflict as error:
             path = ("services", service)
-            yield SourceProblem(error.message, desired.project.find_location(path), path, error.hint)
+            yield SourceViolation(error.message, desired.project.find_location(path), path, error.hint)
 
 
-def find_binding_problems(view: View, desired: DesiredProject) -> Iterator[SourceProblem]:
+def find_binding_problems(view: View, desired: DesiredProject) -> Iterator[SourceViolation]:
     try:
         require_bound_cluster(desired.project.inputs.bindings, view.cluster.id if view.cluster else "")
     except Conflict as error:
-        yield SourceProblem(error.message, hint="deploy the project to its own cluster, or correct the ID")
+        yield SourceViolation(error.message, hint="deploy the project to its own cluster, or correct the ID")
 
 
-def locate_problems(desired: DesiredProject, error: UserError) -> Iterator[SourceProblem]:
+def locate_problems(desired: DesiredProject, error: UserError) -> Iterator[SourceViolation]:
     """Map the problems of rejected manifests to the Compose settings that they were converted from."""
     conversion = desired.conversion
     services = {
         f"{conversion.namespace}/{manifest['metadata']['name']}": service
         for service, manifest in conversion.manifests.items()
     }
-    for problem in error.problems or [Problem("", error.message)]:
+    for problem in error.problems or [FieldViolation("", error.message)]:
         if (service := services.get(problem.workload)) is None:
-            yield SourceProblem(describe_problem(None, problem), hint=to_compose_terms(error.hint))
+            yield SourceViolation(describe_problem(None, problem), hint=to_compose_terms(error.hint))
             continue
         cause = find_cause(conversion, service, problem.field)
         path = cause.path if cause else ("services", service)
         place = cause.place if cause else desired.project.find_location(path)
-        yield SourceProblem(describe_problem(cause, problem), place, path, to_compose_terms(error.hint))
+        yield SourceViolation(describe_problem(cause, problem), place, path, to_compose_terms(error.hint))

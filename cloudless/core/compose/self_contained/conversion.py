@@ -26,7 +26,7 @@ from cloudless.core.compose.self_contained.deployment_contents import build_cont
 from cloudless.core.compose.self_contained.inputs_and_outputs import (
     ConvertedProject,
     NamespaceFacts,
-    SourceProblem,
+    SourceViolation,
     SubmittedProject,
 )
 from cloudless.core.compose.self_contained.requirements import list_requirements, read_value
@@ -55,11 +55,11 @@ def convert_submitted(
     try:
         project = resolve_project(ProjectOptions(name=submitted.name), machine, findings)
     except InvalidSpec:
-        problems = [SourceProblem(message, place, path) for place, path, message in findings.list_errors()]
+        problems = [SourceViolation(message, place, path) for place, path, message in findings.list_errors()]
         return ConvertedProject(problems=tuple(map(_shorten_paths, problems)))
     claims = assign_claims(project, facts.taken_volumes, facts.deployment.claims)
     whole = convert(project, _complete_facts(facts, project, directory, claims))
-    problems = [SourceProblem(result.message, result.place, result.path) for result in whole.rejected]
+    problems = [SourceViolation(result.message, result.place, result.path) for result in whole.rejected]
     invalid = {problem.service for problem in problems}
     valid = {service: manifest for service, manifest in whole.manifests.items() if service not in invalid}
     conversion = select_services(replace(whole, manifests=valid), ())
@@ -97,7 +97,7 @@ def _complete_facts(
 
 def _find_value_problems(
     conversion: Conversion, inventory: Inventory, directory: VirtualDirectory, is_deployment: bool
-) -> Iterator[SourceProblem]:
+) -> Iterator[SourceViolation]:
     """Find the secrets and configs that are missing from the cluster or that the cluster could not store."""
     reserved = (RECORD_CONFIG, SOURCE_CONFIG) if is_deployment else (RECORD_CONFIG,)
     rejected = {result.path[:2] for result in conversion.rejected}
@@ -107,13 +107,13 @@ def _find_value_problems(
             hint = f"run `cloudless {kind.value} set {content.name} -n {conversion.namespace} -f FILE`"
             if is_deployment:
                 hint = "replace `external: true` with `environment: NAME`, and set the variable NAME"
-            yield SourceProblem(f"the external {kind.value} does not exist in the cluster", content.place, path, hint)
+            yield SourceViolation(f"the external {kind.value} does not exist in the cluster", content.place, path, hint)
         elif not content.external and content.name in reserved:
             message = "this name is reserved for the record of the project"
-            yield SourceProblem(message, content.place, path, "choose another name")
+            yield SourceViolation(message, content.place, path, "choose another name")
         elif not content.external and path not in rejected and not 0 < len(read_value(content, directory)) <= bytes_max:
             message = f"the value of a {kind.value} must not be empty or larger than {bytes_max // 1024} KiB"
-            yield SourceProblem(message, content.place, path, "change the value, or mount the file as a volume")
+            yield SourceViolation(message, content.place, path, "change the value, or mount the file as a volume")
 
 
 def _build_desired(project: Project, conversion: Conversion) -> DesiredProject:
@@ -137,6 +137,6 @@ def _build_desired(project: Project, conversion: Conversion) -> DesiredProject:
     return DesiredProject(project=outline, conversion=reduced, full_conversion=reduced)
 
 
-def _shorten_paths(problem: SourceProblem) -> SourceProblem:
+def _shorten_paths(problem: SourceViolation) -> SourceViolation:
     place = replace(problem.place, file=shorten_paths(problem.place.file))
     return replace(problem, message=shorten_paths(problem.message), place=place)

@@ -13,7 +13,7 @@ from cloudless.core.compose.self_contained.inputs_and_outputs import (
     ENV_FILE,
     MAIN_FILE,
     DeploymentContents,
-    SourceProblem,
+    SourceViolation,
     SubmittedProject,
     SubmittedValue,
 )
@@ -65,11 +65,13 @@ def _describe_plaintext_uses(
             yield f"{subject} contains the secret value of {names} in plaintext, so viewers may be able to read it"
 
 
-def find_local_dependencies(project: Project, conversion: Conversion, inventory: Inventory) -> Iterator[SourceProblem]:
+def find_local_dependencies(
+    project: Project, conversion: Conversion, inventory: Inventory
+) -> Iterator[SourceViolation]:
     """Find the settings that need a build or an upload. Images and folders from an earlier `compose up` are reused."""
 
-    def reject(path: KeyPath, message: str, hint: str) -> SourceProblem:
-        return SourceProblem(message, project.find_location(path), path, hint)
+    def reject(path: KeyPath, message: str, hint: str) -> SourceViolation:
+        return SourceViolation(message, project.find_location(path), path, hint)
 
     needs = conversion.prerequisites
     for service, build in needs.builds.items():
@@ -89,4 +91,4 @@ def find_local_dependencies(project: Project, conversion: Conversion, inventory:
             yield reject(("secrets", name, "file"), "a secret cannot be read from a file", hint)
     if len(needs.secrets) + len(needs.configs) > VALUES_MAX:
         message = f"the project has more than {VALUES_MAX} secrets and configs"
-        yield SourceProblem(message, hint="deploy the project from a checkout")
+        yield SourceViolation(message, hint="deploy the project from a checkout")

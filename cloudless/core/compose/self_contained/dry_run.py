@@ -31,7 +31,7 @@ class WorkloadChange:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ServicePreview:
+class ServiceOutcome:
     """`may_change` is true if an unchanged service gets new tasks in case an uncertain requirement has changed."""
 
     service: str
@@ -41,13 +41,13 @@ class ServicePreview:
     may_change: bool = False
 
 
-def preview_services(
+def predict_services(
     desired: DesiredProject,
     observed: ObservedProject,
     changes: Mapping[str, WorkloadChange],
     requirements: Sequence[Requirement],
     outdated: Collection[str],
-) -> list[ServicePreview]:
+) -> list[ServiceOutcome]:
     """Return the services in start order, followed by the orphans. See `plan_up` for `outdated`."""
     certain = [requirement for requirement in requirements if requirement.is_certain]
     plan, updated = _plan_with(certain, desired, observed, changes, outdated)
@@ -63,7 +63,7 @@ def preview_services(
         return Action.RESTART if service in reasons else Action.UNCHANGED
 
     services = [
-        ServicePreview(
+        ServiceOutcome(
             service=service,
             workload=manifest["metadata"]["name"],
             action=choose_action(service),
@@ -73,7 +73,7 @@ def preview_services(
         for service, manifest in desired.conversion.manifests.items()
     ]
     return services + [
-        ServicePreview(service=get_service_name(orphan), workload=orphan.record.name, action=Action.ORPHAN)
+        ServiceOutcome(service=get_service_name(orphan), workload=orphan.record.name, action=Action.ORPHAN)
         for orphan in list_orphans(desired, observed)
     ]
 

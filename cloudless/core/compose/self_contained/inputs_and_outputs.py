@@ -46,7 +46,7 @@ class NamespaceFacts:
 
 
 @dataclass(frozen=True, slots=True)
-class SourceProblem:
+class SourceViolation:
     """An error in a project. `place` and `path` are empty if no single setting causes the error."""
 
     message: str
@@ -115,7 +115,7 @@ class ConvertedProject:
     `claims` maps the Docker name of each named volume to its claim.
     """
 
-    problems: tuple[SourceProblem, ...] = ()
+    problems: tuple[SourceViolation, ...] = ()
     desired: DesiredProject | None = None
     manifests: Mapping[str, str] = field(default_factory=dict)
     checked_manifests: Mapping[str, str] = field(default_factory=dict)

@@ -13,19 +13,21 @@ from cloudless.core.compose.plan.volume_changes import VolumeInputs, find_strand
 from cloudless.core.compose.plan.write_conflicts import require_no_orphan_writer, require_no_shadowed_volume
 from cloudless.core.compose.project import Origin
 from cloudless.core.compose.project_record import ProjectRecord
-from cloudless.core.compose.self_contained.inputs_and_outputs import SourceProblem
+from cloudless.core.compose.self_contained.inputs_and_outputs import SourceViolation
 from cloudless.core.model import Volume, WorkloadRecord
 from cloudless.errors import Conflict
 
 
-def find_blockers(desired: DesiredProject, observed: ObservedProject, record: ProjectRecord) -> Iterator[SourceProblem]:
+def find_blockers(
+    desired: DesiredProject, observed: ObservedProject, record: ProjectRecord
+) -> Iterator[SourceViolation]:
     """Find the conflicts with the deployed project that no confirmation overrides."""
     services = desired.conversion.manifests
     if not services:
-        yield SourceProblem("the Compose file has no active services", hint="add a service, or set COMPOSE_PROFILES")
+        yield SourceViolation("the Compose file has no active services", hint="add a service, or set COMPOSE_PROFILES")
     mounted = (read_annotation(workload.record.annotations) for workload in observed.services.values())
     if checkout := next(filter(None, (record.bind_mounts, *record.removed_bind_mounts.values(), *mounted)), None):
-        yield SourceProblem(f"the project has bind mounts from {checkout}", hint="deploy it from that checkout")
+        yield SourceViolation(f"the project has bind mounts from {checkout}", hint="deploy it from that checkout")
     checks: tuple[tuple[Callable[[], None], str], ...] = (
         (lambda: require_no_foreign_workload(observed, services), "rename the service, or delete the workload"),
         # An orphan that the same transaction deletes would still be running when the new service starts.
@@ -36,7 +38,7 @@ def find_blockers(desired: DesiredProject, observed: ObservedProject, record: Pr
         try:
             check()
         except Conflict as error:
-            yield SourceProblem(error.message, hint=hint)
+            yield SourceViolation(error.message, hint=hint)
 
 
 def find_checkout(record: ProjectRecord) -> Origin | None:

@@ -12,7 +12,7 @@ from posixpath import dirname, join, normpath, relpath
 
 from cloudless.core.compose.convert.inputs_and_outputs import PathKind
 from cloudless.core.compose.self_contained.inputs_and_outputs import MAIN_FILE, SubmittedProject
-from cloudless.errors import Problem
+from cloudless.errors import FieldViolation
 
 FILES_MAX = 1000
 PATH_LENGTH_MAX = 255
@@ -23,17 +23,17 @@ DIRECTORY = f"{_ROOT}/1/2/3/4/5/6/7/project"
 _VIRTUAL_PREFIX = re.compile(rf"{re.escape(_ROOT)}(?:/home|(?:/[1-7])*(?:/project)?)(?![\w-])")
 
 
-def find_path_problems(paths: Iterable[str]) -> Iterator[Problem]:
+def find_path_problems(paths: Iterable[str]) -> Iterator[FieldViolation]:
     """Validate the names of the additional files in a request."""
     paths = sorted(paths)
     if len(paths) > FILES_MAX:
-        yield Problem("files", f"has {len(paths)} entries, but the limit is {FILES_MAX}")
+        yield FieldViolation("files", f"has {len(paths)} entries, but the limit is {FILES_MAX}")
         return
     for path in paths:
         if path == MAIN_FILE:
-            yield Problem("files", f"must not contain {MAIN_FILE}; send the main Compose file in `compose_file`")
+            yield FieldViolation("files", f"must not contain {MAIN_FILE}; send the main Compose file in `compose_file`")
         elif len(path) > PATH_LENGTH_MAX or not path.isprintable() or {"", ".", ".."} & {*path.split("/")}:
-            yield Problem(
+            yield FieldViolation(
                 "files",
                 f"{path[:PATH_LENGTH_MAX]!r} is not a valid name; use a path of at most {PATH_LENGTH_MAX} characters "
                 "that is relative to the project directory and contains neither `.` nor `..`, such as conf/app.env",

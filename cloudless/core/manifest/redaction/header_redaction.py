@@ -11,7 +11,7 @@ from cloudless.core.manifest.redaction.credential_redaction import redact_variab
 from cloudless.core.model import Route, TaskDesired, WorkloadSpec
 from cloudless.core.redaction import REDACTED
 from cloudless.core.text.field_reader import to_camel
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 UNMATCHED_PLACEHOLDER_MESSAGE = (
     f"{REDACTED} is a placeholder for a hidden value, but cloudless cannot find the original value in the stored "
@@ -75,7 +75,7 @@ def _restore(route: Route, index: int, field: str, stored: tuple[Route, ...]) ->
         )
         if len(candidates) != 1:
             raise InvalidSpec(
-                [Problem(f"spec.ingress[{index}].{to_camel(field)}.{name}", UNMATCHED_PLACEHOLDER_MESSAGE)]
+                [FieldViolation(f"spec.ingress[{index}].{to_camel(field)}.{name}", UNMATCHED_PLACEHOLDER_MESSAGE)]
             )
         (headers[name],) = sorted(candidates)
     return headers

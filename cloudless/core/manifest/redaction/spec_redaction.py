@@ -30,7 +30,7 @@ from cloudless.core.model import (
     WorkloadSpec,
 )
 from cloudless.core.redaction import REDACTED
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 R = TypeVar("R")
 S = TypeVar("S", WorkloadSpec, TaskSpec)
@@ -63,7 +63,7 @@ def restore_annotations(annotations: Mapping[str, str], stored: Mapping[str, str
     unmatched = [name for name in marked if redacted.get(name) != annotations[name]]
     if unmatched:
         raise InvalidSpec(
-            [Problem(f"metadata.annotations.{name}", UNMATCHED_PLACEHOLDER_MESSAGE) for name in unmatched]
+            [FieldViolation(f"metadata.annotations.{name}", UNMATCHED_PLACEHOLDER_MESSAGE) for name in unmatched]
         )
     return {name: stored[name] if name in marked else value for name, value in annotations.items()}
 
@@ -90,7 +90,7 @@ def restore_redacted_values(spec: WorkloadSpec, existing: WorkloadSpec | None) -
     }
     unmatched += [path for path, strings in restored.items() if strings is None]
     if unmatched:
-        raise InvalidSpec([Problem(f"spec.{path}", UNMATCHED_PLACEHOLDER_MESSAGE) for path in unmatched])
+        raise InvalidSpec([FieldViolation(f"spec.{path}", UNMATCHED_PLACEHOLDER_MESSAGE) for path in unmatched])
     env = {name: stored[name] if name in marked else value for name, value in spec.env.items()}
     return _with_strings(
         replace(spec, env=env), {path: strings for path, strings in restored.items() if strings is not None}

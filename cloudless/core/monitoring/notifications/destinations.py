@@ -7,7 +7,7 @@ import re
 from cloudless.core.model import NotificationDestination, NotificationStatus
 from cloudless.core.name_patterns import PLAIN_NAME, PLAIN_NAME_DESCRIPTION
 from cloudless.core.state.cluster_view import View, find_record, list_records
-from cloudless.errors import InvalidSpec, NotFound, Problem
+from cloudless.errors import FieldViolation, InvalidSpec, NotFound
 
 DESTINATIONS_MAX = 10
 URL_LENGTH_MAX = 4096
@@ -43,12 +43,14 @@ def check_destination(name: str, url: str, *, heartbeat: bool) -> None:
     """Raise InvalidSpec if the name or the general form of the URL is invalid. The error quotes neither value."""
     problems = []
     if not PLAIN_NAME.fullmatch(name):
-        problems.append(Problem("name", f"must be {PLAIN_NAME_DESCRIPTION}"))
+        problems.append(FieldViolation("name", f"must be {PLAIN_NAME_DESCRIPTION}"))
     if len(url) > URL_LENGTH_MAX or not url.isprintable():
-        problems.append(Problem("url", f"must be one line of at most {URL_LENGTH_MAX} characters"))
+        problems.append(FieldViolation("url", f"must be one line of at most {URL_LENGTH_MAX} characters"))
     elif heartbeat and not re.fullmatch(r"https?://[^/?#\s]\S*", url):
-        problems.append(Problem("url", "must be an http:// or https:// URL for a heartbeat"))
+        problems.append(FieldViolation("url", "must be an http:// or https:// URL for a heartbeat"))
     elif not re.match(r"[A-Za-z0-9]+://", url):
-        problems.append(Problem("url", "must be an Apprise URL, such as ntfys://HOST/TOPIC or jsons://HOST/PATH"))
+        problems.append(
+            FieldViolation("url", "must be an Apprise URL, such as ntfys://HOST/TOPIC or jsons://HOST/PATH")
+        )
     if problems:
         raise InvalidSpec(problems)

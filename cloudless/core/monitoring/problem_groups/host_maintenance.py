@@ -30,7 +30,7 @@ _NEW_STANDBY = "volume-standby-incomplete"
 _STANDBY_KINDS = frozenset({"volume-standby-broken", "volume-standby-lagging", "volume-failover-suspended"})
 
 
-def build_maintenance_silence(host: str) -> Silence:
+def build_host_maintenance_silence(host: str) -> Silence:
     return Silence(problem_id=MAINTENANCE_PREFIX + host, fault=MAINTENANCE_PREFIX + host, severity=ERROR)
 
 

@@ -10,7 +10,7 @@ from cloudless.core.monitoring.cluster_problem import CRITICAL, ClusterProblem
 from cloudless.core.monitoring.problem_groups.faults import is_worse, key_of
 from cloudless.core.monitoring.problem_groups.grouping import ProblemGroup
 from cloudless.core.state.cluster_view import View, find_record
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 
 DURATION_MIN_S, DURATION_MAX_S = 60, 90 * 86_400
 REASON_LENGTH_MAX = 200
@@ -29,9 +29,9 @@ def read_silences(view: View, now_ms: int) -> SilenceList:
 def check_silence(duration_s: int, reason: str) -> None:
     problems = []
     if not DURATION_MIN_S <= duration_s <= DURATION_MAX_S:
-        problems.append(Problem("duration", "must be from 1 minute to 90 days"))
+        problems.append(FieldViolation("duration", "must be from 1 minute to 90 days"))
     if not reason.strip() or len(reason) > REASON_LENGTH_MAX or not reason.isprintable():
-        problems.append(Problem("reason", f"must be one line of 1 to {REASON_LENGTH_MAX} characters"))
+        problems.append(FieldViolation("reason", f"must be one line of 1 to {REASON_LENGTH_MAX} characters"))
     if problems:
         raise InvalidSpec(problems)
 

@@ -18,7 +18,7 @@ from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.text.urls import wildcard_of
-from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
 
 CUSTOM_CERTIFICATES_MAX = 200
 """Maximum number of custom certificates per namespace."""
@@ -38,7 +38,7 @@ def require_current(chain: CertificateChain, now_ms: int) -> None:
     else:
         return
     raise InvalidSpec(
-        [Problem("certificate", message)], hint=f"the current time on the coordinator is {format_time(now_ms)}"
+        [FieldViolation("certificate", message)], hint=f"the current time on the coordinator is {format_time(now_ms)}"
     )
 
 
@@ -51,7 +51,7 @@ def require_hosts(chain: CertificateChain, hosts: Iterable[str]) -> None:
                 f"the certificate is valid for {covered}, but not for {escape_controls(host[:255])}; "
                 "use a certificate that includes this host name"
             )
-            raise InvalidSpec([Problem("certificate", message)])
+            raise InvalidSpec([FieldViolation("certificate", message)])
 
 
 def plan_storing(view: View, record: OwnCertificate) -> Change | None:

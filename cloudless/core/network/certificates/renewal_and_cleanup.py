@@ -33,7 +33,7 @@ WAITING_POLL_INTERVAL_MS = 1_000
 
 
 @dataclass(frozen=True, slots=True)
-class MaintenancePlan:
+class RenewalPlan:
     """The certificate work that the leader must do now.
 
     `due` lists the hosts with the fewest failures first.
@@ -44,7 +44,7 @@ class MaintenancePlan:
     next_poll_ms: int
 
 
-def plan_maintenance(view: View, hosts: Mapping[str, TlsHost], busy: Collection[str], now_ms: int) -> MaintenancePlan:
+def plan_renewals(view: View, hosts: Mapping[str, TlsHost], busy: Collection[str], now_ms: int) -> RenewalPlan:
     """Plan certificate orders and the deletion of unused certificate records. `hosts` contains the TLS hosts of `view`.
 
     Hosts in `busy` have an attempt in progress and are skipped.
@@ -65,7 +65,7 @@ def plan_maintenance(view: View, hosts: Mapping[str, TlsHost], busy: Collection[
     idle = (record for record in list_issued(view) if record.host not in busy and record.host not in waits)
     cleanups = (_plan_cleanup(view, record, issuers.get(record.host, ""), now_ms) for record in idle)
     changes = (*waits.values(), *filter(None, cleanups))
-    return MaintenancePlan(tuple(hosts[host] for _, host in sorted(due)), changes, min(poll_times_ms))
+    return RenewalPlan(tuple(hosts[host] for _, host in sorted(due)), changes, min(poll_times_ms))
 
 
 def _plan_cleanup(view: View, record: IssuedCertificate, issuer: str, now_ms: int) -> Change | None:

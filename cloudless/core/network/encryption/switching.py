@@ -15,14 +15,14 @@ from cloudless.core.network.port_ranges import TRANSFER_PORTS
 from cloudless.core.network.settings import encryption_of
 from cloudless.core.state.cluster_view import View, require_level
 from cloudless.core.text.field_reader import quote
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 
 
 def plan_request(view: View, state: str, *, rotate_keys: bool) -> NetworkEncryption:
     """Return the setting after an admin's request. An empty `state` keeps it. Raises Conflict or InvalidSpec."""
     setting = encryption_of(view)
     if state not in ("", ON, OFF):
-        raise InvalidSpec([Problem("encryption", f'must be "on" or "off", not {quote(state)}')])
+        raise InvalidSpec([FieldViolation("encryption", f'must be "on" or "off", not {quote(state)}')])
     if rotate_keys:
         if setting.state != ON or state == OFF:
             raise Conflict("there are no keys to rotate while encryption is off", hint="turning it on creates new keys")

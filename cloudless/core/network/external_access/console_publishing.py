@@ -20,7 +20,7 @@ from cloudless.core.network.external_access.reserved_ports import PROXY_PORTS
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.text.urls import parse_host, split_url, wildcard_of
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 
 CERTIFICATE_NAME = "console"
 CERTIFICATE_KEY = keys.own_certificate(CONSOLE_NAMESPACE, CERTIFICATE_NAME)
@@ -30,7 +30,7 @@ _PORT_HINT = "change the workload to use an ingress route or another port"
 
 def parse_address(text: str) -> tuple[str, int]:
     """Return the host name and port of `[https://]HOST[:PORT]`. An omitted port is 0. Raises InvalidSpec."""
-    problem = Problem("host", "must be a host name such as console.example.com, optionally followed by :PORT")
+    problem = FieldViolation("host", "must be a host name such as console.example.com, optionally followed by :PORT")
     try:
         url = split_url(text)
         host = parse_host(url.host)
@@ -86,7 +86,9 @@ def _validate_certificate(console: PublishedConsole, certificate: OwnCertificate
     if console.tls is RouteTls.OWN:
         names = certificate.chain.hosts if certificate else ()
         if console.host not in names and wildcard_of(console.host) not in names:
-            raise InvalidSpec([Problem("certificate", f"must be a certificate that is valid for {console.host}")])
+            raise InvalidSpec(
+                [FieldViolation("certificate", f"must be a certificate that is valid for {console.host}")]
+            )
 
 
 def _list_conflicts(view: View, host: str) -> Iterator[tuple[str, str]]:

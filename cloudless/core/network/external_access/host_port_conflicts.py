@@ -26,7 +26,7 @@ from cloudless.core.scheduling.node_affinity import matches_term
 from cloudless.core.scheduling.taints import BLOCKING_EFFECTS, find_untolerated_taint
 from cloudless.core.state.cluster_view import Node, View
 from cloudless.core.text.qualified_names import qualified
-from cloudless.errors import Conflict, Problem
+from cloudless.errors import Conflict, FieldViolation
 
 Changes = Sequence[tuple[WorkloadRecord | None, WorkloadRecord]]
 """The records of the changed workloads, as (before, after) pairs."""
@@ -98,7 +98,7 @@ def build_conflict(record: WorkloadRecord, field: str, reason: str, hint: str, r
     return Conflict(
         f"workload {qualified(record.namespace, record.name)}: {section}: {reason}",
         hint=hint,
-        problems=[Problem(field, reason, f"{record.namespace}/{record.name}", reason_code)],
+        problems=[FieldViolation(field, reason, f"{record.namespace}/{record.name}", reason_code)],
     )
 
 

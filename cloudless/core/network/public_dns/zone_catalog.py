@@ -16,7 +16,7 @@ from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state.cluster_view import View, find_record, list_records, record_unchanged
 from cloudless.core.state.preview_catalog import get_project
 from cloudless.core.text.urls import parse_host
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 PROVIDERS = {"rfc2136": (30, 30), "cloudflare": (60, 30), "route53": (30, 60)}
 """The default TTL and propagation time of each provider."""
@@ -85,13 +85,13 @@ def parse_name(field: str, text: str) -> str:
     try:
         return parse_host(text)
     except ValueError as error:
-        raise InvalidSpec([Problem(field, str(error))]) from error
+        raise InvalidSpec([FieldViolation(field, str(error))]) from error
 
 
 def complete_settings(name: str, settings: DnsZoneSettings, secret: str) -> DnsZoneSettings:
     """Return the settings with the provider's defaults. Raises InvalidSpec."""
     if (provider := settings.provider) not in PROVIDERS:
-        raise InvalidSpec([Problem("provider", f"must be one of {', '.join(PROVIDERS)}")])
+        raise InvalidSpec([FieldViolation("provider", f"must be one of {', '.join(PROVIDERS)}")])
     ttl_s, propagation_s = PROVIDERS[provider]
     settings = replace(settings, ttl_s=settings.ttl_s or ttl_s, propagation_s=settings.propagation_s or propagation_s)
     ttl_min_s, namespaces = ttl_s if provider == "cloudflare" else 1, settings.namespaces
@@ -118,6 +118,6 @@ def complete_settings(name: str, settings: DnsZoneSettings, secret: str) -> DnsZ
         (ttl_min_s <= settings.ttl_s <= 3600, "ttl_s", f"must be between {ttl_min_s} and 3600 seconds"),
         (0 < settings.propagation_s <= 1800, "propagation_s", "must be between 1 and 1800 seconds"),
     )
-    if problems := [Problem(field, message) for is_valid, field, message in checks if not is_valid]:
+    if problems := [FieldViolation(field, message) for is_valid, field, message in checks if not is_valid]:
         raise InvalidSpec(problems)
     return settings

@@ -13,7 +13,7 @@ from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import View, Workload, require_level
 from cloudless.core.text.qualified_names import qualified
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 
 ARGS_BYTES_MAX = 4_096
 
@@ -22,7 +22,9 @@ def plan_manual_run(view: View, workload: Workload, args: tuple[str, ...], now_m
     """Return the number of the new run and the change that requests it. Raises InvalidSpec or Conflict."""
     record, history = workload.record, read_history(view, workload.record)
     if len(" ".join(args).encode()) > ARGS_BYTES_MAX or any("\0" in argument for argument in args):
-        raise InvalidSpec([Problem("args", f"must not exceed {ARGS_BYTES_MAX} bytes or contain a null character")])
+        raise InvalidSpec(
+            [FieldViolation("args", f"must not exceed {ARGS_BYTES_MAX} bytes or contain a null character")]
+        )
     _require_runnable(view, record)
     _require_no_overlap(record, history)
     run = Run(

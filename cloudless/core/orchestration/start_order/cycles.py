@@ -8,7 +8,7 @@ from dataclasses import replace
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import View, workload_unchanged
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 
 Ref = tuple[str, str]
 
@@ -33,7 +33,7 @@ def guard_against_cycles(
         visited.update(came_from)
         if cycle := _find_cycle(came_from, after):
             problems.append(
-                Problem(
+                FieldViolation(
                     "spec.after",
                     f"this field creates a dependency cycle ({' -> '.join(cycle)}), so none of these workloads could "
                     "start",

@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from cloudless.coordinator.standbys.storage_interface import Snapshot
+from cloudless.coordinator.standbys.storage_interface import PoolSnapshot
 
 Writer = tuple[str, int]
 """A task ID and an attempt."""
@@ -33,7 +33,7 @@ Content = Mapping[Writer, Period]
 class Capture:
     """A snapshot with its content and the true time at which it was taken."""
 
-    snapshot: Snapshot
+    snapshot: PoolSnapshot
     content: Content
     at_s: float
 

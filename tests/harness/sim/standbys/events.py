@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from cloudless.coordinator.standbys.storage_interface import Snapshot
+from cloudless.coordinator.standbys.storage_interface import PoolSnapshot
 from cloudless.core.model import SwitchKind, TaskDesired, VolumeRecord, VolumeSwitch
 from tests.harness.sim.standbys.data import Capture, Directory
 
@@ -14,7 +14,7 @@ from tests.harness.sim.standbys.data import Capture, Directory
 class SendStarted:
     """A node starts to send a snapshot to a node that has the `existing` snapshots. A full copy has no `parent`."""
 
-    snapshot: Snapshot
+    snapshot: PoolSnapshot
     target_id: str
     existing: Mapping[tuple[str, str], Capture]
     parent: Capture | None

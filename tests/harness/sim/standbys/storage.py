@@ -16,7 +16,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot
 from cloudless.core.model import HeldVolume
 from cloudless.errors import AgentUnreachable, CloudlessError, Conflict, NoSpace, NotFound, TemporaryError, Unavailable
 from tests.harness.sim.connections.streams import call_unary
@@ -51,7 +51,7 @@ class SimStandbyStorage:
 
         await self._call(disk, convert, f"converts {volume_id}, final={final}")
 
-    async def capture(self, disk: Disk, snapshots: Sequence[Snapshot], *, final: bool = False) -> None:
+    async def capture(self, disk: Disk, snapshots: Sequence[PoolSnapshot], *, final: bool = False) -> None:
         async def capture(agent: Any) -> None:
             now_s = self._world.loop.now_s
             with ExitStack() as locks:
@@ -68,7 +68,12 @@ class SimStandbyStorage:
         await self._call(disk, capture, f"captures {[(item.volume_id, item.id) for item in snapshots]}, final={final}")
 
     async def transfer(
-        self, source: Disk, target: Disk, snapshot: Snapshot, on_copied: Callable[[int], None], base_volume_id: str = ""
+        self,
+        source: Disk,
+        target: Disk,
+        snapshot: PoolSnapshot,
+        on_copied: Callable[[int], None],
+        base_volume_id: str = "",
     ) -> None:
         async def attach(agent: Any) -> asyncio.Task[Any]:
             if (running := agent.transfers.get(snapshot.volume_id)) and not running[1].done():
@@ -95,7 +100,7 @@ class SimStandbyStorage:
         on_copied(SIZE_BYTES)
 
     async def _download(
-        self, target: Any, source: Disk, snapshot: Snapshot, base_volume_id: str
+        self, target: Any, source: Disk, snapshot: PoolSnapshot, base_volume_id: str
     ) -> CloudlessError | None:
         """Return the error instead of raising it, because no leader may be left to collect it."""
         key = (snapshot.volume_id, snapshot.id)
@@ -133,14 +138,14 @@ class SimStandbyStorage:
 
         await self._call(disk, clone, f"clones {volume_id}@{snapshot_id} to {directory.id}")
 
-    async def list_snapshots(self, disk: Disk, compared_ids: Sequence[str] = ()) -> Sequence[Snapshot]:
+    async def list_snapshots(self, disk: Disk, compared_ids: Sequence[str] = ()) -> Sequence[PoolSnapshot]:
         def is_current(agent: Any, capture: Capture) -> bool:
             volume_id = capture.snapshot.volume_id
             if volume_id not in compared_ids or not agent.volumes.has(volume_id):
                 return False
             return agent.pool.directories[volume_id].read(self._world.loop.now_s) == capture.content
 
-        async def list_snapshots(agent: Any) -> list[Snapshot]:
+        async def list_snapshots(agent: Any) -> list[PoolSnapshot]:
             return [
                 replace(capture.snapshot, age_ms=_find_age_ms(agent, key), is_current=is_current(agent, capture))
                 for key, capture in agent.pool.captures.items()

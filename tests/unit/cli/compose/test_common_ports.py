@@ -6,7 +6,7 @@ import pytest
 
 from cloudless.client.operations.cluster import common_ports
 from cloudless.client.transport import rpc_catalog
-from cloudless.errors import Conflict, Problem
+from cloudless.errors import Conflict, FieldViolation
 from cloudless.rpc.v1 import objects_pb2
 from tests.unit.cli.compose.projects import hold, service, specs, write
 
@@ -39,7 +39,9 @@ class ReservedPorts:
 
     def _reject(self, request):
         problems = [
-            Problem(f"spec.ports[{index}].publish", f"port {number}/tcp is reserved by cloudless (x)", f"shop/{name}")
+            FieldViolation(
+                f"spec.ports[{index}].publish", f"port {number}/tcp is reserved by cloudless (x)", f"shop/{name}"
+            )
             for name, spec in specs(request.manifest).items()
             for index, port in enumerate(spec.get("ports", ()))
             if (number := port.get("publish") or port.get("hostPort")) in self.reserved

@@ -8,7 +8,7 @@ from cloudless.client.progress import reporting_to
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.compose.convert.placement import NODE_LABEL
 from cloudless.core.compose.names import to_hashed_name
-from cloudless.errors import Conflict, Denied, Problem, RolloutFailed
+from cloudless.errors import Conflict, Denied, FieldViolation, RolloutFailed
 from cloudless.rpc.v1 import artifact_pb2, node_pb2, objects_pb2, workload_pb2
 from tests.unit.cli.compose.projects import asked, has_written, hold, service, specs, write
 from tests.unit.cli.test_commands import run
@@ -104,7 +104,10 @@ def test_a_port_that_a_coordinator_refuses_is_laid_to_its_line(coordinator):
 
 
 def test_problems_with_a_workload_are_mapped_to_lines_without_more_requests(coordinator):
-    problems = [Problem("spec.ports[1].publish", "is taken", "shop/a"), Problem("spec.hostPid", "is denied", "shop/b")]
+    problems = [
+        FieldViolation("spec.ports[1].publish", "is taken", "shop/a"),
+        FieldViolation("spec.hostPid", "is denied", "shop/b"),
+    ]
     coordinator.answer(rpc_catalog.APPLY_WORKLOAD, Conflict("rejected", hint="ask an admin", problems=problems))
     write({"a": {"image": "x", "ports": ["81:1", "8080:2"]}, "b": {"image": "x", "pid": "host"}})
     done = run(coordinator, "compose", "up")

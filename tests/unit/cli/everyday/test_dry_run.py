@@ -8,7 +8,7 @@ from click.testing import CliRunner
 from cloudless.cli.install.installer import Installer
 from cloudless.cli.local_admin import recovery
 from cloudless.client.transport import rpc_catalog
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from tests.unit.cli.compose.projects import asked
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
 from tests.unit.cli.test_commands import cli, run
@@ -72,6 +72,6 @@ def test_an_older_coordinator_receives_no_target_for_a_move(coordinator):
     method, command = rpc_catalog.MOVE_VOLUME, ("volume", "move", "data", "--to", "n2", "--dry-run", "--wait")
     coordinator.answer(method, method.response(volumes=[{"name": "data", "node_id": "n1"}]))
     assert "would be moved from node n1 to node n2" in run(coordinator, *command).stdout
-    coordinator.answer(method, Mock(side_effect=InvalidSpec([Problem("node_id", "is required")])))
+    coordinator.answer(method, Mock(side_effect=InvalidSpec([FieldViolation("node_id", "is required")])))
     assert "before 0.12 cannot preview" in run(coordinator, *command).stderr
     assert {request.node_id for request in asked(coordinator, method)} == {""}

@@ -9,7 +9,7 @@ from cloudless.adapters.grpc.error_status import to_status
 from cloudless.cli.output.errors import show_error
 from cloudless.client.transport.errors import to_error
 from cloudless.coordinator.httpapi.problem_details import describe_error
-from cloudless.errors import Conflict, Denied, InvalidSpec, Problem
+from cloudless.errors import Conflict, Denied, FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ErrorDetail
 from tests.harness.virtual_time import virtually
@@ -110,7 +110,10 @@ async def test_an_invalid_field_is_reported_with_its_workload_if_the_name_is_val
 
 
 def test_the_cli_prints_each_problem_with_its_workload(capsys):
-    problems = [Problem("spec.aliases[0]", "is taken", "shop/web"), Problem("db.yaml: spec.x", "is unknown", "shop/db")]
+    problems = [
+        FieldViolation("spec.aliases[0]", "is taken", "shop/web"),
+        FieldViolation("db.yaml: spec.x", "is unknown", "shop/db"),
+    ]
     show_error(Conflict("two conflicts", problems=problems))
     show_error(Conflict("one conflict", problems=problems[:1]))
     assert capsys.readouterr().err.splitlines() == [
@@ -122,7 +125,9 @@ def test_the_cli_prints_each_problem_with_its_workload(capsys):
 
 
 def test_problems_keep_their_workload_over_grpc_and_http():
-    error = Conflict("two conflicts", problems=[Problem("spec.aliases[0]", "is taken", "shop/web"), Problem("", "x")])
+    error = Conflict(
+        "two conflicts", problems=[FieldViolation("spec.aliases[0]", "is taken", "shop/web"), FieldViolation("", "x")]
+    )
     detail = ErrorDetail()
     Status.FromString(to_status(error, "c1").trailing_metadata[0][1]).details[0].Unpack(detail)
     received = to_error(detail)
@@ -134,7 +139,9 @@ def test_problems_keep_their_workload_over_grpc_and_http():
 
 
 def test_reason_codes_and_lines_are_sent_over_grpc_and_http():
-    error = Conflict("x", problems=[Problem("", "x", reason_code="invalid-key/a", line=3)]).with_reason("port-reserved")
+    error = Conflict("x", problems=[FieldViolation("", "x", reason_code="invalid-key/a", line=3)]).with_reason(
+        "port-reserved"
+    )
     detail = ErrorDetail()
     Status.FromString(to_status(error, "c1").trailing_metadata[0][1]).details[0].Unpack(detail)
     document = describe_error(to_error(detail), "c1", 1)
@@ -143,7 +150,7 @@ def test_reason_codes_and_lines_are_sent_over_grpc_and_http():
 
 
 def test_many_problems_fit_in_the_metadata_of_a_grpc_status():
-    problems = [Problem("spec.x", "is taken", f"{'n' * 63}/{'w' * 63}")] * 500
+    problems = [FieldViolation("spec.x", "is taken", f"{'n' * 63}/{'w' * 63}")] * 500
     status = to_status(Conflict("é" * 5000, hint="é" * 5000, problems=problems), "c1")
     assert len(status.trailing_metadata[0][1]) * 4 / 3 + len(status.details.encode()) * 3 < 8000
 

@@ -12,7 +12,7 @@ from cloudless.core.monitoring.notifications.messages import Report, format_repo
 from cloudless.core.monitoring.problem_groups.grouping import group_by_cause
 from cloudless.core.monitoring.problems.coordinator_problems import Observations
 from cloudless.core.monitoring.problems.problem_list import WorkloadProblems, list_problems
-from cloudless.core.orchestration.dry_run import preview_workloads
+from cloudless.core.orchestration.dry_run import predict_actions
 from cloudless.core.orchestration.revisions import change_spec
 from cloudless.rpc.v1 import workload_pb2
 from tests.harness.virtual_time import virtually
@@ -149,7 +149,7 @@ async def test_a_dry_run_does_not_wait_for_the_baseline(tmp_path):
         await shop.up(web(1), service("worker", 1, "crash"))
         record = shop.get_record("web")
         change = change_spec(shop.view, record, replace(record.spec, env={"V": "2"}), CLOCK.wall_ms())
-        (preview,) = preview_workloads(shop.view, [change], CLOCK.wall_ms())
+        (preview,) = predict_actions(shop.view, [change], CLOCK.wall_ms())
         assert [task.spec.env for task in preview.starts] == [{"V": "2"}]
 
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.coordinator.standbys.storage_interface import Snapshot
+from cloudless.coordinator.standbys.storage_interface import PoolSnapshot
 from cloudless.coordinator.state.job_runner import JobRunner
 from cloudless.core import keys
 from cloudless.core.model import HeldVolume, NodeSpec, SidecarOf, SwitchKind, VolumeSwitch
@@ -35,7 +35,7 @@ async def fail_drain(cluster):
 
 
 async def revert(cluster):
-    undo = Snapshot(volume_id=cluster.volume.id, id=build_snapshot_id(1, 0, "undo"), undo=True)
+    undo = PoolSnapshot(volume_id=cluster.volume.id, id=build_snapshot_id(1, 0, "undo"), undo=True)
     cluster.pools.snapshots["n1"][undo.volume_id, undo.id] = undo
     request = VolumeSwitch(order="order", kind=SwitchKind.REVERT, node_id="n1", agent_id=cluster.volume.agent_id)
     await cluster.commit(start_switch(cluster.view, cluster.group, replace(request, snapshot_id=undo.id)))

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.coordinator.standbys.storage_interface import Snapshot
+from cloudless.coordinator.standbys.storage_interface import PoolSnapshot
 from cloudless.core import keys
 from cloudless.core.model import NodeSpec, Resources, SwitchKind, SwitchPhase, VolumeSwitch
 from cloudless.core.standbys.failover import plan_failover
@@ -110,7 +110,7 @@ async def test_a_failed_promotion_is_reported_and_retried():
 @pytest.mark.parametrize("is_state_restored", [False, True])
 async def test_a_complete_snapshot_that_was_never_recorded_is_promoted(is_state_restored):
     async with protected_cluster() as cluster:
-        newer = Snapshot(volume_id=cluster.volume.id, id=build_snapshot_id(1, CLOCK.monotonic_s()))
+        newer = PoolSnapshot(volume_id=cluster.volume.id, id=build_snapshot_id(1, CLOCK.monotonic_s()))
         cluster.pools.snapshots["n3"][newer.volume_id, newer.id] = newer
         await cluster.set_online("n1", False)
         if is_state_restored:
@@ -127,7 +127,7 @@ async def test_a_complete_snapshot_that_was_never_recorded_is_promoted(is_state_
 @virtually
 async def test_a_standby_that_predates_a_revert_is_not_promoted():
     async with protected_cluster() as cluster:
-        undo = Snapshot(volume_id=cluster.volume.id, id=build_snapshot_id(1, 0, "undo"), undo=True)
+        undo = PoolSnapshot(volume_id=cluster.volume.id, id=build_snapshot_id(1, 0, "undo"), undo=True)
         cluster.pools.snapshots["n1"][undo.volume_id, undo.id] = undo
         await CLOCK.sleep(10)
         cluster.pools.failing.add("transfer")
@@ -165,7 +165,7 @@ async def test_the_newest_snapshot_is_cloned_during_the_fence_and_promoted_at_it
         cluster.pools.delay_s = 2
         await cluster.set_online("n1", False)
         await CLOCK.sleep(15)
-        late = Snapshot(volume_id=cluster.volume.id, id=build_snapshot_id(1, CLOCK.monotonic_s()))
+        late = PoolSnapshot(volume_id=cluster.volume.id, id=build_snapshot_id(1, CLOCK.monotonic_s()))
         cluster.pools.snapshots["n3"][late.volume_id, late.id] = late
         await CLOCK.sleep(8)
         assert (list(cluster.pools.origins.values()), cluster.volume.node_id) == ([late.id], "n1")

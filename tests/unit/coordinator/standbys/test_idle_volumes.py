@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from cloudless.coordinator.standbys.idle_check import IdleCheck
-from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot
 from cloudless.coordinator.state.job_runner import JobRunner
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.leading import CLOCK
@@ -54,7 +54,7 @@ async def test_concurrent_checks_share_their_queries_and_reuse_only_recent_snaps
     ages_ms = {"a": 0, "b": 3_599_000, "old": 3_600_000, "unknown": None}
     storage = AsyncMock()
     storage.list_snapshots.return_value = [
-        Snapshot(volume_id=name, id="s1", age_ms=age_ms, is_current=True) for name, age_ms in ages_ms.items()
+        PoolSnapshot(volume_id=name, id="s1", age_ms=age_ms, is_current=True) for name, age_ms in ages_ms.items()
     ]
     check, source, target = IdleCheck(storage, JobRunner(None, None, CLOCK)), Disk("n1", "d1"), Disk("n2", "d2")
     results = await asyncio.gather(*(check.is_current(source, target, [name], "s1") for name in ages_ms))

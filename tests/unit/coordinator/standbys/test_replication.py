@@ -4,7 +4,7 @@ from itertools import pairwise
 
 import pytest
 
-from cloudless.coordinator.standbys.storage_interface import Snapshot
+from cloudless.coordinator.standbys.storage_interface import PoolSnapshot
 from cloudless.core import keys
 from cloudless.core.model import NodeSpec
 from cloudless.core.standbys.snapshot_cleanup import select_obsolete
@@ -139,5 +139,5 @@ async def test_the_only_remaining_data_of_a_released_volume_becomes_a_copy():
 @virtually
 async def test_a_former_leader_deletes_no_snapshot_of_a_later_term():
     async with protected_cluster() as cluster:
-        later = [Snapshot(volume_id=id, id=build_snapshot_id(2, 0)) for id in (cluster.volume.id, "unknown")]
+        later = [PoolSnapshot(volume_id=id, id=build_snapshot_id(2, 0)) for id in (cluster.volume.id, "unknown")]
         assert not select_obsolete(cluster.view, "n3", later, build_snapshot_id(1, 1e9))

@@ -57,7 +57,7 @@ from cloudless.core.model import (
     WorkloadSpec,
     WorkloadTerm,
 )
-from cloudless.core.text.field_reader import Fields, Problems
+from cloudless.core.text.field_reader import Fields, FieldViolations
 
 PLAIN = WorkloadSpec(command=("a",), rollout=DEFAULT_SPEC.rollout)
 
@@ -300,6 +300,6 @@ SAMPLES = (PLAIN, EXEC_JOB, SCHEDULED, OFFLINE, SIDECAR, FULL, PER_NODE, COUNTED
 
 def read(spec: Any) -> tuple[WorkloadSpec, list[str]]:
     """Return what the decoded `spec` says, whether or not this version honours it, and the problems with it."""
-    problems = Problems()
+    problems = FieldViolations()
     made = read_spec(Fields(spec, "spec", problems))
     return made, [str(problem) for problem in problems.found()]

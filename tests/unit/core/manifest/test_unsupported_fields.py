@@ -11,12 +11,12 @@ import pytest
 from cloudless.core.manifest.serialization import default_values, diff_fields
 from cloudless.core.manifest.unsupported_fields import UNSUPPORTED, reject_unsupported
 from cloudless.core.model import ExecutorKind, Probe, ProbeKind, WorkloadMode, WorkloadSpec
-from cloudless.core.text.field_reader import Problems
+from cloudless.core.text.field_reader import FieldViolations
 from tests.unit.core.manifest.samples import COUNTED, FULL, PER_NODE, PLAIN
 
 
 def refused(spec: WorkloadSpec, table: Mapping[str, tuple[ExecutorKind, ...]] = UNSUPPORTED) -> list[str]:
-    problems = Problems()
+    problems = FieldViolations()
     reject_unsupported(spec, problems, table)
     return [str(problem) for problem in problems.found()]
 

@@ -14,7 +14,7 @@ from cloudless.core.model import (
     StartAfter,
     TaskState,
 )
-from cloudless.core.orchestration.dry_run import preview_workloads
+from cloudless.core.orchestration.dry_run import predict_actions
 from cloudless.core.orchestration.revisions import renew_template
 from cloudless.core.orchestration.task_reaper import plan_reap
 from cloudless.core.orchestration.workload_planner import plan_workload
@@ -157,7 +157,7 @@ def test_a_step_can_have_its_own_image_and_user():
 
 def test_the_preview_of_an_update_shows_the_first_step():
     stage = deploy(executor=DOCKER, image="app", image_pull_policy=ImagePullPolicy.ALWAYS)
-    (preview,) = preview_workloads(stage.view, [renew_template(stage.view, stage.record, 0, "")], stage.now_ms)
+    (preview,) = predict_actions(stage.view, [renew_template(stage.view, stage.record, 0, "")], stage.now_ms)
     assert [task.spec.args for task in preview.starts] == [("migrate",)]
 
 

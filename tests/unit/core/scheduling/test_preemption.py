@@ -19,7 +19,7 @@ from cloudless.core.model import (
     TaskState,
     WorkloadTerm,
 )
-from cloudless.core.orchestration import SpecChange, plan_workloads, preview_workloads
+from cloudless.core.orchestration import SpecChange, plan_workloads, predict_actions
 from cloudless.core.orchestration.workload_planner import OrchestrationPlan
 from cloudless.core.scheduling.filters import CLASS_FILTERS, NODE_FILTERS
 from cloudless.core.scheduling.queueing_hints import UNBLOCKED_BY, ClusterEvent, unblocking_events
@@ -239,7 +239,7 @@ def test_a_plan_shows_whom_it_would_displace() -> None:
     cluster = cluster_of(100)
     full(cluster, [("low", 0, 100)])
     record = build_workload("high", uid="h", priority=5, requests=Resources(100, 1), placement=Placement())
-    (preview,) = preview_workloads(cluster.machine, [SpecChange(record)], 0)
+    (preview,) = predict_actions(cluster.machine, [SpecChange(record)], 0)
     assert [task.workload for task in preview.stops] == ["low"]
 
 

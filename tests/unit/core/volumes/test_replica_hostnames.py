@@ -8,7 +8,7 @@ from cloudless.core import keys
 from cloudless.core.backups.restores.undo_requests import decide_undo
 from cloudless.core.backups.volume_clones import CloneOrder, plan_clones
 from cloudless.core.backups.volumes.snapshot_list import merge_listing
-from cloudless.core.backups.volumes.snapshot_tags import Snapshot, SnapshotTags, format_tags
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot, SnapshotTags, format_tags
 from cloudless.core.model import ClusterRecord, ContainerSettings, ExecutorKind, TaskState, Volume
 from cloudless.core.network.map.service_map_entry_builder import derive_service, list_affected_keys
 from cloudless.core.tasks.hostnames import (
@@ -143,7 +143,7 @@ def test_a_clone_gets_the_name_of_its_source():
 
 def test_a_backup_that_is_found_in_the_target_has_its_valid_names():
     tags = SnapshotTags(volume_name=NAME, run_id="r", method="freeze", captured_at_ms=1, hostnames={"web/0": "a1"})
-    listed = Snapshot(id="s", time_ms=1, tags=(*format_tags(tags), "hostname:web/1=not valid"))
+    listed = ResticSnapshot(id="s", time_ms=1, tags=(*format_tags(tags), "hostname:web/1=not valid"))
     assert [found.hostnames for found in merge_listing((), [listed], 2)] == [{"web/0": "a1"}]
 
 

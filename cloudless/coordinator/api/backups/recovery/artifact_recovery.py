@@ -18,7 +18,7 @@ from cloudless.core.artifacts.replica_placement import list_reachable, plan_new_
 from cloudless.core.backups.recovery import target_layout as layout
 from cloudless.core.backups.recovery.state_backups import RetainedVersion, list_retained_versions
 from cloudless.core.backups.volumes.catalog import list_generations
-from cloudless.core.backups.volumes.snapshot_tags import Snapshot
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.model import ArtifactHolder
 from cloudless.core.state import View
 from cloudless.core.text.quantities import format_size
@@ -67,7 +67,7 @@ class ArtifactRecovery:
                 self.errors.setdefault((namespace, entry.version.digest), str(error))
 
     async def _restore_newest_intact(
-        self, repository: Repository, snapshots: Sequence[Snapshot], entry: RetainedVersion
+        self, repository: Repository, snapshots: Sequence[ResticSnapshot], entry: RetainedVersion
     ) -> None:
         copies = [snapshot for snapshot in snapshots if entry.version.digest in layout.index_artifacts([snapshot])]
         if not copies:
@@ -77,7 +77,7 @@ class ArtifactRecovery:
                 return await self._restore(repository, snapshot, entry)
         await self._restore(repository, copies[0], entry)
 
-    async def _restore(self, repository: Repository, snapshot: Snapshot, entry: RetainedVersion) -> None:
+    async def _restore(self, repository: Repository, snapshot: ResticSnapshot, entry: RetainedVersion) -> None:
         step, total = f"restoring {entry.artifact.title}", format_size(snapshot.size_bytes)
         self.report(f"{step} ({total})")
         async with staging_directory(self.work_dir) as directory:

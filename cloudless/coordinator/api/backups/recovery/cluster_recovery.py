@@ -21,7 +21,7 @@ from cloudless.core.backups.recovery.key_replacement import plan_replacement
 from cloudless.core.backups.recovery.state_selection import REVOKED_CREDENTIALS_WARNING
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.snapshot_list import MISSING, merge_listing
-from cloudless.core.backups.volumes.snapshot_tags import Snapshot
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.backups.volumes.suspicious_backups import mark_unrequested
 from cloudless.core.backups.volumes.targets import TargetCredentials
 from cloudless.core.backups.volumes.transitions import drop_snapshots
@@ -206,13 +206,13 @@ class ClusterRecovery:
         )
 
     async def _refresh_snapshots(self, record: BackupRepository) -> None:
-        listed: Sequence[Snapshot] = ()
+        listed: Sequence[ResticSnapshot] = ()
         with suppress(RepositoryMissing):
             async with self._repositories.open(record) as repository:
                 listed = await repository.list_snapshots(snapshot.id for snapshot in record.snapshots)
         await self._write(partial(self._plan_listing, record, listed))
 
-    def _plan_listing(self, record: BackupRepository, listed: Sequence[Snapshot], view: View) -> Change | None:
+    def _plan_listing(self, record: BackupRepository, listed: Sequence[ResticSnapshot], view: View) -> Change | None:
         if (current := catalog.find_repository(view, record.namespace, record.id)) is None:
             return None
         now_ms = self._access.clock.wall_ms()

@@ -22,7 +22,7 @@ from cloudless.core.backups.volumes.schedule import compute_next_backup_ms
 from cloudless.core.model import BackupPolicy, BackupRepository, StateBackupStatus
 from cloudless.core.state import View
 from cloudless.core.volumes.volume_lookup import find_volume
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
@@ -86,7 +86,7 @@ class VolumeBackupHandlers:
         namespace, volume = request.namespace or "default", request.volume
         require_valid_names(namespace, volume)
         if bool(request.id) + request.all + request.damaged != 1:
-            raise InvalidSpec([Problem("id", "exactly one of `id`, `all` and `damaged` must be set")])
+            raise InvalidSpec([FieldViolation("id", "exactly one of `id`, `all` and `damaged` must be set")])
 
         def decide(view: View) -> WriteDecision:
             if request.damaged:

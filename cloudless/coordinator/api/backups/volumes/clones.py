@@ -14,7 +14,7 @@ from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.preview_catalog import find_preview
 from cloudless.core.volumes.names import is_valid_name
-from cloudless.errors import Denied, InvalidSpec, Problem
+from cloudless.errors import Denied, FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import volume_restore_pb2 as pb
 
 
@@ -27,7 +27,9 @@ class CloneHandler:
         source_namespace, name = parse_volume_ref(request)
         namespace = request.new_namespace or source_namespace
         if not (NAME_PATTERN.fullmatch(namespace) and is_valid_name(request.new_name)):
-            raise InvalidSpec([Problem("target", "its namespace and name may contain only a-z, 0-9, '-' and '.'")])
+            raise InvalidSpec(
+                [FieldViolation("target", "its namespace and name may contain only a-z, 0-9, '-' and '.'")]
+            )
         if not may_see(namespace):
             raise Denied(f"user {current_actor()} has no access to namespace {namespace}")
         order = CloneOrder(

@@ -12,7 +12,7 @@ from cloudless.coordinator.api.volumes.volumes import parse_volume_ref
 from cloudless.core.backups.volumes.restore_advice import suggest_restore
 from cloudless.core.state import View
 from cloudless.core.volumes.status import VolumeStatus, list_volumes
-from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
 from cloudless.rpc.v1 import volume_restore_pb2 as pb
 from cloudless.rpc.v1.agent_backup_pb2 import ArchiveVolumeRequest
 from cloudless.rpc.v1.agent_backup_pb2_grpc import AgentBackupServiceStub
@@ -33,7 +33,9 @@ class ExportHandler:
     ) -> AsyncGenerator[pb.ExportVolumeResponse, None]:
         namespace, name = parse_volume_ref(request)
         if not 0 <= request.freeze_timeout_s <= FREEZE_TIMEOUT_S_MAX:
-            raise InvalidSpec([Problem("freeze_timeout_s", f"must be between 0 and {FREEZE_TIMEOUT_S_MAX} seconds")])
+            raise InvalidSpec(
+                [FieldViolation("freeze_timeout_s", f"must be between 0 and {FREEZE_TIMEOUT_S_MAX} seconds")]
+            )
         view = await self._access.read_view(ReadOptions(), context)
         volume = _select_data(view, namespace, name, request.id)
         archive = ArchiveVolumeRequest(volume_id=volume.id, volume_name=name, freeze_timeout_s=request.freeze_timeout_s)

@@ -23,7 +23,7 @@ from cloudless.core.backups.volumes.presets import is_dump
 from cloudless.core.text.file_names import format_file_name, parse_file_name
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.names import is_claim
-from cloudless.errors import Conflict, CorruptBackup, InvalidSpec, NotFound, Problem
+from cloudless.errors import Conflict, CorruptBackup, FieldViolation, InvalidSpec, NotFound
 from cloudless.rpc.v1 import volume_restore_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 
@@ -115,9 +115,11 @@ def _parse_request(request: pb.BackupPathRequest) -> Parts:
     path, problems = parse_file_name(request.path), []
     parts = [part for part in path.split(b"/") if part not in (b"", b".")]
     if b".." in parts or b"\0" in path or len(path) > PATH_BYTES_MAX:
-        problems.append(Problem("path", f"must have at most {PATH_BYTES_MAX} bytes, and contain no `..` or null byte"))
+        problems.append(
+            FieldViolation("path", f"must have at most {PATH_BYTES_MAX} bytes, and contain no `..` or null byte")
+        )
     if request.at_ms < 0 or (request.at_ms and request.id):
-        problems.append(Problem("at_ms", "must not be negative, and cannot be combined with id"))
+        problems.append(FieldViolation("at_ms", "must not be negative, and cannot be combined with id"))
     if problems:
         raise InvalidSpec(problems)
     return parts

@@ -17,7 +17,7 @@ from cloudless.core.plan import Change
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import require_level
 from cloudless.core.text.recovery_keys import explain_malformed_key, normalize_recovery_key
-from cloudless.errors import BackupError, Conflict, InvalidSpec, Problem
+from cloudless.errors import BackupError, Conflict, FieldViolation, InvalidSpec
 from cloudless.offline.state_repositories import RecoverySource, find_generations, select_generation
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
@@ -113,5 +113,5 @@ async def _read_state_time_ms(source: RecoverySource, generation: int) -> int:
 
 def _parse_key(text: str) -> str:
     if cause := explain_malformed_key(text):
-        raise InvalidSpec([Problem("recovery_key", f"is not a recovery key: {cause}")])
+        raise InvalidSpec([FieldViolation("recovery_key", f"is not a recovery key: {cause}")])
     return normalize_recovery_key(text)

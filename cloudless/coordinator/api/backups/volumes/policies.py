@@ -32,7 +32,7 @@ from cloudless.core.state import View
 from cloudless.core.state.cluster_view import record_unchanged, require_level
 from cloudless.core.volumes.names import is_valid_name
 from cloudless.core.volumes.volume_lookup import find_volume
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import common_pb2, objects_pb2
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
@@ -149,9 +149,9 @@ class PolicyHandlers:
 def require_valid_names(namespace: str, volume: str | None) -> None:
     problems = []
     if not NAME_PATTERN.fullmatch(namespace):
-        problems.append(Problem("namespace", "must be the name of a namespace"))
+        problems.append(FieldViolation("namespace", "must be the name of a namespace"))
     if volume is not None and not is_valid_name(volume):
-        problems.append(Problem("volume", "must be a name from `cloudless volume list`, such as shop/db-data"))
+        problems.append(FieldViolation("volume", "must be a name from `cloudless volume list`, such as shop/db-data"))
     if problems:
         raise InvalidSpec(problems)
 

@@ -21,7 +21,7 @@ from cloudless.core.identity.key_rotation import key_rotation_unchanged
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
 from cloudless.core.text.recovery_keys import explain_malformed_key, normalize_recovery_key
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import common_pb2
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
 
@@ -45,7 +45,7 @@ class RecoveryKeyHandlers:
             record, received = find_recovery_key(view), normalize_recovery_key(request.recovery_key)
             if record is None or not decrypt_key_ring(view, self._issuer).is_current(received):
                 cause = explain_malformed_key(request.recovery_key) or "check it for typing errors"
-                raise InvalidSpec([Problem("recovery_key", f"is not the recovery key of this cluster: {cause}")])
+                raise InvalidSpec([FieldViolation("recovery_key", f"is not the recovery key of this cluster: {cause}")])
             reason = "an admin has received the recovery key"
             event = self._access.event("RecoveryKeyReceived", "cluster", reason)
             updated = replace(record, confirmed=True, proved=bool(record.earlier_secrets))

@@ -12,7 +12,7 @@ from cloudless.core.backups.volumes.relocation import plan_relocation
 from cloudless.core.backups.volumes.storage_nodes import StorageNode
 from cloudless.core.model import BackupRepository
 from cloudless.core.state import View
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1.node_storage_pb2 import RelocateRepositoryRequest, RelocateRepositoryResponse
@@ -26,7 +26,7 @@ class RelocationHandler:
         try:
             copied = codec.from_message(objects_pb2.BackupRepository.FromString(request.repository), BackupRepository)
         except DecodeError as error:
-            raise InvalidSpec([Problem("repository", "must be a serialized BackupRepository")]) from error
+            raise InvalidSpec([FieldViolation("repository", "must be a serialized BackupRepository")]) from error
 
         def decide(view: View) -> WriteDecision:
             change = plan_relocation(view, copied, StorageNode(request.node_id, request.agent_id))

@@ -24,7 +24,7 @@ from cloudless.core.plan import Change
 from cloudless.core.state import View
 from cloudless.core.volumes.names import is_valid_name
 from cloudless.core.volumes.status import VolumeStatus, describe_volume, list_volumes
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import volume_restore_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
@@ -77,7 +77,7 @@ class RestoreHandlers:
             view = await self._access.read_view(ReadOptions(), context)
             planned = decide(view)
             header, answer = self._access.header(), planned.answer
-            volumes = _preview(view, planned.change) if planned.change is not None else list_volumes(view)
+            volumes = _dry_run(view, planned.change) if planned.change is not None else list_volumes(view)
         else:
             prefix = b"undo restore\0" if isinstance(request, pb.UndoVolumeRestoreRequest) else b""
             written = await self._access.write(request.options, prefix + serialize_request(request), decide, context)
@@ -110,9 +110,9 @@ def _parse_request(request: pb.RestoreVolumeBackupRequest) -> RestoreOptions:
     problems = []
     if request.new_name and not is_valid_name(request.new_name):
         expected = "a claim name (1 to 63 characters from a-z, 0-9 and '-'), WORKLOAD.VOLUME.SLOT or WORKLOAD.VOLUME"
-        problems.append(Problem("new_name", f"must be {expected}"))
+        problems.append(FieldViolation("new_name", f"must be {expected}"))
     if request.at_ms < 0 or (request.at_ms and request.id):
-        problems.append(Problem("at_ms", "must not be negative, and cannot be combined with id"))
+        problems.append(FieldViolation("at_ms", "must not be negative, and cannot be combined with id"))
     if problems:
         raise InvalidSpec(problems)
     return RestoreOptions(
@@ -127,7 +127,7 @@ def _parse_request(request: pb.RestoreVolumeBackupRequest) -> RestoreOptions:
     )
 
 
-def _preview(view: View, change: Change) -> list[VolumeStatus]:
+def _dry_run(view: View, change: Change) -> list[VolumeStatus]:
     """Return the current state of the affected volumes, together with the restore that `change` would start."""
     records = (put.record for put in change.puts if isinstance(put.record, VolumeRecord))
     return [replace(describe_volume(view, replace(new, restore=None), 0), restore=new.restore) for new in records]

@@ -34,7 +34,7 @@ from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import feature_level_of, record_unchanged
 from cloudless.core.versions import has_reached
-from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import common_pb2
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
 
@@ -189,7 +189,7 @@ def _parse_request(
     )
     problems = validate_target(target, credentials, pruning)
     if not PLAIN_NAME.fullmatch(target.name):
-        problems.append(Problem("name", f"must be {PLAIN_NAME_DESCRIPTION}"))
+        problems.append(FieldViolation("name", f"must be {PLAIN_NAME_DESCRIPTION}"))
     if problems:
         raise InvalidSpec(problems)
     return configure_checks(view, target, request.check_parts), credentials, pruning

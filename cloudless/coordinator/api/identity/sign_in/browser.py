@@ -72,7 +72,7 @@ class BrowserSignIn:
         """Wait for the sessions and links that other coordinators have just written. Raises Unavailable."""
         await self._access.replica.linearize(timeout_s=REFRESH_TIMEOUT_S)
 
-    async def preview_link(self, link_token: str) -> ConsoleSession:
+    async def inspect_link(self, link_token: str) -> ConsoleSession:
         await self.refresh_state()
         return lifecycle.get_link(self.view, link_token, self.clock.wall_ms())
 

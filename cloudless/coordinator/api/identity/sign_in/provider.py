@@ -16,7 +16,7 @@ from cloudless.core.model import OidcProvider
 from cloudless.core.network.console.publication import find_console_origin
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
-from cloudless.errors import InvalidSpec, Problem, Unavailable
+from cloudless.errors import FieldViolation, InvalidSpec, Unavailable
 from cloudless.observability.secret_filter import register_secret
 from cloudless.rpc.v1 import sign_in_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
@@ -55,7 +55,7 @@ class ProviderHandlers:
         try:
             await self._client.discover(request.issuer)
         except Unavailable as error:
-            raise InvalidSpec([Problem("issuer", error.message)]) from error
+            raise InvalidSpec([FieldViolation("issuer", error.message)]) from error
 
         def decide(view: View) -> WriteDecision:
             event = self._access.event("OidcProviderSet", "cluster", f"single sign-on uses {request.issuer}")
@@ -104,12 +104,12 @@ class ProviderHandlers:
 
 
 def _validate(request: pb.SetOidcProviderRequest) -> None:
-    problems = [Problem(name, "is required") for name in ("issuer", "client_id") if not getattr(request, name)]
+    problems = [FieldViolation(name, "is required") for name in ("issuer", "client_id") if not getattr(request, name)]
     for name in ("issuer", "client_id", "client_secret"):
         value = getattr(request, name)
         if len(value) > FIELD_LENGTH_MAX or not value.isascii() or not value.isprintable():
-            problems.append(Problem(name, f"must be at most {FIELD_LENGTH_MAX} printable ASCII characters"))
+            problems.append(FieldViolation(name, f"must be at most {FIELD_LENGTH_MAX} printable ASCII characters"))
     if "?" in request.issuer or "#" in request.issuer:
-        problems.append(Problem("issuer", "must not contain a query or a fragment"))
+        problems.append(FieldViolation("issuer", "must not contain a query or a fragment"))
     if problems:
         raise InvalidSpec(problems)

@@ -34,7 +34,7 @@ from cloudless.core.model import ConsoleSession, IdentityRecord
 from cloudless.core.network.console.publication import find_console_origin
 from cloudless.core.plan import Change, merge_changes
 from cloudless.core.state import View
-from cloudless.errors import AlreadyExists, Conflict, Denied, InvalidSpec, NotFound, Problem
+from cloudless.errors import AlreadyExists, Conflict, Denied, FieldViolation, InvalidSpec, NotFound
 from cloudless.rpc.v1 import sign_in_pb2 as pb
 
 SIGN_IN_PAGE = "/console/sign-in.html"
@@ -52,7 +52,7 @@ class SessionHandlers:
         name, token = request.name or creator.caller.name, generate_token()
         grant = parse_grant(name, parse_role(request.role), request.namespaces)
         if not 0 <= request.ttl_s <= LINK_TTL_MAX_S:
-            raise InvalidSpec([Problem("ttl_s", f"must be between 1 and {LINK_TTL_MAX_S} seconds (7 days)")])
+            raise InvalidSpec([FieldViolation("ttl_s", f"must be between 1 and {LINK_TTL_MAX_S} seconds (7 days)")])
 
         def decide(view: View) -> WriteDecision:
             require_encryption(view, "sign-in links", feature_gates.CONSOLE_SESSIONS)

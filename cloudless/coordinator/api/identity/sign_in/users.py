@@ -26,7 +26,7 @@ from cloudless.core.identity.users import (
 )
 from cloudless.core.plan import Change, merge_changes
 from cloudless.core.state import View
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1 import sign_in_pb2 as pb
@@ -47,7 +47,7 @@ class UserHandlers:
             if request.account_id:
                 return WriteDecision(self._plan_assignment(view, request.account_id, name, grant), {})
             if grant is None:
-                raise InvalidSpec([Problem("role", "must be viewer, operator or admin")])
+                raise InvalidSpec([FieldViolation("role", "must be viewer, operator or admin")])
             change = plan_role_change(view, name, grant, self._access.clock.wall_ms())
             event = self._access.event("RoleGranted", f"person/{name}", str(grant))
             return WriteDecision(with_puts(change, event) if change else None, {})

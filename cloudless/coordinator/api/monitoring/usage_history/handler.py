@@ -14,7 +14,7 @@ from cloudless.coordinator.api.workloads import find_workload
 from cloudless.coordinator.identity.caller import allowed_namespaces
 from cloudless.core.monitoring.usage_history.series import ABSENT, DAY, HOUR, MINUTE_MS, NODE, sum_series
 from cloudless.core.state import View
-from cloudless.errors import InvalidSpec, Problem
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import usage_pb2 as pb
 from cloudless.rpc.v1.agent_usage_pb2 import ReadRecordedUsageRequest
 
@@ -56,7 +56,7 @@ class UsageHistoryHandler:
     ) -> pb.UsageHistoryResponse:
         """`since_ms` maps each requested owner to the time from which the caller may see the owner's history."""
         if time_range not in pb.HistoryRange.values():
-            raise InvalidSpec([Problem("range", "must be HISTORY_RANGE_HOUR or HISTORY_RANGE_DAY")])
+            raise InvalidSpec([FieldViolation("range", "must be HISTORY_RANGE_HOUR or HISTORY_RANGE_DAY")])
         resolution = HOUR if time_range == pb.HISTORY_RANGE_HOUR else DAY
         last_minute = (self._access.clock.wall_ms() - SAMPLING_DELAY_MS) // MINUTE_MS - 1
         query = ReadRecordedUsageRequest(owners=list(since_ms), last_minute=last_minute, whole_day=resolution == DAY)

@@ -17,7 +17,7 @@ from cloudless.core import keys
 from cloudless.core.keys import Kind
 from cloudless.core.network.service_discovery import Endpoint, Requester, compare_endpoints, find_endpoints
 from cloudless.core.state import Applied, View
-from cloudless.errors import HistoryUnavailable, InvalidSpec, Problem, Unavailable
+from cloudless.errors import FieldViolation, HistoryUnavailable, InvalidSpec, Unavailable
 from cloudless.rpc.v1 import names_pb2 as pb
 
 KEEPALIVE_S = 5.0
@@ -46,7 +46,7 @@ class EndpointHandlers:
     ) -> AsyncIterator[pb.WatchEndpointsResponse]:
         ref = _parse_workload_ref(request.namespace, request.workload)
         if request.min_revision < 0:
-            raise InvalidSpec([Problem("min_revision", "must not be negative")])
+            raise InvalidSpec([FieldViolation("min_revision", "must not be negative")])
         if self._watches >= WATCHES_MAX:
             raise Unavailable(
                 f"this coordinator has reached its limit of {WATCHES_MAX} concurrent endpoint watches",
@@ -138,7 +138,7 @@ class _ChangeNotifier:
 
 def _parse_workload_ref(namespace: str, workload: str) -> tuple[str, str]:
     if not workload:
-        raise InvalidSpec([Problem("workload", "is required")])
+        raise InvalidSpec([FieldViolation("workload", "is required")])
     return namespace or "default", workload
 
 

@@ -23,7 +23,7 @@ from cloudless.coordinator.backups.volumes.reconciler import VolumeBackupReconci
 from cloudless.coordinator.controllers.volume_backups import VolumeBackupController
 from cloudless.core import keys
 from cloudless.core.backups.volumes.catalog import list_repositories
-from cloudless.core.backups.volumes.snapshot_tags import Snapshot, SnapshotTags, format_tags
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot, SnapshotTags, format_tags
 from cloudless.core.model import ClusterRecord, NodeStatus, Reachability, Volume, VolumeRecord
 from cloudless.core.monitoring.problems.volume_backup_problems import find_volume_backup_problems
 from cloudless.errors import CorruptBackup, NotFound, RepositoryMissing, TargetFailed, WrongKey
@@ -88,7 +88,7 @@ class FakeRepository:
         return list(self.open().snapshots.values())
 
     async def back_up(self, path, tags):
-        snapshot = Snapshot(id=secrets.token_hex(32), time_ms=0, tags=tags, file_count=1, size_bytes=1)
+        snapshot = ResticSnapshot(id=secrets.token_hex(32), time_ms=0, tags=tags, file_count=1, size_bytes=1)
         self.open().snapshots[snapshot.id] = snapshot
         return snapshot
 

@@ -13,7 +13,7 @@ from cloudless.core import keys
 from cloudless.core.backups.recovery.state_backups import get_status
 from cloudless.core.backups.restores.backup_selection import select_newest
 from cloudless.core.backups.volumes import catalog
-from cloudless.core.backups.volumes.snapshot_tags import Snapshot, SnapshotTags, format_tags
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot, SnapshotTags, format_tags
 from cloudless.core.backups.volumes.suspicious_backups import sign_run_id
 from cloudless.core.backups.volumes.targets import TargetCredentials, derive_password
 from cloudless.core.monitoring.problems.recovery_problems import find_recovery_problems
@@ -225,7 +225,7 @@ async def test_tampering_with_the_old_repositories_affects_neither_the_replaceme
         future_ms = rig.now_ms() + 600_000
         run_id = sign_run_id(backups.old, "default", "run", future_ms)
         tags = format_tags(SnapshotTags(volume_name="data", run_id=run_id, method="freeze", captured_at_ms=future_ms))
-        rig.stored_snapshots["forged"] = Snapshot(id="forged", time_ms=0, tags=tags)
+        rig.stored_snapshots["forged"] = ResticSnapshot(id="forged", time_ms=0, tags=tags)
         await backups.replace_key(leaked=True)
         await backups.finish()
         assert not (await rig.call("GetKeyReplacement")).phase

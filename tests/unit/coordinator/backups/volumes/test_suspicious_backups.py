@@ -7,7 +7,7 @@ import pytest
 from cloudless.core.backups.recovery.volume_sources import select_backup
 from cloudless.core.backups.restores.backup_selection import select_newest
 from cloudless.core.backups.volumes.catalog import list_volumes_with_data, repository_key
-from cloudless.core.backups.volumes.snapshot_tags import Snapshot, SnapshotTags, format_tags
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot, SnapshotTags, format_tags
 from cloudless.core.protection.backup_deletion import list_deletion_risks
 from cloudless.errors import BackupError, Conflict
 from tests.harness.virtual_time import virtually
@@ -35,7 +35,7 @@ async def test_a_backup_that_the_cluster_did_not_request_is_reported_and_is_not_
         (genuine,) = rig.repository.snapshots
         run_id = genuine.run_id if run_id == "copied" else run_id
         tags = SnapshotTags(volume_name="data", run_id=run_id, method="freeze", captured_at_ms=rig.now_ms())
-        rig.stored_snapshots[FORGED_ID] = Snapshot(id=FORGED_ID, time_ms=0, tags=format_tags(tags))
+        rig.stored_snapshots[FORGED_ID] = ResticSnapshot(id=FORGED_ID, time_ms=0, tags=format_tags(tags))
         rig.faults["backup"] = BackupError("the node is busy")
         await rig.settle(DAY_S)
         assert "ffffffff" in rig.problems["unrequested"].message

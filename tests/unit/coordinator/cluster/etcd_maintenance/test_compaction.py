@@ -11,13 +11,13 @@ import pytest
 
 from cloudless.adapters.etcd.admin_client import Alarm, Member, MemberStatus
 from cloudless.adapters.grpc.channel import INSECURE
-from cloudless.coordinator.cluster.etcd_maintenance.compaction import StoreMaintenance
+from cloudless.coordinator.cluster.etcd_maintenance.compaction import EtcdMaintenance
 from cloudless.coordinator.cluster.etcd_maintenance.leaderless_compaction import maintain_without_leader
 from cloudless.coordinator.cluster.etcd_maintenance.quota import QuotaMonitor
-from cloudless.coordinator.controllers.etcd_maintenance import MaintenanceController
+from cloudless.coordinator.controllers.etcd_maintenance import EtcdMaintenanceController
 from cloudless.coordinator.diagnostic_report import to_store_report
 from cloudless.coordinator.state.expiry_leases import RollingLease
-from cloudless.core.cluster.etcd_maintenance import MaintenanceStep
+from cloudless.core.cluster.etcd_maintenance import EtcdMaintenanceStep
 from cloudless.core.state import StateMachine
 from cloudless.errors import NoSpace, Unavailable
 from cloudless.rpc.v1 import common_pb2
@@ -86,7 +86,7 @@ class Alone:
         self.members.refresh = self._refresh
         self.space = QuotaMonitor(self.members, CLOCK, QUOTA)
         replica: Any = SimpleNamespace(machine=StateMachine())
-        self.hygiene = StoreMaintenance(
+        self.hygiene = EtcdMaintenance(
             "c1",
             Store(admin),  # type: ignore[arg-type]
             admin,  # type: ignore[arg-type]
@@ -153,7 +153,7 @@ async def test_nothing_is_done_while_a_member_is_not_well_and_it_is_said_why() -
     _, short_of = await alone.hygiene.reclaim_space(dry_run=False)
     assert short_of == "c1 is unhealthy: the coordinator cannot reach its etcd member: etcd gave no answer"
     admin.full()
-    assert (await alone.hygiene.take_step()).step is MaintenanceStep.WAIT
+    assert (await alone.hygiene.take_step()).step is EtcdMaintenanceStep.WAIT
     assert alone.hygiene.last_status.startswith(
         "waiting: c1 is unhealthy: the coordinator cannot reach its etcd member"
     )
@@ -163,7 +163,7 @@ async def test_nothing_is_done_while_a_member_is_not_well_and_it_is_said_why() -
 @virtually
 async def test_the_leader_gives_history_up_before_its_time_when_much_is_in_use() -> None:
     alone = Alone(admin := Admin(size_mb=80, in_use_mb=75, live_mb=30))
-    async with running(MaintenanceController(alone.hygiene, alone.space, CLOCK).run(1, None)):  # type: ignore[arg-type]
+    async with running(EtcdMaintenanceController(alone.hygiene, alone.space, CLOCK).run(1, None)):  # type: ignore[arg-type]
         await asyncio.sleep(30)
     assert admin.calls == ["compact 4000", "hand over", "defragment"]
     assert admin.status_now.db_size_bytes == 30 * MIB
@@ -172,7 +172,7 @@ async def test_the_leader_gives_history_up_before_its_time_when_much_is_in_use()
 @virtually
 async def test_the_leader_checks_immediately_when_the_store_becomes_full() -> None:
     alone = Alone(admin := Admin(size_mb=10, in_use_mb=9, live_mb=9))
-    async with running(MaintenanceController(alone.hygiene, alone.space, CLOCK).run(1, None)):  # type: ignore[arg-type]
+    async with running(EtcdMaintenanceController(alone.hygiene, alone.space, CLOCK).run(1, None)):  # type: ignore[arg-type]
         await asyncio.sleep(6)
         assert admin.calls == []
         admin.full()
@@ -184,7 +184,7 @@ async def test_the_leader_checks_immediately_when_the_store_becomes_full() -> No
 @virtually
 async def test_a_store_that_stays_full_is_not_compacted_again_and_again() -> None:
     alone = Alone(admin := Admin(size_mb=80, in_use_mb=75, live_mb=75))
-    async with running(MaintenanceController(alone.hygiene, alone.space, CLOCK).run(1, None)):  # type: ignore[arg-type]
+    async with running(EtcdMaintenanceController(alone.hygiene, alone.space, CLOCK).run(1, None)):  # type: ignore[arg-type]
         await asyncio.sleep(300)
     assert len(admin.calls) <= 6, admin.calls
 
@@ -292,7 +292,7 @@ async def test_a_member_whose_coordinator_nobody_has_heard_of_is_not_well() -> N
     stranger = Member(2, "c2", ("http://c2:3000",), ("http://c2:2379",), False)
     alone.members.list = (*alone.members.list, stranger)
     decision = await alone.hygiene.take_step()
-    assert (decision.step, decision.member_id) == (MaintenanceStep.WAIT, 2)
+    assert (decision.step, decision.member_id) == (EtcdMaintenanceStep.WAIT, 2)
     assert decision.reason == "c2 does not respond: the coordinator's address is unknown"
 
 

@@ -8,7 +8,7 @@ import pytest
 from cloudless.core import keys
 from cloudless.core.model import SilenceList, VolumeMove
 from cloudless.core.model.node import REBOOT_LABEL
-from cloudless.core.monitoring.problem_groups.host_maintenance import build_maintenance_silence
+from cloudless.core.monitoring.problem_groups.host_maintenance import build_host_maintenance_silence
 from cloudless.core.volumes.volume_lookup import find_volume
 from tests.unit.core.monitoring.notifications.test_planner import FAILING, LAG, Destination, problem
 from tests.unit.core.monitoring.problem_groups.test_groups import arrange, list_unsilenced
@@ -18,7 +18,7 @@ UNTIL_MS = NOW_MS + 900_000
 
 
 def start_reboot(host):
-    shop, silence = Shop(), replace(build_maintenance_silence(host), until_ms=UNTIL_MS)
+    shop, silence = Shop(), replace(build_host_maintenance_silence(host), until_ms=UNTIL_MS)
     shop.cluster.put(keys.SILENCES, SilenceList(silences=(silence,)))
     shop.cluster.set_node_spec(host, cordoned=True, labels={REBOOT_LABEL: "was-schedulable"})
     return shop

@@ -16,7 +16,7 @@ from cloudless.adapters.restic.repository import Repository
 from cloudless.core.backups.recovery import target_layout as layout
 from cloudless.core.backups.recovery.state_backups import list_expired_states
 from cloudless.core.backups.volumes.checks import ALL_DATA
-from cloudless.core.backups.volumes.snapshot_tags import Snapshot
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.model import SkippedPeriod
 from cloudless.errors import CorruptBackup, RepositoryMissing
 from cloudless.offline.target_restore import download_state
@@ -84,7 +84,7 @@ async def _list_damaged(repository: Repository, path: str, subset: str, *, repai
 
 async def _remove_expired(
     repository: Repository,
-    states: Sequence[Snapshot],
+    states: Sequence[ResticSnapshot],
     expired: Collection[str],
     artifacts: Mapping[str, Repository],
     work_dir: Path,
