@@ -21,6 +21,7 @@ from cloudless.agent.state.disk_space import DiskMonitor
 from cloudless.agent.tasks.preview_usage import PreviewUsage
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import TaskState
+from cloudless.core.model.container import is_preview
 from cloudless.core.tasks.state_machine_types import Interrupted, LocalTask
 from cloudless.core.tasks.state_transitions import is_final
 from cloudless.core.text.quantities import format_mb
@@ -51,7 +52,7 @@ class PreviewGuard:
         await asyncio.gather(self._measure_periodically(), self._check_periodically())
 
     async def find_blocker(self, task: LocalTask) -> str:
-        if not task.desired.spec.container.preview_disk_mb:
+        if not is_preview(task.desired.spec.container):
             return ""
         await self.usage.record_initial_sizes(task.desired)
         return await self._find_shortage() or self._find_excess(task)
@@ -103,7 +104,7 @@ class PreviewGuard:
         return 0
 
     def _list_tasks(self) -> list[LocalTask]:
-        tasks = (task for task in self.runner.tasks.values() if task.desired.spec.container.preview_disk_mb)
+        tasks = (task for task in self.runner.tasks.values() if is_preview(task.desired.spec.container))
         return [task for task in tasks if not is_final(task.state)]
 
     def _find_excess(self, task: LocalTask, added_bytes: int = 0) -> str:

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from cloudless.core.model import Device, Limits, ProbeKind, SecurityContext, TaskSpec, Volume
+from cloudless.core.model.container import is_preview
 from cloudless.core.network.internal_dns.resolver import merge_resolvers
 from cloudless.core.tasks.environment import (
     build_variables,
@@ -155,7 +156,7 @@ def _host_config(request: StartRequest, agent_id: str) -> dict[str, Any]:
     if spec.requests.cpu_millicores:
         # A relative weight that applies under CPU contention. 1024 corresponds to one core.
         config["CpuShares"] = max(2, spec.requests.cpu_millicores * 1024 // 1000)
-    if spec.container.preview_disk_mb:  # Every other task comes first.
+    if is_preview(spec.container):  # Every other task comes first.
         config |= {"CpuShares": 2, "OomScoreAdj": 1000}
     for file_set in request.injected_files:
         for name, target in file_set.targets.items():

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import Protocol
 
 from cloudless.core.model.unknown_fields import Evolving
 
@@ -83,7 +84,7 @@ class ContainerSettings(Evolving):
     - `internal_only` restricts the container's connections and DNS queries to the workloads of the cluster.
     - `no_network` leaves the container with only a loopback interface.
     - `no_healthcheck` keeps the engine from running the image's HEALTHCHECK.
-    - `preview_disk_mb` marks a task of a preview, and limits the data that its namespace adds to the node.
+    - `preview_disk_mb` limits the data that a preview's namespace adds to the node. See `is_preview`.
     """
 
     hostname: str = ""
@@ -112,4 +113,17 @@ class ContainerSettings(Evolving):
     def restricts_egress(self) -> bool:
         """Whether the container must not start without its firewall rules."""
         has_own_network = not (self.no_network or self.sidecar_of.shares_network)
-        return self.internal_only or (self.preview_disk_mb > 0 and has_own_network)
+        return self.internal_only or (is_preview(self) and has_own_network)
+
+
+class _StoredSettings(Protocol):
+    @property
+    def preview_disk_mb(self) -> int: ...
+
+
+def is_preview(container: _StoredSettings) -> bool:
+    """Return whether container settings, or their protobuf message, belong to a preview.
+
+    The stored format has no separate flag, so the disk limit of a preview must never be zero.
+    """
+    return container.preview_disk_mb > 0

@@ -18,6 +18,7 @@ from ipaddress import IPv4Network
 from typing import NamedTuple
 
 from cloudless.core.model import TaskState
+from cloudless.core.model.container import is_preview
 from cloudless.core.network.internal_dns.docker_networks import CLUSTER
 from cloudless.core.network.kernel.local_task_ports import ACTIVE_STATES, attempt_key
 from cloudless.core.network.service_map import MappedService, ServiceMap
@@ -93,9 +94,10 @@ def list_members(
             # A starting task has no address only while it has no container.
             if container.restricts_egress and not addresses and task.state is not TaskState.STARTING:
                 addresses = [""]
-            joined, is_preview = networks.get(service, ()), container.restricts_egress and container.preview_disk_mb > 0
+            joined = networks.get(service, ())
+            is_confined = container.restricts_egress and is_preview(container)
             members |= {
-                Member(address, service, joined, container.internal_only, preview=is_preview) for address in addresses
+                Member(address, service, joined, container.internal_only, preview=is_confined) for address in addresses
             }
     return tuple(sorted(members))
 

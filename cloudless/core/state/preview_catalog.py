@@ -1,4 +1,4 @@
-"""Look up previews, and the contents of their namespaces."""
+"""Look up previews and the contents of their namespaces, and separate them from production."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import fields
 from typing import Any
 
-from cloudless.core.model import NamespaceRecord, PreviewRecord, PreviewSettings
+from cloudless.core.model import NamespaceRecord, PreviewRecord, PreviewSettings, VolumeRecord
 from cloudless.core.model.preview import build_preview_namespace
 from cloudless.core.record_kinds import Kind
 from cloudless.core.state.cluster_view import View, find_record, list_records
@@ -22,6 +22,15 @@ _CONTENT_CLASSES = tuple(
 
 def find_preview(view: View, namespace: str) -> PreviewRecord | None:
     return find_record(view, PreviewRecord, namespace)
+
+
+def is_production(view: View, namespace: str) -> bool:
+    """Return whether a namespace counts for backups, recoveries, problems and predictions. A preview does not."""
+    return find_preview(view, namespace) is None
+
+
+def list_production_volumes(view: View) -> list[VolumeRecord]:
+    return [volume for volume in list_records(view, VolumeRecord) if is_production(view, volume.namespace)]
 
 
 def get_project(view: View, namespace: str) -> str:

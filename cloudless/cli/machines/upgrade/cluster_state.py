@@ -13,6 +13,7 @@ from cloudless.client.operations.cluster.status import get_status
 from cloudless.client.operations.tasks.queries import list_tasks
 from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.model.container import is_preview
 from cloudless.core.monitoring.doctor.member_rules import STANDBY
 from cloudless.core.monitoring.doctor.upgrade_check import VOTERS_MIN
 from cloudless.core.versions import has_reached, level_of
@@ -125,7 +126,7 @@ class ClusterState:
     def _check_health(self) -> dict[str, str]:
         """Return the fault of each workload and network component, or "" if it works."""
         faults: dict[str, str] = {}
-        for task in (task for task in self.tasks if not task.desired.spec.container.preview_disk_mb):
+        for task in (task for task in self.tasks if not is_preview(task.desired.spec.container)):
             desired, observed = task.desired, task.observed
             if desired.desired == DESIRED_RUNNING and not desired.run and task.state != "COMPLETED":
                 name = f"workload {desired.namespace}/{desired.workload}"

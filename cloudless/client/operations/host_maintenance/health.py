@@ -16,6 +16,7 @@ from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.operations.workloads.queries import list_workloads
 from cloudless.client.transport.sync_client import Client
 from cloudless.core import feature_gates
+from cloudless.core.model.container import is_preview
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict
@@ -56,7 +57,7 @@ def list_workload_defects(client: Client) -> Iterator[Defect]:
     for workload in list_workloads(client):
         record, summary = workload.record, workload.summary
         missing = summary.desired - summary.ready - summary.completed
-        if missing > 0 and not record.deleted_at_ms and not record.spec.container.preview_disk_mb:
+        if missing > 0 and not record.deleted_at_ms and not is_preview(record.spec.container):
             subject = f"workload {qualified(record.namespace, record.name)}"
             yield Defect(subject, f"{summary.ready} of {summary.desired} tasks are ready", missing)
 

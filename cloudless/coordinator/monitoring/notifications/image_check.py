@@ -11,7 +11,7 @@ from cloudless.core.model import NotificationStatus
 from cloudless.core.monitoring.notifications.image_summary import is_check_due, plan_summary
 from cloudless.core.monitoring.notifications.messages import Message, describe_origin
 from cloudless.core.registry_images.deployed_images import DeployedImage
-from cloudless.core.state.preview_catalog import find_preview
+from cloudless.core.state.preview_catalog import is_production
 
 RETRY_S = 6 * 3600.0
 """Without this delay, a destination that rejects the summary would receive an endless series of recovery messages."""
@@ -35,7 +35,7 @@ class DailyImageCheck:
             view = dependencies.replica.machine
             origin = describe_origin(view, dependencies.own_id)
             try:
-                images = [image for image in check.result() if not find_preview(view, image.namespace)]
+                images = [image for image in check.result() if is_production(view, image.namespace)]
                 return plan_summary(status, images, origin, now_ms)
             except Exception:  # a bug in this check must not stop the notifications about outages
                 logger.exception("cannot check the images for updates")

@@ -31,7 +31,7 @@ from cloudless.core.monitoring.problems.problem_list import (
     list_problems,
 )
 from cloudless.core.monitoring.problems.rule_guard import RuleGuard, report_failed_rules
-from cloudless.core.state.preview_catalog import find_preview
+from cloudless.core.state.preview_catalog import is_production
 from cloudless.ports import Clock
 
 REFRESH_PERIOD_S = 5.0
@@ -88,7 +88,7 @@ class ProblemMonitor:
 
     def list_visible(self, selected: str = "") -> list[ClusterProblem]:
         """Return the problems that the current caller may see. A preview is omitted unless it is `selected`."""
-        if (restricted := bool(allowed_namespaces())) or find_preview(self._replica.machine, selected):
+        if (restricted := bool(allowed_namespaces())) or not is_production(self._replica.machine, selected):
             return self._list(restricted=restricted, selected=selected)
         return self.list_all()
 
@@ -111,9 +111,7 @@ class ProblemMonitor:
         workloads = self._analyze_workloads(now_ms)
 
         def is_visible(namespace: str) -> bool:
-            return (not restricted or may_see(namespace)) and (
-                namespace == selected or not find_preview(view, namespace)
-            )
+            return (not restricted or may_see(namespace)) and (namespace == selected or is_production(view, namespace))
 
         errors = self._scan_errors | self._analysis_errors
         guard = RuleGuard(errors)

@@ -17,7 +17,7 @@ from cloudless.core.backups.volumes.catalog import find_recovery_key, list_repos
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.model import ArtifactVersion, BackupTargetRecord, ClusterRecord, SkippedPeriod, StateBackupStatus
 from cloudless.core.state.cluster_view import View, find_record
-from cloudless.core.state.preview_catalog import find_preview
+from cloudless.core.state.preview_catalog import is_production
 from cloudless.core.versions import has_reached
 
 INTERVAL_MS = 3_600_000
@@ -46,7 +46,9 @@ def list_retained_versions(view: View) -> dict[str, list[RetainedVersion]]:
     all_uses = map_uses(view)
     retained: dict[str, list[RetainedVersion]] = {}
     for artifact in list_artifacts(view):
-        for version in () if find_preview(view, artifact.record.namespace) else artifact.record.versions:
+        if not is_production(view, artifact.record.namespace):
+            continue
+        for version in artifact.record.versions:
             uses = [use for use in find_uses(all_uses, artifact) if use.digest == version.digest]
             if uses or version is artifact.newest:
                 entry = RetainedVersion(artifact, version, live=any(use.live for use in uses))

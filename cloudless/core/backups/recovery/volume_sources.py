@@ -13,8 +13,8 @@ from cloudless.core.backups.volumes.snapshot_tags import DUMP_METHOD
 from cloudless.core.backups.volumes.suspicious_backups import describe_shrinkage
 from cloudless.core.model import BackupRepository, VolumeRecord
 from cloudless.core.plan import Change
-from cloudless.core.state.cluster_view import View, list_records
-from cloudless.core.state.preview_catalog import find_preview
+from cloudless.core.state.cluster_view import View
+from cloudless.core.state.preview_catalog import list_production_volumes
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.recovery_state import is_lost_node
 from cloudless.core.volumes.restore_state import find_restore, has_unfinished_restore, is_undone
@@ -24,7 +24,7 @@ from cloudless.errors import Conflict
 
 def list_recovery_volumes(view: View) -> list[VolumeRecord]:
     """Return the volumes that have data or are waiting for a restore to provide it."""
-    volumes = (volume for volume in list_records(view, VolumeRecord) if not find_preview(view, volume.namespace))
+    volumes = list_production_volumes(view)
     return [volume for volume in volumes if volume.node_id or has_unfinished_restore(volume)]
 
 

@@ -17,7 +17,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state.cluster_view import View, find_record, list_records, record_unchanged
-from cloudless.core.state.preview_catalog import find_preview
+from cloudless.core.state.preview_catalog import is_production, list_production_volumes
 from cloudless.core.volumes.restore_state import list_active_sources
 from cloudless.errors import NotFound
 
@@ -64,7 +64,8 @@ def list_policies(view: View) -> list[BackupPolicy]:
 
 def resolve_policy(view: View, namespace: str, volume: str) -> BackupPolicy:
     """Return the most specific policy for a volume name, or a disabled policy with the default settings."""
-    for scope in () if find_preview(view, namespace) else ((namespace, volume), (namespace, ""), ("", "")):
+    scopes = ((namespace, volume), (namespace, ""), ("", "")) if is_production(view, namespace) else ()
+    for scope in scopes:
         if (policy := find_record(view, BackupPolicy, *scope)) is not None:
             return _inherit_settings(view, policy)
     return BackupPolicy()
@@ -100,8 +101,7 @@ def index_repositories(view: View) -> dict[tuple[str, str], list[BackupRepositor
 
 def list_volumes_with_data(view: View) -> list[VolumeRecord]:
     """The volumes of previews are disposable, and are omitted."""
-    volumes = list_records(view, VolumeRecord)
-    return [volume for volume in volumes if volume.node_id and not find_preview(view, volume.namespace)]
+    return [volume for volume in list_production_volumes(view) if volume.node_id]
 
 
 def find_source_volume(view: View, repository: BackupRepository) -> VolumeRecord | None:

@@ -16,7 +16,7 @@ from cloudless.core.standbys.failover import find_suspension
 from cloudless.core.standbys.groups import find_volume_group
 from cloudless.core.standbys.runtime_moves import describe_runtime_move
 from cloudless.core.state.cluster_view import View
-from cloudless.core.state.preview_catalog import find_preview
+from cloudless.core.state.preview_catalog import is_production
 from cloudless.core.volumes.standby_state import describe_pending_failover, suggest_failover
 
 REPLACE_COMMAND = "`cloudless node add --prepare --replace root@HOST`"
@@ -161,6 +161,6 @@ class ContentsIndex:
     def _volumes_by_node(self) -> dict[str, list[VolumeRecord]]:
         volumes: dict[str, list[VolumeRecord]] = {}
         for entry in self._view.entries_of(VolumeRecord).values():
-            if not find_preview(self._view, entry.record.namespace):
+            if is_production(self._view, entry.record.namespace):
                 volumes.setdefault(entry.record.node_id, []).append(entry.record)
         return volumes

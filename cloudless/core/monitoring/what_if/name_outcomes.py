@@ -16,7 +16,7 @@ from cloudless.core.network.public_dns.node_addresses import (
 )
 from cloudless.core.network.public_dns.zone_catalog import describe_failure, find_zone, get_name
 from cloudless.core.state.cluster_view import Node, View
-from cloudless.core.state.preview_catalog import find_preview
+from cloudless.core.state.preview_catalog import is_production
 
 ResolvedNames = Mapping[str, Sequence[str]]
 """The addresses of each host name that was looked up."""
@@ -29,7 +29,7 @@ def list_name_outcomes(
     nodes = map_nodes_by_address(view)
     remaining = [node for node in list_healthy(view) if node.id not in lost_ids]
     for host, (namespace, _) in sorted(map_routed(view).items()):
-        if find_preview(view, namespace):
+        if not is_production(view, namespace):
             continue
         zone = find_managing_zone(view, host, namespace, resolved.get(host, ()))
         addresses = resolved.get(host) or (get_name(view, zone.name, host).values if zone else ())

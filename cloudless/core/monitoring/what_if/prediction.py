@@ -24,7 +24,7 @@ from cloudless.core.monitoring.what_if.task_outcomes import (
 )
 from cloudless.core.monitoring.what_if.volume_outcomes import list_volume_outcomes
 from cloudless.core.state.cluster_view import View
-from cloudless.core.state.preview_catalog import find_preview
+from cloudless.core.state.preview_catalog import is_production
 
 FAILOVER_DOWNTIME_S = 30.0
 """The approximate downtime of a node after which the default fence has expired."""
@@ -46,7 +46,7 @@ def predict_loss(
         tasks = list(list_task_outcomes(view, run, loss.node_ids))
     else:
         tasks = list(list_outcomes_without_quorum(view, loss.node_ids))
-    tasks = [task for task in tasks if not find_preview(view, task.namespace)]
+    tasks = [task for task in tasks if is_production(view, task.namespace)]
     return LossReport(
         node_ids=tuple(sorted(loss.node_ids)),
         coordinator_ids=tuple(sorted(loss.coordinator_ids)),

@@ -22,7 +22,7 @@ from cloudless.core.orchestration.revisions import find_revision, find_rollout
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import Task, View, feature_level_of
-from cloudless.core.state.preview_catalog import find_preview
+from cloudless.core.state.preview_catalog import is_production
 from cloudless.core.state.releases import is_rollback, is_rolled_back_with_release
 from cloudless.core.tasks.node_features import field_feature_of
 from cloudless.core.tasks.port_matching import fit_service
@@ -114,7 +114,7 @@ def _is_checked_release(view: View, record: WorkloadRecord) -> bool:
         and has_reached(feature_level_of(view), feature_gates.HOME_PAGE_CHECK)
         and is_rolled_back_with_release(view, record)
         and not is_rollback(view, record)
-        and find_preview(view, record.namespace) is None
+        and is_production(view, record.namespace)
     )
 
 
