@@ -32,7 +32,7 @@ from cloudless.core.model.network.service_fault import (
     UNREACHABLE,
 )
 from cloudless.core.network.proxy.request_log import hash_page
-from cloudless.core.network.route_health.detector import ProbeResult
+from cloudless.core.network.route_health.evidence import ProbeResult
 from cloudless.core.network.route_health.traffic import is_failure
 from cloudless.core.text.urls import is_below
 

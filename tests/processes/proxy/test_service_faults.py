@@ -21,7 +21,7 @@ from cloudless.agent.network.service_faults.route_watcher import RouteWatcher
 from cloudless.agent.network.service_faults.task_watcher import TaskWatcher
 from cloudless.core.model import Desired, ExecutorKind, Port, RouteProtocol, TaskState
 from cloudless.core.network.proxy.request_log import hash_page, list_home_pages
-from cloudless.core.network.route_health.detector import ProbeResult
+from cloudless.core.network.route_health.evidence import ProbeResult
 from cloudless.core.network.route_health.traffic import ABANDONED
 from cloudless.core.network.service_map import ServiceMap
 from cloudless.core.tasks.state_machine_types import LocalTask

@@ -13,7 +13,7 @@ from loguru import logger
 
 from cloudless.adapters.host.durable_files import write_durably
 from cloudless.core.model.network.service_fault import ServiceFault
-from cloudless.core.network.route_health.detector import Outage
+from cloudless.core.network.route_health.outage import Outage
 from cloudless.rpc.codec import from_message, to_message
 from cloudless.rpc.v1 import objects_pb2 as pb
 

@@ -12,7 +12,8 @@ from cloudless.core.model import Route
 from cloudless.core.network.proxy.in_flight_requests import find_busy_tasks
 from cloudless.core.network.proxy.request_log import get_route_id, get_route_name, list_home_pages
 from cloudless.core.network.proxy.served_routes import ServedRoute, list_upstreams
-from cloudless.core.network.route_health.detector import Outage, RouteDetector
+from cloudless.core.network.route_health.detector import RouteDetector
+from cloudless.core.network.route_health.outage import Outage
 from cloudless.core.network.route_health.traffic import Responses
 from cloudless.core.network.service_map import MappedTask, ServiceMap
 from cloudless.errors import HostNotReady
@@ -55,7 +56,7 @@ class RouteWatcher:
             tasks = {task.id: task for task in [task for task in listed if not task.doubtful] or listed}
             detector.update(responses[key], tasks, now_s, now_ms)
             if not is_logging or (stalled and find_busy_tasks(tasks.values(), stalled)):
-                detector.suspect()
+                detector.request_probe()
             if key not in self.probes and (targets := detector.select_probe_targets(now_s)):
                 probing = self._probe(detector, served.route, [tasks[task_id] for task_id in targets])
                 self.probes[key] = asyncio.create_task(probing, name="route-probe")

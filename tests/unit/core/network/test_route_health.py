@@ -6,7 +6,8 @@ from random import Random
 
 import pytest
 
-from cloudless.core.network.route_health.detector import ProbeResult, RouteDetector
+from cloudless.core.network.route_health.detector import RouteDetector
+from cloudless.core.network.route_health.evidence import ProbeResult
 from cloudless.core.network.route_health.traffic import Traffic
 
 PAGES = ["/", "/a", "/b"]
