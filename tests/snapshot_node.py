@@ -28,8 +28,8 @@ from cloudless.ports import Credentials
 from tests.harness.builders import TestCluster
 from tests.harness.fake_executor import FakeMachine
 from tests.harness.virtual_time import VirtualClock
-from tests.unit.agent.test_volumes import build_runner
-from tests.unit.coordinator.identity.test_authorizer import build, enrol
+from tests.unit.agent.volumes_fixtures import build_runner
+from tests.unit.coordinator.identity.authorizer_fixtures import build, enrol
 
 
 class SnapshotLeader:

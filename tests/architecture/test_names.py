@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from tests.architecture.tree import docstring_of, name_of, python_files
 
 EVERYTHING = python_files("cloudless", "etcd", "generators", "tests")
@@ -19,3 +21,9 @@ def test_modules_say_what_they_are_for() -> None:
     assert [
         name_of(path) for path in silent if path.name != "__init__.py" or path.read_text(encoding="utf-8").strip()
     ] == []
+
+
+def test_no_module_imports_a_test_module():
+    """Shared setup belongs in a module such as `*_fixtures.py`, so that a test file can change on its own."""
+    pattern = re.compile(r"^ *(from|import) tests\b.*\btest_", re.MULTILINE)
+    assert [name_of(path) for path in python_files("tests") if pattern.search(path.read_text(encoding="utf-8"))] == []

@@ -6,17 +6,15 @@ A checkout must install from whatever mirror its user has configured, and run wh
 from __future__ import annotations
 
 import re
-import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
 
+from tests.architecture.no_secrets_or_hosts_fixtures import (
+    FILES,
+    text_of,
+)
 from tests.architecture.tree import ROOT, name_of
-
-_IGNORED_FOLDERS = {".git", ".venv", "__pycache__", "build", "dist", ".cloudless", ".hypothesis"}
-_IGNORED_FOLDERS |= {"node_modules", "console_vendor"}
-_IGNORED_ENDS = ("_cache", ".egg-info")
 
 # Written so that no line of this file matches itself.
 FORBIDDEN = {
@@ -33,34 +31,6 @@ SECRET_SETTING = re.compile(
     r"(?im)^[\s-]*[\w.]*(password|passwd|secret|token|api_key)[\w.]*\s*[:=]\s*[\"']?(?![$<{/])[^\s\"'#]{8,}"
 )
 SETTINGS_FILES = {".yaml", ".yml", ".env", ".cfg", ".toml", ".ini", ".conf"}
-
-
-def project_files() -> list[Path]:
-    """Return every file that is or could be committed, with git's help where there is git."""
-    if shutil.which("git") and (ROOT / ".git").exists():
-        listed = subprocess.run(
-            ["git", "-c", "safe.directory=*", "ls-files", "-z", "--cached", "--others", "--exclude-standard"],
-            cwd=ROOT,
-            capture_output=True,
-            text=True,
-            check=True,
-        )
-        found = [ROOT / name for name in listed.stdout.split("\0") if name]
-    else:
-        found = [path for path in ROOT.rglob("*") if not _is_ignored(path)]
-    return sorted(path for path in found if path.is_file())
-
-
-def _is_ignored(path: Path) -> bool:
-    parts = path.relative_to(ROOT).parts
-    return any(part in _IGNORED_FOLDERS or part.endswith(_IGNORED_ENDS) for part in parts)
-
-
-def text_of(path: Path) -> str:
-    return path.read_bytes().decode("utf-8", errors="replace")
-
-
-FILES = project_files()
 
 
 def machine_paths() -> set[str]:

@@ -14,8 +14,9 @@ from cloudless.adapters.process.dynamic_users import DYNAMIC_UID_RANGES, find_dy
 from cloudless.core.model import SecurityContext, TaskSpec
 from cloudless.errors import PermanentError
 from cloudless.ports import ExecRequest, StartRequest, TerminalSize
+from tests.contracts.process_confinement_fixtures import Rig, directory, rig
 from tests.contracts.task_id import TASK_ID
-from tests.contracts.test_process_confinement import DEADLINE_S, Rig, directory, rig
+from tests.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.any_user
 

@@ -14,8 +14,9 @@ from cloudless.adapters.process import exec_launcher_client as launches
 from cloudless.core.model import TaskSpec
 from cloudless.errors import NotFound, TemporaryError
 from cloudless.ports import ExecRequest, StartRequest, TerminalSize
+from tests.contracts.executor_fixtures import Harness, docker, fake, harness, real, root_of
 from tests.contracts.task_id import TASK_ID
-from tests.contracts.test_executor import DEADLINE_S, Harness, docker, fake, harness, real, root_of, until
+from tests.waiting import DEADLINE_S, until
 
 pytestmark = pytest.mark.any_user
 

@@ -10,21 +10,17 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack
-from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
 
 import psutil
 import pytest
 
-from cloudless.adapters.process import ProcessExecutor, sandbox_settings
-from cloudless.adapters.process.attempt_directory import Attempt
+from cloudless.adapters.process import sandbox_settings
 from cloudless.adapters.process.cgroups import (
     ControlGroups,
     Hierarchy,
-    TaskGroup,
     build_settings,
     detect_hierarchies,
     parse_hierarchies,
@@ -32,11 +28,14 @@ from cloudless.adapters.process.cgroups import (
 from cloudless.adapters.yaml_documents import load_documents
 from cloudless.agent.state.data_dir_lock import lock_data_dir
 from cloudless.core.manifest import parse_manifests
-from cloudless.core.model import Instance, Limits, Resources, Rlimit, SecurityContext, TaskSpec, Volume
+from cloudless.core.model import Limits, Resources, Rlimit, SecurityContext, Volume
 from cloudless.core.tasks.gpus import Gpu, GpuVendor
 from cloudless.core.tasks.task_template import build_task_spec
 from cloudless.errors import PermanentError, TemporaryError
-from cloudless.ports import LogQuery, StartRequest
+from cloudless.ports import StartRequest
+from tests.contracts.process_confinement_fixtures import Rig
+from tests.contracts.process_confinement_fixtures import directory as directory
+from tests.contracts.process_confinement_fixtures import rig as rig
 from tests.contracts.task_id import TASK_ID
 from tests.waiting import DEADLINE_S, until
 
@@ -72,81 +71,10 @@ OFF = "cgroups are disabled by CLOUDLESS_CGROUP_PARENT"
 USER = 65_534
 
 
-@dataclass
-class Rig:
-    """An executor on a directory that other users may get to."""
-
-    root: Path
-    parent: str = "cloudless"
-    executor: ProcessExecutor = field(init=False)
-
-    def __post_init__(self) -> None:
-        self.executor = ProcessExecutor(self.root, cgroup_parent=self.parent)
-
-    def restart(self) -> None:
-        self.executor.close()
-        self.executor = ProcessExecutor(self.root, cgroup_parent=self.parent)
-
-    async def start(self, script: str, attempt: int = 1, task_id: str = TASK_ID, **spec: Any) -> Instance:
-        kept, gpus = spec.pop("kept", {}), spec.pop("gpus", ())
-        task = TaskSpec(command=("sh", "-c", script), stop_grace_s=0.3, **spec)
-        return await self.executor.start(
-            StartRequest(task_id=task_id, attempt=attempt, spec=task, volumes=kept, gpus=gpus)
-        )
-
-    async def run(self, script: str, attempt: int = 1, **spec: Any) -> list[str]:
-        """Run a script to its end and return the lines it wrote."""
-        await self.start(script, attempt, **spec)
-        ended = await self.wait(attempt)
-        lines = await self.read()
-        assert (ended.exit_code, ended.signal) == (0, 0), (ended, lines)
-        return lines
-
-    async def wait(self, attempt: int = 1) -> Instance:
-        async with asyncio.timeout(DEADLINE_S):
-            return await self.executor.wait(TASK_ID, attempt)
-
-    async def read(self) -> list[str]:
-        chunks = [chunk async for chunk in self.executor.read_logs(TASK_ID, LogQuery())]
-        return b"".join(chunk.data for chunk in chunks).decode().splitlines()
-
-    @property
-    def home(self) -> Path:
-        return self.root / TASK_ID / "home"
-
-    @property
-    def group(self) -> TaskGroup:
-        return self.executor._groups.find(TASK_ID)
-
-    def shim(self) -> int:
-        state = Attempt(self.root / TASK_ID / "1", TASK_ID, 1).read_state()
-        assert state
-        return state.shim_pid
-
-
 @pytest.fixture
 def stack() -> Iterator[ExitStack]:
     with ExitStack() as stack:
         yield stack
-
-
-@pytest.fixture
-def directory() -> Iterator[Path]:
-    with tempfile.TemporaryDirectory(prefix="confined-") as name:
-        Path(name).chmod(0o711)
-        yield Path(name)
-
-
-@pytest.fixture
-async def rig(directory: Path) -> AsyncIterator[Rig]:
-    rig = Rig(directory / "tasks")
-    yield rig
-    for instance in await rig.executor.adopt():
-        if instance.running:
-            await rig.executor.stop(instance.task_id, instance.attempt, grace_s=0)
-            await rig.executor.wait(instance.task_id, instance.attempt)
-        await rig.executor.remove(instance.task_id)
-    rig.executor.close()
 
 
 @pytest.fixture

@@ -12,8 +12,8 @@ import pytest
 from cloudless.adapters.process.raw_disks import deny_raw_disks
 from cloudless.agent.state.volumes import data_path
 from cloudless.core.model import SecurityContext
-from tests.contracts.test_volume_privacy import CLAIM, node  # noqa: F401
-from tests.unit.agent.test_volumes import build
+from tests.contracts.volume_privacy_fixtures import CLAIM, node  # noqa: F401
+from tests.unit.agent.volumes_fixtures import build
 
 pytestmark = pytest.mark.root
 

@@ -14,12 +14,11 @@ from tests.faults.hosts.host import GATEWAY, SMALL_HOST
 from tests.faults.hosts.incident import Incident
 from tests.faults.hosts.root_image import BUSYBOX_ARCHIVE
 from tests.faults.hosts.service import SITE, build_manifest
-from tests.faults.rig.scenario import Need, scenario
+from tests.faults.hosts_fixtures import BUDGET_S, NEEDS, apply_workload, find_running_tasks
+from tests.faults.rig.scenario import scenario
 from tests.notification_receivers import Mailbox, Webhook
 from tests.waiting import wait_until
 
-NEEDS = (Need.NETNS, Need.LOOP, Need.CGROUP, Need.HOSTS)
-BUDGET_S = 700
 RESET_WITHIN_S = 10
 NOTIFY_WITHIN_S = 300
 
@@ -50,18 +49,6 @@ def cluster(trial):
     cluster = HostCluster(trial)
     cluster.start()
     return cluster
-
-
-def apply_workload(cluster, name, node, **spec):
-    preferred = [{"key": "cloudless.io/node", "values": [node], "weight": 100}]
-    manifest = build_manifest(name, placement={"affinity": {"nodes": {"preferred": preferred}}}, **spec)
-    cluster.cli("workload", "apply", "-f", "-", "--wait", stdin=manifest)
-    assert list(find_running_tasks(cluster, name)) == [node]
-
-
-def find_running_tasks(cluster, workload):
-    tasks = cluster.find_json("task", "list", "-w", workload) or ()
-    return {task["desired"]["nodeId"]: task for task in tasks if task["state"] == "RUNNING"}
 
 
 @scenario(73, needs=NEEDS, budget_s=BUDGET_S)

@@ -38,7 +38,7 @@ from tests.faults.rig.proxy import Mode, Proxy
 from tests.faults.rig.scenario import scenario
 from tests.faults.rig.trial import STEADY, Trial
 from tests.integration.cluster import LocalCluster, manifest_of
-from tests.integration.test_hostile_requests import (
+from tests.integration.hostile_requests_fixtures import (
     MANIFESTS,
     RPCS,
     RSS_MAX_MB,

@@ -15,14 +15,13 @@ from tests.faults.rig.disk import Disk
 from tests.faults.rig.net import CLIENT
 from tests.faults.rig.scenario import Need, scenario
 from tests.faults.rig.tasks import running, wait_running
+from tests.faults.services_fixtures import OUTSIDE_BUDGET_S
 from tests.faults.site.browser import browse
 from tests.faults.site.hosting import HOST, NODES, PUBLISHED, READY_S, give_caddy, hosting, post_plain
 from tests.faults.site.visitors import Visitors
 
 NEEDS = (Need.ROOT, Need.NETNS)
 REPLICAS = {"api": 2, "web": 3}
-OUTSIDE_BUDGET_S = 600
-"""It is in the default run too, where it shares the processors."""
 
 
 @pytest.fixture

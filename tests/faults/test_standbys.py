@@ -5,8 +5,8 @@ from __future__ import annotations
 import time
 
 from tests.faults.hosts.cluster import HostCluster
+from tests.faults.hosts_fixtures import BUDGET_S, NEEDS, apply_workload, find_running_tasks
 from tests.faults.rig.scenario import scenario
-from tests.faults.test_hosts import BUDGET_S, NEEDS, apply_workload, find_running_tasks
 from tests.waiting import wait_until
 
 VOLUME = "db.data.0"

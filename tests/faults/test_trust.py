@@ -40,8 +40,8 @@ from tests.faults.rig.members import add_joiner
 from tests.faults.rig.scenario import scenario
 from tests.faults.rig.trial import Trial
 from tests.integration.cluster import COORDINATORS, LocalCluster
-from tests.integration.test_tls import DENIED, FOR_AGENTS
-from tests.integration.test_tls import outcome_of as ended_with
+from tests.integration.tls_fixtures import DENIED, FOR_AGENTS
+from tests.integration.tls_fixtures import outcome_of as ended_with
 from tests.integration.trusted import identity_dir
 
 REPLAYED = 8

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.cloudless_cli import must, run_cli
-from tests.integration.test_volume_restores import database  # noqa: F401
+from tests.integration.volume_restores_fixtures import database  # noqa: F401
 from tests.restic_binary import needs_restic
 
 pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.slow, needs_restic]

@@ -5,7 +5,7 @@ import re
 from collections import Counter
 
 from tests.docker_engine import IMAGE
-from tests.integration.test_compose_commands import cluster, pytestmark, shell
+from tests.integration.compose_commands_fixtures import cluster, pytestmark, shell
 
 __all__ = ["cluster", "pytestmark", "shell"]
 SERVICE = {

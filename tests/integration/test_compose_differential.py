@@ -13,8 +13,8 @@ from functools import partial
 import pytest
 
 from tests.docker_engine import IMAGE, find_lack
-from tests.integration.test_compose_commands import TIMEOUT_S, Shell, cluster, shell  # noqa: F401
-from tests.processes.test_compose_config import compose  # noqa: F401
+from tests.integration.compose_commands_fixtures import TIMEOUT_S, Shell, cluster, shell  # noqa: F401
+from tests.processes.compose_config_fixtures import compose  # noqa: F401
 
 pytestmark = [
     pytest.mark.integration,

@@ -7,7 +7,7 @@ import pytest
 
 from tests.distribution_registry import DistributionRegistry
 from tests.docker_engine import IMAGE
-from tests.integration import test_compose_commands as commands
+from tests.integration import compose_commands_fixtures as commands
 
 cluster, shell, pytestmark = commands.cluster, commands.shell, commands.pytestmark
 

@@ -14,8 +14,8 @@ from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from tests.architecture.tree import ROOT
 from tests.docker_engine import IMAGE, find_lack
 from tests.integration.cluster import LocalCluster
+from tests.integration.compose_commands_fixtures import TIMEOUT_S, shell  # noqa: F401
 from tests.integration.earlier_release import unpack_shared
-from tests.integration.test_compose_commands import TIMEOUT_S, shell  # noqa: F401
 from tests.integration.trusted import Trusted
 
 pytestmark = [

@@ -12,7 +12,7 @@ import pytest
 from cloudless.client.transport.rpc_catalog import DEPLOY_COMPOSE, PLAN_COMPOSE
 from tests.distribution_registry import DistributionRegistry
 from tests.docker_engine import IMAGE
-from tests.integration import test_compose_commands as commands
+from tests.integration import compose_commands_fixtures as commands
 
 pytestmark = commands.pytestmark
 cluster, shell = commands.cluster, commands.shell

@@ -5,7 +5,6 @@ from __future__ import annotations
 import copy
 import json
 import os
-import random
 import signal
 import stat
 import subprocess
@@ -17,21 +16,17 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
-import psutil
 import pytest
 
-from cloudless.adapters.host import procfs
 from cloudless.cli.dev.cluster_layout import build_layout
 from cloudless.cli.dev.processes import ProcessTable
 from cloudless.cli.dev.tls_identities import load_credentials
 from tests.architecture.tree import ROOT
-from tests.claims import claim_all
+from tests.integration.dev_cluster_fixtures import free_offset, leftovers, ports_in_use
 from tests.integration.reusable import Reusable
 from tests.preloaded import run
 from tests.waiting import DEADLINE_S
 
-OFFSETS = (6_100, 7_000)
-"""These offsets put the dev cluster's ports above the HA stack's ports and outside those of `free_ports`."""
 HELLO = ROOT / "examples" / "hello.yaml"
 ROOT_TASK = """
 apiVersion: cloudless/v1
@@ -87,37 +82,6 @@ def eventually(look: Callable[[], Any]) -> Any:
         assert time.monotonic() < deadline_s, "did not come true in time"
         time.sleep(0.2)
     return seen
-
-
-def leftovers(state_dir: Path) -> list[str]:
-    """Return every process that works in or names the state directory."""
-    found = []
-    for pid in psutil.pids():
-        argv = " ".join(procfs.argv_of(pid))
-        try:
-            here = os.readlink(f"/proc/{pid}/cwd")
-        except OSError:
-            continue
-        if pid != os.getpid() and (str(state_dir) in argv or here.startswith(str(state_dir))):
-            found.append(f"{pid}: {argv}")
-    return found
-
-
-def ports_of(offset: int) -> list[int]:
-    return [port for plan in build_layout(Path("unused"), offset).plans for port in plan.ports.values()]
-
-
-def ports_in_use(offset: int) -> list[int]:
-    return [port for port in ports_of(offset) if procfs.listener_of(port)]
-
-
-def free_offset() -> int:
-    """Return a port offset of which no port is in use now, or will be given to another test."""
-    offsets = range(*OFFSETS)
-    for offset in random.sample(offsets, len(offsets)):
-        if claim_all(ports_of(offset)) and not ports_in_use(offset):
-            return offset
-    raise AssertionError("no port offset is free for a dev cluster")
 
 
 def keep_lines(lines: Iterable[str], kept: list[str]) -> Iterator[str]:

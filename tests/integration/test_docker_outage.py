@@ -10,8 +10,8 @@ from cloudless.rpc.v1.names_pb2 import ListEndpointsRequest
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest, ListTasksRequest
 from tests.docker_engine import IMAGE, find_lack
+from tests.integration.compose_commands_fixtures import QUICK, cluster, shell  # noqa: F401
 from tests.integration.console_page import chromium, console, go, open_page
-from tests.integration.test_compose_commands import QUICK, cluster, shell  # noqa: F401
 
 pytestmark = [
     pytest.mark.integration,

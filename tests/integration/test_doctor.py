@@ -54,22 +54,21 @@ from cloudless.adapters.etcd_process.wal import last_index
 from cloudless.adapters.host.disk_stats import measure_fsync
 from cloudless.cli.dev.processes import send
 from cloudless.cli.doctor import host_facts
-from cloudless.cli.doctor.coordinator_facts import gather_cluster
 from cloudless.cli.doctor.fact_collection import collect_facts
 from cloudless.client.transport.rpc_catalog import INSPECT_COORDINATOR, MAKE_ROOM
 from cloudless.core import keys
-from cloudless.core.monitoring.doctor import Facts, Finding, diagnose
+from cloudless.core.monitoring.doctor import Finding, diagnose
 from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.ports import Delete, Put
 from cloudless.rpc.v1.maintenance_pb2 import InspectCoordinatorRequest, MakeRoomRequest
 from tests.free_ports import free_ports
 from tests.integration.cloudless_cli import run_cli
 from tests.integration.cluster import LocalCluster, manifest_of
+from tests.integration.doctor_fixtures import ASK_S, found
 from tests.integration.trusted import Trusted
 
 pytestmark = pytest.mark.integration
 
-ASK_S = 0.6
 BIG_BYTES = 1_000_000
 BIG_KEYS = 40
 OF_THIS_MACHINE = {"slow-fsync", "disk-low", "disk-full", "open-files"}
@@ -87,11 +86,6 @@ def cluster(tmp_path: Path, binary: EtcdBinary) -> Iterator[LocalCluster]:
     made = LocalCluster(tmp_path, binary.path)
     yield made
     made.close()
-
-
-def found(*addresses: str) -> dict[str, Finding]:
-    """Return what is found about the coordinators at these addresses, by code."""
-    return {f.code: f for f in diagnose(Facts(cluster=gather_cluster(addresses, ASK_S)))}
 
 
 def found_in(cluster: LocalCluster, name: str, path: Path | None = None) -> dict[str, Finding]:

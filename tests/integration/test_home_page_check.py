@@ -9,10 +9,10 @@ import pytest
 
 from tests.docker_engine import IMAGE
 from tests.free_ports import free_ports
-from tests.integration import test_compose_commands
+from tests.integration import compose_commands_fixtures
 
-pytestmark = test_compose_commands.pytestmark
-shell = test_compose_commands.shell
+pytestmark = compose_commands_fixtures.pytestmark
+shell = compose_commands_fixtures.shell
 COMPOSE = rf"""
     services:
       web:
@@ -36,7 +36,9 @@ COMPOSE = rf"""
 def cluster(tmp_path_factory, binary, _docker_daemon, caddy_binary):
     http_port, https_port = free_ports(2)
     proxy = {"CADDY_BIN": str(caddy_binary), "PROXY_HTTP_PORT": str(http_port), "PROXY_HTTPS_PORT": str(https_port)}
-    yield from test_compose_commands.run_cluster(tmp_path_factory.mktemp("home-page"), binary, _docker_daemon, proxy)
+    yield from compose_commands_fixtures.run_cluster(
+        tmp_path_factory.mktemp("home-page"), binary, _docker_daemon, proxy
+    )
 
 
 def fetch_status(cluster):

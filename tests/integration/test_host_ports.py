@@ -4,7 +4,7 @@ import pytest
 
 from cloudless.errors import Conflict
 from tests.integration.cluster import LocalCluster, manifest_of
-from tests.integration.test_doctor import found
+from tests.integration.doctor_fixtures import found
 
 pytestmark = pytest.mark.integration
 

@@ -7,7 +7,7 @@ import pytest
 
 from tests.faults.rig.collection import find_proofs, select
 from tests.faults.rig.run import SPARE_S, run_proof
-from tests.faults.test_services import OUTSIDE_BUDGET_S
+from tests.faults.services_fixtures import OUTSIDE_BUDGET_S
 
 pytestmark = pytest.mark.integration
 

@@ -17,7 +17,6 @@ from cloudless.client.transport.rpc_catalog import (
     GET_AUTOPILOT,
     GET_WORKLOAD,
     LEAVE_CLUSTER,
-    LIST_MEMBERS,
     PROMOTE_MEMBER,
     REPLACE_MEMBER,
     SET_AUTOPILOT,
@@ -28,7 +27,6 @@ from cloudless.rpc.v1.cluster_pb2 import (
     FinishUpgradeRequest,
     GetAutopilotRequest,
     LeaveClusterRequest,
-    ListMembersRequest,
     Member,
     PromoteMemberRequest,
     ReplaceMemberRequest,
@@ -37,11 +35,11 @@ from cloudless.rpc.v1.cluster_pb2 import (
 from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
+from tests.integration.members_fixtures import FIRST, SECOND, THIRD, members
 from tests.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.integration
 
-FIRST, SECOND, THIRD = COORDINATORS
 FOURTH = "coordinator-4"
 
 
@@ -57,10 +55,6 @@ def cluster(tmp_path: Path, binary: EtcdBinary) -> Iterator[LocalCluster]:
         yield made
     finally:
         made.close()
-
-
-def members(cluster: LocalCluster, *via: str) -> dict[str, Member]:
-    return {member.name: member for member in cluster.call(LIST_MEMBERS, ListMembersRequest(), *via).members}
 
 
 def wait_healthy(cluster: LocalCluster, *names: str) -> None:

@@ -31,12 +31,12 @@ from cloudless.rpc.v1.workload_pb2 import DeleteWorkloadRequest
 from tests.free_ports import free_ports
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import COORDINATORS, HOST, LocalCluster, manifest_of, stale
+from tests.integration.names_fixtures import WEB, listed, resolver, services
 from tests.integration.timers import FAST_NODE_TIMEOUT
 from tests.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.integration
 
-WEB = "web.default.svc.cluster.test."
 SERVE = ["python3", "-m", "http.server", "--bind", HOST, "$(CLOUDLESS_PORT_HTTP)"]
 AGENTS = {"agent-1": "zone-a", "agent-2": "zone-b"}
 STALE_MAX_S = 3.0
@@ -85,29 +85,6 @@ def cluster(names_cluster: LocalCluster) -> LocalCluster:
 
     names_cluster.until(lambda: all(map(serves_all, COORDINATORS)), "every coordinator serves four endpoints")
     return names_cluster
-
-
-def listed(cluster: LocalCluster, near: str = "", *via: str) -> list[Endpoint]:
-    request = ListEndpointsRequest(workload="web", near_node_id=near, read=stale() if via else None)
-    return list(cluster.call(LIST_ENDPOINTS, request, *via).endpoints)
-
-
-def resolver(cluster: LocalCluster, *names: str) -> dns.resolver.Resolver:
-    """Return dnspython's resolver, which asks the named coordinators in turn."""
-    made = dns.resolver.Resolver(configure=False)
-    ports = [cluster.processes[name].ports["dns"] for name in names]
-    made.nameservers = [dns.nameserver.Do53Nameserver(HOST, port) for port in ports]
-    made.timeout = 1.0
-    made.lifetime = 8.0
-    return made
-
-
-def services(cluster: LocalCluster, *names: str) -> set[int]:
-    """Return the ports from the SRV records, or an empty set if the query fails."""
-    with suppress(dns.exception.DNSException):
-        found = resolver(cluster, *names).resolve(f"_http._tcp.{WEB}", "SRV")
-        return {record.port for record in found}
-    return set()
 
 
 def answers(url: str) -> bool:

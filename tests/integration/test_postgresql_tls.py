@@ -7,7 +7,7 @@ import pytest
 from tests import postgresql
 from tests.docker_engine import find_lack
 from tests.free_ports import free_ports
-from tests.integration.test_compose_commands import cluster, shell  # noqa: F401
+from tests.integration.compose_commands_fixtures import cluster, shell  # noqa: F401
 
 LACK = find_lack() or postgresql.find_lack()
 pytestmark = [pytest.mark.integration, pytest.mark.docker, pytest.mark.skipif(bool(LACK), reason=LACK or "runs here")]

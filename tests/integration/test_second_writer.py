@@ -6,7 +6,7 @@ import pytest
 
 from tests import postgresql, preloaded
 from tests.docker_engine import find_lack
-from tests.integration.test_compose_commands import TIMEOUT_S, cluster, shell  # noqa: F401
+from tests.integration.compose_commands_fixtures import TIMEOUT_S, cluster, shell  # noqa: F401
 from tests.live_files import glob_live
 
 LACK = find_lack() or postgresql.find_lack()

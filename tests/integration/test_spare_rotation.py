@@ -9,7 +9,7 @@ from cloudless.client.transport.rpc_catalog import ROTATE_CA, ROTATE_CLUSTER_KEY
 from cloudless.rpc.v1.identity_pb2 import RotateCaRequest, RotateClusterKeyRequest
 from tests.integration.cloudless_cli import run_cli
 from tests.integration.cluster import LocalCluster
-from tests.integration.test_members import FIRST, SECOND, members
+from tests.integration.members_fixtures import FIRST, SECOND, members
 from tests.integration.trusted import Trusted, identity_dir
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]

@@ -20,7 +20,6 @@ from typing import Any
 import grpc
 import grpc.aio
 import pytest
-from google.protobuf import message_factory
 
 from cloudless.adapters.grpc.channel import server_name_options, to_channel_credentials
 from cloudless.adapters.grpc.identity_client import call_identity_service
@@ -50,6 +49,7 @@ from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
 from tests.integration.http_caller import context_of
 from tests.integration.planted_secrets import Viewer, find_files, find_in, plant, spec_with
 from tests.integration.running_cluster import AGENTS
+from tests.integration.tls_fixtures import DENIED, FOR_AGENTS, OPEN_TO_ALL, outcome_of
 from tests.integration.trusted import Trusted, identity_dir
 from tests.waiting import DEADLINE_S
 
@@ -57,11 +57,6 @@ FIRST, SECOND, THIRD = COORDINATORS
 ASK_AGAIN_S = 0.2
 LONG_TIMEOUT = ("--timeout", "60")
 """For commands that may have to wait for an election."""
-OPEN_STREAM_S = 2.0
-"""How long a stream that the caller may open is observed. It stays silent, because the test sends nothing."""
-DENIED = {grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNAUTHENTICATED}
-OPEN_TO_ALL = {"GetCa", "Enrol", "Reenrol", "IssueCiCertificate"}
-FOR_AGENTS = {"Session", "Renew", "WhoAmI", "ListRegistryImages"} | OPEN_TO_ALL
 
 pytestmark = pytest.mark.integration
 
@@ -101,30 +96,6 @@ def door(cluster: LocalCluster) -> str:
 
 def open_channel(address: str, credentials: grpc.ChannelCredentials) -> grpc.aio.Channel:
     return grpc.aio.secure_channel(address, credentials, server_name_options(ANY_COORDINATOR))
-
-
-async def outcome_of(channel: grpc.aio.Channel, service: str, method: Any, allowed: set[str]) -> grpc.StatusCode:
-    """Call a method with an empty request and return the status code. For a stream, read only the first response."""
-    path = f"/{service}/{method.name}"
-    request = message_factory.GetMessageClass(method.input_type)()
-    kinds = {(False, False): "unary_unary", (False, True): "unary_stream", (True, True): "stream_stream"}
-    make = getattr(channel, kinds[method.client_streaming, method.server_streaming])
-    call = make(path, lambda m: m.SerializeToString(), lambda raw: raw)
-    # On a stream that is refused at its opening nothing is sent: gRPC's own error for that could be the first one told.
-    if method.client_streaming:
-        started = call(timeout=OPEN_STREAM_S if method.name in allowed else DEADLINE_S)
-    else:
-        started = call(request, timeout=DEADLINE_S)
-    try:
-        if method.server_streaming:
-            if await started.read() is grpc.aio.EOF:
-                return await started.code()
-            started.cancel()
-            return grpc.StatusCode.OK
-        await started
-    except grpc.aio.AioRpcError as error:
-        return error.code()
-    return grpc.StatusCode.OK
 
 
 async def outcomes(address: str, credentials: grpc.ChannelCredentials, allowed: set[str]) -> dict[str, grpc.StatusCode]:

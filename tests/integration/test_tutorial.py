@@ -20,7 +20,7 @@ import pytest
 
 from cloudless.etcd.binary_lookup import EtcdBinary
 from tests.architecture.tree import ROOT
-from tests.integration.test_dev_cluster import free_offset, leftovers, ports_in_use
+from tests.integration.dev_cluster_fixtures import free_offset, leftovers, ports_in_use
 from tests.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.integration

@@ -9,7 +9,7 @@ from cloudless.adapters.acme import session
 from cloudless.adapters.acme.models import Account, Order, OrderStatus
 from cloudless.adapters.acme.session import AcmeSession
 from cloudless.adapters.pki.server_certificates import build_signing_request, new_key_pem
-from tests.processes.test_acme import answering, failure_at
+from tests.processes.acme_fixtures import answering, failure_at
 
 pytestmark = pytest.mark.integration
 

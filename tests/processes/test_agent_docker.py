@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
 import signal
 from dataclasses import replace
@@ -13,10 +12,17 @@ import psutil
 import pytest
 
 from cloudless.agent.host_cleanup import CleanupResult, clean_up_host
-from cloudless.core.model import ExecutorKind, Probe, ProbeKind, RestartCondition, RestartPolicy, TaskDesired
-from cloudless.rpc.v1.objects_pb2 import TaskObserved, TaskState
+from cloudless.core.model import Probe, ProbeKind, RestartCondition, RestartPolicy
 from cloudless.settings import read_agent_settings
-from tests.docker_engine import IMAGE, DockerDaemon, image_layer
+from tests.docker_engine import DockerDaemon, image_layer
+from tests.processes.agent_docker_fixtures import (
+    build_container,
+    docker_exec,
+    newest,
+    start,
+    state,
+    told,
+)
 from tests.processes.agent_process import AgentProcess, Pair, assign_all, both_open, primary_of
 from tests.processes.image_registry import ImageRegistry
 from tests.processes.scripted_coordinator import build_task
@@ -25,37 +31,10 @@ from tests.waiting import until
 # The engine is there before the agent, and until it has ended.
 pytestmark = [pytest.mark.integration, pytest.mark.docker, pytest.mark.usefixtures("docker_daemon")]
 
-SLEEP = ("sh", "-c", "trap 'exit 143' TERM; sleep 600 & wait")
-ALWAYS = RestartPolicy(condition=RestartCondition.ALWAYS, backoff_s=0.2)
-
-
-def build_container(task_id: str, *command: str, **fields: Any) -> TaskDesired:
-    fields = {"restart_policy": ALWAYS, **fields}
-    return build_task(task_id, *(command or SLEEP), executor=ExecutorKind.DOCKER, image=IMAGE, **fields)
-
-
-def start(agent: AgentProcess, pair: Pair, daemon: DockerDaemon) -> None:
-    agent.start(pair[0].address, pair[1].address, CLOUDLESS_DOCKER_HOST=daemon.host, CLOUDLESS_DOCKER_ENABLED="auto")
-
 
 def executors(pair: Pair) -> list[str]:
     """Return what the agent last said that it can run."""
     return list(primary_of(pair).stream.infos[-1].executors)
-
-
-def newest(pair: Pair, task_id: str) -> TaskObserved:
-    """Return the newest report about a task from either coordinator, or an empty report if there is none."""
-    found = [report for one in pair if (report := one.newest(task_id))]
-    return max(found, key=lambda report: report.sequence, default=TaskObserved())
-
-
-def state(pair: Pair, task_id: str) -> str:
-    return TaskState.Name(newest(pair, task_id).state).removeprefix("TASK_STATE_")
-
-
-def told(pair: Pair, task_id: str) -> str:
-    """Return the newest report's message."""
-    return newest(pair, task_id).message
 
 
 def running(daemon: DockerDaemon) -> list[str]:
@@ -257,17 +236,6 @@ async def test_a_probe_that_the_engine_is_slow_to_start_has_not_failed(
     await until(lambda: primary_of(pair).stream.heartbeats >= beats + 5)
     report = newest(pair, "t1")
     assert (report.ready, report.attempt, report.probe_failures) == (True, 1, 0)
-
-
-async def docker_exec(daemon: DockerDaemon, *command: str) -> None:
-    """Run a command in the one container there is."""
-
-    def run() -> None:
-        with contextlib.closing(daemon.client()) as client:
-            (row,) = client.containers()
-            client.exec_start(client.exec_create(row["Id"], list(command))["Id"])
-
-    await asyncio.to_thread(run)
 
 
 async def test_a_hanging_liveness_probe_restarts_the_container_and_is_killed_with_its_children(

@@ -11,9 +11,9 @@ import pytest
 from cloudless.core.model import Port
 from cloudless.rpc.v1.agent_pb2 import TryTaskPortRequest
 from cloudless.rpc.v1.agent_pb2_grpc import AgentPortServiceStub
+from tests.processes.agent_docker_fixtures import build_container, start, state
 from tests.processes.agent_process import assign_all, primary_of
 from tests.processes.scripted_coordinator import build_task
-from tests.processes.test_agent_docker import build_container, start, state
 from tests.waiting import DEADLINE_S, until
 
 pytestmark = pytest.mark.integration

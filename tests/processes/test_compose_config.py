@@ -28,6 +28,7 @@ import pytest
 from cloudless.errors import InvalidSpec
 from tests.architecture.tree import ROOT
 from tests.compose_projects import HOME, load_in, write_project
+from tests.processes.compose_config_fixtures import compose as compose
 from tests.tricky_compose_projects import REFUSED, TRICKY
 from tests.waiting import DEADLINE_S
 
@@ -44,16 +45,6 @@ VERBATIM = (
     "command",
     "entrypoint",
 )
-
-
-@pytest.fixture(scope="module")
-def compose():
-    for program, *words in (["docker-compose"], ["docker", "compose"]):
-        if path := shutil.which(program):
-            asked = subprocess.run([path, *words, "config", "--help"], capture_output=True, text=True, check=False)
-            if "--no-env-resolution" in asked.stdout:  # older ones read some corners otherwise
-                return [path, *words]
-    pytest.skip("needs a recent Docker Compose")
 
 
 def run_config(compose, directory, env=None, name="", **options):

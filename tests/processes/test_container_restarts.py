@@ -12,7 +12,7 @@ from cloudless.adapters.docker.container_restarts import ContainerRestarts
 from cloudless.core.model import TaskSpec
 from cloudless.ports import StartRequest
 from tests.docker_engine import IMAGE
-from tests.processes.test_docker_executor import Agent
+from tests.processes.docker_executor_fixtures import Agent
 
 pytestmark = [pytest.mark.integration, pytest.mark.docker]
 

@@ -12,11 +12,11 @@ import pytest
 from cloudless.adapters.process.dynamic_users import DYNAMIC_UID_RANGES
 from cloudless.agent.state.volumes import data_path
 from cloudless.core.model import SecurityContext, Volume
-from tests.contracts.test_volume_privacy import run_as
+from tests.contracts.volume_privacy_fixtures import run_as
 from tests.integration.earlier_release import unpack
+from tests.processes.agent_docker_fixtures import build_container, newest, start, state
 from tests.processes.agent_process import AgentProcess
 from tests.processes.scripted_coordinator import build_task
-from tests.processes.test_agent_docker import build_container, newest, start, state
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.docker]

@@ -12,7 +12,7 @@ from cloudless.core.tasks.file_permissions import RequestedPermissions as Reques
 from cloudless.errors import PermanentError
 from cloudless.ports import InjectedFiles
 from tests.docker_engine import image_layer
-from tests.processes.test_docker_executor import agent, limits  # noqa: F401
+from tests.processes.docker_executor_fixtures import agent, limits  # noqa: F401
 
 pytestmark = [pytest.mark.integration, pytest.mark.docker]
 

@@ -23,7 +23,7 @@ from cloudless.coordinator.api.artifacts import artifact_pushes
 from cloudless.rpc.v1 import artifact_pb2 as pb
 from tests.docker_engine import image_layer
 from tests.processes.image_registry import ImageRegistry
-from tests.unit.coordinator.api.test_artifacts import FULL_MB, serving
+from tests.unit.coordinator.api.artifacts_fixtures import FULL_MB, serving
 from tests.waiting import until
 
 pytestmark = pytest.mark.docker

@@ -14,8 +14,8 @@ from cloudless.core.model import ExecutorKind, TaskDesired, TaskSpec, Volume
 from cloudless.errors import PermanentError, TemporaryError
 from cloudless.settings import AgentSettings
 from tests.docker_engine import IMAGE
-from tests.processes.test_docker_executor import SLEEP, Agent
-from tests.unit.agent.test_folder_sync import CONTENTS, index_of
+from tests.processes.docker_executor_fixtures import SLEEP, Agent
+from tests.unit.agent.folder_sync_fixtures import CONTENTS, index_of
 from tests.waiting import DEADLINE_S
 
 pytestmark = [pytest.mark.integration, pytest.mark.docker]

@@ -22,7 +22,7 @@ from cloudless.client.operations.artifacts.docker_save import read_archive
 from cloudless.core.model import ImagePullPolicy
 from cloudless.errors import ImageMissing, TemporaryError
 from tests.docker_engine import IMAGE, image_layer
-from tests.unit.agent.test_artifacts import give
+from tests.unit.agent.artifacts_fixtures import give
 
 pytestmark = pytest.mark.docker
 

@@ -15,10 +15,10 @@ from cloudless.core.manifest import build_task_spec
 from cloudless.errors import PermanentError
 from cloudless.ports import StartRequest
 from tests.docker_engine import IMAGE
+from tests.processes.agent_docker_fixtures import SLEEP, docker_exec, newest, start, told
 from tests.processes.agent_process import assign_all
+from tests.processes.docker_executor_fixtures import Agent
 from tests.processes.scripted_coordinator import build_task
-from tests.processes.test_agent_docker import SLEEP, docker_exec, newest, start, told
-from tests.processes.test_docker_executor import Agent
 from tests.unit.core.manifest import samples
 from tests.waiting import until
 

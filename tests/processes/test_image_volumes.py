@@ -2,31 +2,25 @@
 
 import asyncio
 import contextlib
-import io
 import json
 import os
 import signal
 import stat
 import subprocess
-import tarfile
 from dataclasses import replace
 
 import pytest
 
 from cloudless.agent.state.volumes import volume_path
 from cloudless.core.model import ConfigFile, Desired, Volume
-from tests.docker_engine import image_layer
 from tests.integration.earlier_release import unpack_shared
 from tests.live_files import glob_live
-from tests.processes.test_agent_docker import ALWAYS, build_container, newest, start, state
+from tests.processes.agent_docker_fixtures import ALWAYS, build_container, newest, start, state
+from tests.processes.image_volumes_fixtures import IMAGE, PARENT, PATH, SUBDIRECTORY, import_image
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.docker]
 
-IMAGE = "cloudless-test/declares-volume:1"
-PATH = "/var/lib/db/data"
-PARENT = Volume(name="data", mount_path="/var/lib/db", persistent=True)
-SUBDIRECTORY = "%2Fvar%2Flib%2Fdb%2Fdata"
 RESTART_POLICY = replace(ALWAYS, backoff_s=0.02)
 """The backoff doubles with every crash, and these tests crash a task up to four times."""
 
@@ -99,23 +93,6 @@ class Node:
 
     def directory(self, volume_id="v1"):
         return volume_path(self.agent.data_dir, volume_id)
-
-
-def import_image(client, declared=PATH, files=()):
-    """Create IMAGE, or move its tag to a new image."""
-    layer = io.BytesIO(image_layer())
-    with tarfile.open(fileobj=layer, mode="a") as archive:
-        directory = tarfile.TarInfo(PATH.lstrip("/"))
-        directory.type, directory.mode, directory.uid, directory.gid = tarfile.DIRTYPE, 0o750, 999, 999
-        archive.addfile(directory)
-        for name, kind, target in (("run", tarfile.DIRTYPE, ""), ("var/run", tarfile.SYMTYPE, "/run")):
-            member = tarfile.TarInfo(name)
-            member.type, member.mode, member.linkname = kind, 0o755, target
-            archive.addfile(member)
-        for name in files:
-            archive.addfile(tarfile.TarInfo(f"{directory.name}/{name}"))
-    repository, _, tag = IMAGE.rpartition(":")
-    client.import_image_from_data(layer.getvalue(), repository=repository, tag=tag, changes=[f"VOLUME {declared}"])
 
 
 @pytest.fixture

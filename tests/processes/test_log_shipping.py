@@ -14,7 +14,7 @@ from cloudless.adapters.process import ProcessExecutor
 from cloudless.core.model import TaskSpec
 from cloudless.ports import StartRequest
 from tests.docker_engine import IMAGE
-from tests.processes.test_docker_executor import Agent
+from tests.processes.docker_executor_fixtures import Agent
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.docker]

@@ -16,7 +16,7 @@ import pytest
 
 from tests.architecture.tree import ROOT
 from tests.free_ports import free_ports
-from tests.unit.core.network.service_discovery.test_dns import WEB, Responder
+from tests.unit.core.network.service_discovery.dns_fixtures import WEB, Responder
 from tests.waiting import DEADLINE_S
 
 GUIDE = (ROOT / "docs/reference/network.md").read_text(encoding="utf-8")

@@ -31,7 +31,7 @@ from cloudless.core.scheduling.node_groups import share, size_of
 from cloudless.core.state import Task
 from tests.harness.builders import TestCluster, build_workload
 from tests.harness.placement_rules import find_breaches
-from tests.properties.test_placement_oracle import NAMES, Draw, carry_out, holding, obey, standing, telling
+from tests.properties.placement_oracle_fixtures import NAMES, Draw, carry_out, holding, obey, standing, telling
 
 SEEDS = range(120)
 REFS = [("default", name) for name in NAMES]

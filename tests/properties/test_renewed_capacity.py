@@ -11,7 +11,7 @@ from cloudless.core.scheduling import FreeCapacity
 from cloudless.core.scheduling.capacity_changes import find_changed_nodes
 from cloudless.core.state import Applied
 from tests.harness.builders import TestCluster, build_malformed
-from tests.properties.test_placement_oracle import NAMES, Draw, obey, telling
+from tests.properties.placement_oracle_fixtures import NAMES, Draw, obey, telling
 
 SEEDS = range(150)
 REFS = [("default", name) for name in NAMES]

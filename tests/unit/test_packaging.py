@@ -8,7 +8,7 @@ import subprocess
 import sys
 
 from cloudless.client.operations.manifests import examples
-from tests.architecture.test_no_secrets_or_hosts import FILES, text_of
+from tests.architecture.no_secrets_or_hosts_fixtures import FILES, text_of
 from tests.architecture.tree import ROOT, name_of
 
 LIST = """

@@ -25,9 +25,9 @@ from tests.bench.bench import Bench
 from tests.bench.figures import Figure, at_most
 from tests.free_ports import free_ports
 from tests.integration.cluster import COORDINATORS, HOST, LocalCluster, manifest_of
+from tests.integration.hostile_requests_fixtures import COSTLY, CROWD_S
+from tests.integration.names_fixtures import listed, services
 from tests.integration.running_cluster import AGENTS, run_cluster
-from tests.integration.test_hostile_requests import COSTLY, CROWD_S
-from tests.integration.test_names import listed, services
 from tests.integration.timers import PRODUCTION
 from tests.waiting import DEADLINE_S
 

@@ -19,10 +19,10 @@ from tests.bench.bench import Bench, Lacking
 from tests.bench.figures import Figure, at_most
 from tests.bench.sections.reactions import running_agent
 from tests.docker_engine import DockerDaemon, find_lack
+from tests.processes.agent_docker_fixtures import build_container, state, told
 from tests.processes.agent_process import primary_of
+from tests.processes.docker_executor_fixtures import PATIENT, Agent
 from tests.processes.scripted_coordinator import build_task
-from tests.processes.test_agent_docker import build_container, state, told
-from tests.processes.test_docker_executor import PATIENT, Agent
 from tests.waiting import until
 
 CALL_TIMEOUT_S = 5.0

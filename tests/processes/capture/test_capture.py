@@ -20,12 +20,11 @@ from cloudless.core.tasks.state_machine_types import ProbePurpose
 from cloudless.errors import BackupError, InsufficientDiskSpace, NotFound
 from cloudless.ports import LogChunk
 from tests.docker_engine import image_layer
+from tests.processes.capture.capture_fixtures import only_docker, only_process
 from tests.processes.capture.node import DATA, mounted_filesystem, running_node
 from tests.waiting import DEADLINE_S, NEVER_S, until
 
 pytestmark = pytest.mark.root
-only_process = pytest.mark.parametrize("daemon", ["process"], indirect=True)
-only_docker = pytest.mark.parametrize("daemon", [pytest.param("docker", marks=pytest.mark.docker)], indirect=True)
 
 WRITER = "while :; do echo >>/mnt/count; done"
 

@@ -9,9 +9,9 @@ import pytest
 
 from cloudless.core.model import ContainerSettings, Limits, SecurityContext, Volume
 from cloudless.errors import BackupError, PermanentError
+from tests.processes.capture.capture_fixtures import only_docker, only_process
 from tests.processes.capture.node import DATA, running_node
-from tests.processes.capture.test_capture import only_docker, only_process
-from tests.processes.test_image_volumes import IMAGE, PARENT, PATH, SUBDIRECTORY, import_image
+from tests.processes.image_volumes_fixtures import IMAGE, PARENT, PATH, SUBDIRECTORY, import_image
 from tests.waiting import until
 
 pytestmark = pytest.mark.root

@@ -31,10 +31,10 @@ from cloudless.errors import Conflict, ExecutorUnavailable, InsufficientDiskSpac
 from cloudless.rpc.v1 import agent_backup_pb2, agent_pb2
 from cloudless.settings import AgentSettings
 from tests.processes.capture.node import DATA, mounted_filesystem, running_node
-from tests.processes.restic.test_agent_service import finish, to_message
+from tests.processes.restic.agent_service_fixtures import finish, to_message
 from tests.restic_binary import needs_restic
 from tests.restic_repository import create_repository
-from tests.unit.agent.test_folder_sync import V1, V2, bring, read
+from tests.unit.agent.folder_sync_fixtures import V1, V2, bring, read
 from tests.waiting import until
 
 pytestmark = pytest.mark.root

@@ -15,7 +15,7 @@ from cloudless.adapters.volume_backups.file_sync import ContentSync
 from cloudless.adapters.volume_backups.timestamp_trust import TimestampTrust
 from cloudless.errors import FreezeTimeout
 from tests.processes.capture.node import mounted_filesystem, running_node
-from tests.unit.adapters.volume_backups.test_tree_sync import Volume, list_files, wait_for_clock_tick
+from tests.unit.adapters.volume_backups.tree_sync_fixtures import Volume, list_files, wait_for_clock_tick
 
 pytestmark = pytest.mark.root
 

@@ -14,8 +14,8 @@ from cloudless.core.network.public_dns.record_sets import Owner, ZoneContents
 from cloudless.errors import Conflict
 from tests.free_ports import free_ports
 from tests.knot import KEY_NAME, SECRET, run_knot
+from tests.processes.acme_fixtures import run_pebble, settled
 from tests.processes.dns_zones.provider_mocks import CloudflareApi, Route53Api, serve
-from tests.processes.test_acme import run_pebble, settled
 from tests.unit.coordinator.network.public_dns.zone_cluster import HOST, ZONE, zone_cluster
 from tests.waiting import until
 

@@ -11,7 +11,7 @@ from cloudless.agent.tasks.exec_tasks import supervisor
 from cloudless.agent.tasks.exec_tasks.executor import ExecTaskExecutor
 from cloudless.core.model import ContainerSettings, SecurityContext, SidecarOf, TaskSpec
 from cloudless.ports import ExecRequest, StartRequest
-from tests.processes.test_docker_executor import Agent
+from tests.processes.docker_executor_fixtures import Agent
 
 pytestmark = [pytest.mark.integration, pytest.mark.docker]
 

@@ -8,9 +8,8 @@ from dataclasses import replace
 import pytest
 
 from cloudless.agent.network.kernel import connection_resetter
+from tests.processes.kernel.connection_resets_fixtures import DROP_ALL
 from tests.processes.kernel.lan import WEB, eventually, talk, web
-
-DROP_ALL = "nft 'add table ip dead; add chain ip dead deaf { type filter hook input priority 0; policy drop; }'"
 
 
 @pytest.fixture(autouse=True)

@@ -18,7 +18,7 @@ from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.errors import ExecutorUnavailable
 from cloudless.ports import StartRequest
 from tests.docker_engine import IMAGE
-from tests.processes.kernel import test_beside_docker as beside_docker
+from tests.processes.kernel import beside_docker_fixtures as beside_docker
 from tests.processes.kernel.lan import PROTOCOLS, WEB, Machine, eventually, web
 
 SUBNET, GATEWAY, STATIC = "10.219.0.0/23", "10.219.0.1", "172.22.1.254"

@@ -8,8 +8,8 @@ from http.client import HTTPResponse, IncompleteRead
 
 import pytest
 
+from tests.processes.kernel.connection_resets_fixtures import DROP_ALL
 from tests.processes.kernel.lan import eventually, web
-from tests.processes.kernel.test_connection_resets import DROP_ALL
 from tests.processes.proxy.rig import HOST, Node, route
 
 

@@ -14,8 +14,8 @@ from cloudless.adapters.caddy import handover, process
 from cloudless.adapters.caddy.update_request import UpdateMethod, UpdateOutcome, request_update
 from cloudless.core.network.proxy import config
 from tests.caddy_binary import copy_as_next_patch
+from tests.processes.proxy.proxy_changes_fixtures import APP, load
 from tests.processes.proxy.rig import route, service
-from tests.processes.proxy.test_proxy_changes import APP, load
 from tests.waiting import until
 
 pytestmark = pytest.mark.integration

@@ -30,7 +30,7 @@ from cloudless.core.model import BackupAttempt, VolumeSnapshot
 from cloudless.errors import BackupError, CorruptBackup, TargetFailed
 from tests.backup_servers import s3_server, sftp_server
 from tests.processes.restic.faulty_targets import Faults, s3_proxy, sftp_proxy
-from tests.processes.test_state_repository import Target
+from tests.processes.state_repository_fixtures import Target
 from tests.restic_binary import needs_restic
 from tests.unit.coordinator.backups.volumes.backup_rig import DAY_S, KEEP_ONE, backup_rig
 

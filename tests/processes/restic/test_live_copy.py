@@ -15,7 +15,7 @@ from cloudless.agent.backups.capture import VolumeCapture
 from cloudless.errors import BackupError, NotFound
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
 from tests.processes.capture.node import mounted_filesystem
-from tests.processes.restic.test_agent_service import describe, finish, node, to_message
+from tests.processes.restic.agent_service_fixtures import describe, finish, node, to_message
 from tests.restic_binary import needs_restic
 
 __all__ = ["node"]

@@ -7,11 +7,11 @@ import time
 import pytest
 
 from cloudless.agent.state import artifact_files, blob_writer
-from cloudless.agent.state.artifact_files import ArtifactRef
 from cloudless.agent.state.artifacts import GRACE_S, PARTIAL_RETENTION_S, ArtifactStore
 from cloudless.client.operations.artifacts.artifact_index import read_folder
-from cloudless.core.artifacts.index_encoding import digest_of, encode_index, list_blobs, rechunk
+from cloudless.core.artifacts.index_encoding import list_blobs
 from cloudless.errors import Conflict, ExecutorUnavailable, NoSpace, TemporaryError
+from tests.unit.agent.artifacts_fixtures import count_blobs, give
 
 
 @pytest.fixture
@@ -26,23 +26,6 @@ def site(tmp_path):
         (tmp_path / "site" / name).write_bytes(content)
     (tmp_path / "site/link").symlink_to("d/")
     return tmp_path / "site"
-
-
-async def give(store, tree, namespace="team", spoil=lambda chunks: chunks):
-    """Hand a tree to the store; return its name, and how many bytes were asked for."""
-    encoded, blobs = encode_index(tree.index), list_blobs(tree.index)
-    arrival = await store.start_receiving(ArtifactRef(namespace, digest_of(encoded)), encoded)
-
-    async def chunks():
-        for chunk in spoil(list(rechunk(part for at in arrival.missing for part in tree.read(blobs[at])))):
-            yield chunk
-
-    await store.finish(arrival, chunks(), "store-1")
-    return arrival.ref, arrival.size_bytes
-
-
-def count_blobs(store):
-    return len(list(store.files.root.glob("**/blobs/*")))
 
 
 async def test_what_is_whole_needs_no_coordinator_and_only_changes_are_asked_for(store, site, tmp_path):

@@ -22,7 +22,7 @@ from cloudless.core.tasks.state_transitions import is_final
 from tests.harness.builders import build_task_template
 from tests.harness.fake_executor import FakeMachine
 from tests.harness.virtual_time import running
-from tests.unit.agent.test_late_executor import build_task, living
+from tests.unit.agent.late_executor_fixtures import build_task, living
 from tests.waiting import until
 
 DESIRED = TaskDesired(

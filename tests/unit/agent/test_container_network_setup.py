@@ -17,7 +17,7 @@ from cloudless.core.network.service_map import ProxySecrets, ServiceMap
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.ports import StartRequest
 from tests.harness.virtual_time import virtually
-from tests.unit.agent.test_late_executor import build_task
+from tests.unit.agent.late_executor_fixtures import build_task
 
 SERVICES = ServiceMap(service_range="10.218.0.0/16", name_server="10.218.0.2")
 TASK = build_task("t1")

@@ -15,7 +15,7 @@ from cloudless.core.model import Desired, Instance, Port, Probe, ProbeKind, Task
 from cloudless.core.tasks.state_machine import step
 from cloudless.core.tasks.state_machine_types import Adopted, Assigned, LocalTask, Moment
 from tests.harness.virtual_time import VirtualClock, virtually
-from tests.unit.agent.test_late_executor import build_task
+from tests.unit.agent.late_executor_fixtures import build_task
 
 PID, PORT = 4242, 30080
 NOW = Moment(100.0, 1_000_000)

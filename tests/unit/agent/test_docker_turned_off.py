@@ -22,7 +22,8 @@ from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.settings import AgentSettings
 from tests.harness.fake_executor import FakeExecutor
 from tests.unit.adapters.docker.scripted_engine import serving
-from tests.unit.agent.test_late_executor import build_task, until
+from tests.unit.agent.late_executor_fixtures import build_task
+from tests.waiting import until
 
 
 @asynccontextmanager

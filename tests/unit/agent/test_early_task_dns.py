@@ -10,7 +10,7 @@ from cloudless.core.model import NodeNetwork, RestartCondition, RestartPolicy, T
 from cloudless.core.network.service_map import MappedService, ServiceMap
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.ports import StartRequest
-from tests.unit.agent.test_late_executor import build_task
+from tests.unit.agent.late_executor_fixtures import build_task
 
 
 class Node:

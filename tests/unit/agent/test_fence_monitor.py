@@ -13,7 +13,7 @@ from cloudless.agent.state.journal import AgentState
 from cloudless.core.model import Desired, RestartCondition, RestartPolicy, TaskState, VolumeFence
 from tests.harness.fake_executor import FakeMachine
 from tests.harness.virtual_time import running, virtually
-from tests.unit.agent.test_host_shutdown import CLOCK, Agent, build_task, no_threads  # noqa: F401
+from tests.unit.agent.host_shutdown_fixtures import CLOCK, Agent, build_task, no_threads  # noqa: F401
 
 FENCE = VolumeFence(stop_after_s=15, stop_grace_s=5)
 NEVER = RestartPolicy(condition=RestartCondition.NEVER)

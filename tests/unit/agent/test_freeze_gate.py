@@ -10,8 +10,8 @@ from cloudless.core.tasks.probes import ProbeAnswer
 from cloudless.core.tasks.state_machine_types import LocalTask, ProbePurpose
 from tests.harness.fake_executor import FakeMachine
 from tests.harness.virtual_time import VirtualClock, virtually
-from tests.unit.agent.test_probes import build_task, exec_probe
-from tests.unit.agent.test_volumes import build_runner
+from tests.unit.agent.probes_fixtures import build_task, exec_probe
+from tests.unit.agent.volumes_fixtures import build_runner
 
 
 async def start_runner(task):

@@ -13,7 +13,7 @@ from cloudless.core.model import Desired, Resources, TaskState
 from cloudless.core.tasks.gpus import Gpu, GpuVendor
 from cloudless.settings import AgentSettings
 from tests.harness.fake_executor import FakeExecutor, FakeMachine
-from tests.unit.agent.test_probes import build_task
+from tests.unit.agent.probes_fixtures import build_task
 from tests.waiting import until
 
 FIRST, SECOND = (Gpu(name, GpuVendor.NVIDIA) for name in ("GPU-a", "GPU-b"))

@@ -8,7 +8,7 @@ import pytest
 from cloudless.core.model import BaselineRequest, PageBaseline, Port, Route
 from cloudless.core.tasks.readiness_budget import ReadinessBudget
 from tests.harness.fake_executor import FakeMachine
-from tests.unit.agent.test_probes import build_task, exec_probe, living, tcp_probe
+from tests.unit.agent.probes_fixtures import build_task, exec_probe, living, tcp_probe
 from tests.waiting import until
 
 PORT_CHECK = tcp_probe(required_ports=("http",))

@@ -13,8 +13,8 @@ from cloudless.errors import ImageMissing, TemporaryError
 from cloudless.settings import AgentSettings
 from tests.harness.fake_executor import FakeExecutor, FakeMachine
 from tests.harness.virtual_time import VirtualClock, eventually, virtually
-from tests.unit.agent.test_probes import build_task
-from tests.unit.agent.test_writer_guard import Journal
+from tests.unit.agent.probes_fixtures import build_task
+from tests.unit.agent.writer_guard_fixtures import Journal
 
 ALWAYS = ImagePullPolicy.ALWAYS
 REQUEST = PrefetchRequest(revision=7, generation=2, image="web:2", image_pull_policy=ALWAYS)

@@ -20,31 +20,16 @@ from cloudless.agent.tasks.port_allocator import is_free, resolve_ports
 from cloudless.agent.tasks.report_buffer import Outbox, ReportBuffer
 from cloudless.core.cluster.seeds.address_cache import KnownCoordinator
 from cloudless.core.identity.trusted_coordinators import EnrolledCoordinators
-from cloudless.core.model import IdentityRecord, Port, Role, TaskDesired, TaskObserved, TaskSpec, TaskState
-from cloudless.core.model.task import CrashHistory
+from cloudless.core.model import IdentityRecord, Port, Role, TaskObserved, TaskState
 from cloudless.core.tasks.disconnect_timeout import LastContact
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.errors import DataDirLocked, PortTaken
 from cloudless.rpc.v1.agent_pb2 import Assignments, JournalHead
+from tests.unit.agent.journal_fixtures import build_local
 
 pytestmark = pytest.mark.any_user
 
 COMPLETE, INCREMENTAL = Assignments.COMPLETE, Assignments.INCREMENTAL
-
-
-def build_local(task_id: str = "t1") -> LocalTask:
-    desired = TaskDesired(
-        id=task_id, namespace="default", workload="web", workload_uid="u", task_generation=3, slot=2, node_id="n1",
-        spec=TaskSpec(command=("x", "y"), env={"A": "b"}, ports=(Port(name="http"),)), term=5, reason="new",
-    )  # fmt: skip
-    return LocalTask(
-        desired=desired, state=TaskState.BACKOFF, attempt=4, retries=2, sequence=99, listed=False, ports={"http": 4711},
-        backoff_until_s=12.5, pid=7, exit_code=3, signal=9, message="crashed", started_at_ms=11, finished_at_ms=12,
-        ready=False, ready_since_ms=13, probe_failures=2, unhealthy="not live", unready="not ready",
-        held_up=True, fence_expired=True, repeated=1, readiness_failure="no listener",
-        crash_history=CrashHistory(count=3, incidents_ms=(1, 2), reason="exited"), down_since_ms=2, hostname="a1",
-        reason_code="exited",
-    )  # fmt: skip
 
 
 @pytest.fixture

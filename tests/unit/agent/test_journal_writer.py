@@ -4,7 +4,7 @@ from unittest.mock import AsyncMock
 
 from cloudless.agent.tasks.journal_writer import JournalWriter
 from cloudless.core.tasks.state_machine import accept
-from tests.unit.agent.test_host_shutdown import build_task
+from tests.unit.agent.host_shutdown_fixtures import build_task
 
 
 async def test_the_fault_ends_when_the_last_unsaved_task_is_deleted():

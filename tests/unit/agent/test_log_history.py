@@ -27,7 +27,7 @@ from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.settings import AgentSettings
 from tests.harness.builders import TestCluster, build_workload
 from tests.harness.fake_executor import FakeExecutor, FakeMachine
-from tests.unit.agent.test_logs import Access
+from tests.unit.agent.logs_fixtures import Access
 from tests.waiting import DEADLINE_S, NEVER_S, until
 
 

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
-from dataclasses import dataclass, field
+from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -32,32 +31,11 @@ from cloudless.rpc.v1.workload_pb2_grpc import WorkloadServiceStub
 from cloudless.settings import AgentSettings
 from tests.harness.builders import TestCluster, build_workload
 from tests.harness.fake_executor import FakeExecutor, FakeMachine
+from tests.unit.agent.logs_fixtures import Access
 from tests.waiting import DEADLINE_S, until
 
 SERVICE = pb.DESCRIPTOR.services_by_name["WorkloadService"]
 NEVER = RestartPolicy(condition=RestartCondition.NEVER)
-
-
-@dataclass
-class Replica:
-    listeners: list[Callable[[Any], None]] = field(default_factory=list)
-
-    async def linearize(self, *, timeout_s: float) -> None:
-        return
-
-    def listen(self, listener: Callable[[Any], None]) -> Callable[[], None]:
-        self.listeners.append(listener)
-        return lambda: self.listeners.remove(listener)
-
-
-@dataclass
-class Access:
-    cluster: TestCluster
-    replica: Replica = field(default_factory=Replica)
-
-    @property
-    def view(self) -> Any:
-        return self.cluster.machine
 
 
 class World:

@@ -7,7 +7,7 @@ import pytest
 from cloudless.agent.tasks.mount_sources import TaskMounts
 from cloudless.coordinator.agents.assignments import _to_assignment
 from tests.unit.core.backups.restores.restores import DATA
-from tests.unit.core.volumes.test_replica_hostnames import ContainerStage
+from tests.unit.core.volumes.replica_hostnames_fixtures import ContainerStage
 
 
 def test_a_skipped_copy_does_not_hide_a_folder_warning(tmp_path):

@@ -20,7 +20,7 @@ from cloudless.client.transport.sync_client import Client
 from cloudless.core.model import Port, TaskState
 from cloudless.errors import Conflict, NoSpace, NotFound, PortInUse, Unavailable
 from cloudless.rpc.v1.exec_pb2 import ForwardPortRequest
-from tests.unit.agent.test_exec import World, add_task, world  # noqa: F401
+from tests.unit.agent.exec_fixtures import World, add_task, world  # noqa: F401
 from tests.waiting import DEADLINE_S, until
 
 

@@ -9,7 +9,7 @@ from cloudless.core.model import ExecutorKind, Port
 from cloudless.core.tasks.state_machine import observe
 from cloudless.core.tasks.state_machine_types import LocalTask
 from tests.harness.fake_executor import FakeExecutor, FakeMachine
-from tests.unit.agent.test_probes import build_task, exec_probe, listen, living, tcp_probe
+from tests.unit.agent.probes_fixtures import build_task, exec_probe, listen, living, tcp_probe
 from tests.waiting import until
 
 PORTS = (Port(name="http"),)

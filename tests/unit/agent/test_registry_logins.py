@@ -4,8 +4,8 @@ from dataclasses import replace
 
 from cloudless.agent.state.registry_logins import RegistryLogins
 from cloudless.rpc.v1.agent_pb2 import RegistryCredentials
-from tests.unit.agent.test_probes import build_task
-from tests.unit.agent.test_secrets import bytes_below
+from tests.unit.agent.probes_fixtures import build_task
+from tests.unit.agent.secrets_fixtures import bytes_below
 
 TEAMS = RegistryCredentials.Login(namespace="default", registry="ghcr.io", username="ci", password="tiger-in-the-tank")
 

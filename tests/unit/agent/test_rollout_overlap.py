@@ -12,8 +12,8 @@ from cloudless.core.model import TaskState, Volume
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.core.volumes.database_detection import SQLITE_HEADER
 from tests.harness.virtual_time import eventually, virtually
-from tests.unit.agent.test_probes import build_task
-from tests.unit.agent.test_writer_guard import CLAIM, LONG_S, open_node
+from tests.unit.agent.probes_fixtures import build_task
+from tests.unit.agent.writer_guard_fixtures import CLAIM, LONG_S, open_node
 
 PER_REPLICA = Volume(name="data", mount_path="/data", persistent=True)
 

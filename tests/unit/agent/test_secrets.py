@@ -21,15 +21,12 @@ from cloudless.observability.secret_filter import redact_registered
 from cloudless.ports import StartRequest
 from cloudless.settings import AgentSettings
 from tests.harness.fake_executor import FakeExecutor
-from tests.unit.agent.test_probes import build_task
+from tests.unit.agent.probes_fixtures import build_task
+from tests.unit.agent.secrets_fixtures import bytes_below
 from tests.waiting import until
 
 DB, TOKEN = SecretRef("default", "db", 1), SecretRef("default", "token", 3)
 USES = SecretUse(name="db", version=1, file="db.txt"), SecretUse(name="token", version=3, env="TOKEN")
-
-
-def bytes_below(folder):
-    return b"".join(path.read_bytes() for path in folder.rglob("*") if path.is_file())
 
 
 async def test_a_tasks_secrets_are_requested_and_stored_encrypted_until_the_last_task_is_removed(tmp_path):

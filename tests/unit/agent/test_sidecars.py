@@ -17,8 +17,8 @@ from cloudless.core.model import (
 )
 from cloudless.core.tasks.state_machine_types import Probed, ProbePurpose
 from tests.harness.virtual_time import eventually, virtually
-from tests.unit.agent.test_probes import build_task
-from tests.unit.agent.test_writer_guard import LONG_S, Executor, open_node
+from tests.unit.agent.probes_fixtures import build_task
+from tests.unit.agent.writer_guard_fixtures import LONG_S, Executor, open_node
 
 NEVER = RestartPolicy(condition=RestartCondition.NEVER)
 

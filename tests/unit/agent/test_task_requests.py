@@ -22,7 +22,7 @@ from cloudless.core.model import Desired, ExecutorKind, TaskState
 from cloudless.core.tasks.signals import parse_signal
 from cloudless.errors import AgentUnreachable, Conflict, Denied, InvalidSpec
 from cloudless.rpc.v1 import exec_pb2 as pb
-from tests.unit.agent.test_exec import add_task, start, world  # noqa: F401
+from tests.unit.agent.exec_fixtures import add_task, start, world  # noqa: F401
 from tests.waiting import until
 
 CONTEXT = SimpleNamespace(time_remaining=lambda: None)

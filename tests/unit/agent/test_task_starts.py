@@ -9,19 +9,19 @@ from dataclasses import replace
 from pathlib import Path
 
 from cloudless.agent.config import AgentLimits
-from cloudless.agent.state.journal import Journal
 from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.lifecycle_hooks import TaskHooks
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.core.model import Instance, Port, TaskState
-from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.ports import ExecRequest, StartRequest
 from cloudless.settings import AgentSettings
 from tests.harness.fake_executor import FakeExecution, FakeExecutor, FakeMachine
 from tests.harness.virtual_time import VirtualClock, eventually, virtually
-from tests.unit.agent.test_late_executor import build_task, living, until
-from tests.unit.agent.test_probes import build_task as build_probed
-from tests.unit.agent.test_probes import exec_probe
+from tests.unit.agent.late_executor_fixtures import build_task, living
+from tests.unit.agent.probes_fixtures import build_task as build_probed
+from tests.unit.agent.probes_fixtures import exec_probe
+from tests.unit.agent.task_starts_fixtures import NoDisk
+from tests.waiting import until
 
 
 class HeldUp(FakeExecutor):
@@ -86,16 +86,6 @@ class Unheard(FakeExecutor):
             await asyncio.Event().wait()
         async with super().exec(request) as execution:
             yield execution
-
-
-class NoDisk(Journal):
-    """Keeps nothing, and has no threads: they know no virtual time."""
-
-    def __init__(self) -> None:
-        return
-
-    async def save(self, task: LocalTask) -> None:
-        return
 
 
 @virtually

@@ -19,7 +19,7 @@ from cloudless.agent.tasks.volumes.locks import VolumeLocks
 from cloudless.core.model import HeldVolume, TaskState
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.errors import Conflict, NotFound, PermanentError, TemporaryError
-from tests.unit.agent.test_volumes import DATA, build
+from tests.unit.agent.volumes_fixtures import DATA, build
 
 CLAIM = replace(DATA, claim="rows")
 HOUR_S = 3600.0

@@ -10,7 +10,7 @@ from cloudless.agent.state.artifacts import ArtifactStore
 from cloudless.agent.state.volumes import VolumeMetadata, VolumeStore, encode_metadata, volume_path
 from cloudless.client.operations.artifacts.artifact_index import read_folder
 from cloudless.core.model import HeldVolume
-from tests.unit.agent.test_artifacts import count_blobs, give
+from tests.unit.agent.artifacts_fixtures import count_blobs, give
 
 
 def make_unreadable(path):

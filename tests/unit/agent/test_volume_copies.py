@@ -18,7 +18,7 @@ from cloudless.errors import Conflict, NotFound, TemporaryError, Unavailable
 from cloudless.rpc.v1 import agent_pb2 as pb
 from tests.harness.fake_executor import FakeMachine
 from tests.harness.virtual_time import VirtualClock
-from tests.unit.agent.test_volumes import build, build_components
+from tests.unit.agent.volumes_fixtures import build, build_components
 from tests.waiting import DEADLINE_S, until
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(check_copy_support()), reason=check_copy_support())]

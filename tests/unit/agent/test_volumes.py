@@ -4,25 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.volumes import VolumeStore, volume_path
-from cloudless.agent.tasks.components import TaskComponents
-from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.volumes.locks import VolumeLocks
-from cloudless.core.model import Desired, TaskState, Volume
+from cloudless.core.model import Desired, TaskState
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.errors import PermanentError, TemporaryError
-from cloudless.settings import AgentSettings
-from tests.harness.fake_executor import FakeExecutor, FakeMachine
+from tests.harness.fake_executor import FakeMachine
 from tests.harness.virtual_time import VirtualClock, eventually, virtually
-from tests.unit.agent.test_probes import build_task
-from tests.unit.agent.test_task_starts import NoDisk
-
-DATA = Volume(name="data", mount_path="/data", persistent=True)
-
-
-def build(task_id="t1", volume=DATA, volume_id="v1", **spec):
-    return replace(build_task(task_id, volumes=(volume,), **spec), volume_ids={"data": volume_id}, agent_id="a1")
+from tests.unit.agent.volumes_fixtures import DATA, build, build_runner
 
 
 async def open_store(path, agent_id="a1"):
@@ -30,17 +19,6 @@ async def open_store(path, agent_id="a1"):
     store = VolumeStore(path, lambda: told.append(store.volumes))
     await store.load(agent_id)
     return store, told
-
-
-def build_components(machine, **parts):
-    settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1")
-    return TaskComponents(
-        settings, AgentLimits(), {"process": FakeExecutor(machine)}, NoDisk(), ReportBuffer(), VirtualClock(), **parts
-    )
-
-
-def build_runner(machine, **parts):
-    return build_components(machine, **parts).runner
 
 
 @virtually

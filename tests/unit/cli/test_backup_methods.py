@@ -8,7 +8,7 @@ from cloudless.cli.main import cli
 from cloudless.client.operations.backups.volumes import first_verification
 from cloudless.client.transport import rpc_catalog as rpc
 from tests.unit.cli.command_tree import start_coordinator
-from tests.unit.cli.test_volume_backups import answer
+from tests.unit.cli.volume_backups_fixtures import answer
 
 DUMP = {"method": "postgresql", "captured_at_ms": 5}
 VERIFIED = DUMP | {"verified_at_ms": 6, "verified_on": "n2"}

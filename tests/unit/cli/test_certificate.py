@@ -4,9 +4,9 @@ import pytest
 
 from cloudless.client.transport import rpc_catalog
 from cloudless.rpc.v1 import certificate_pb2 as pb
-from tests.unit.adapters.pki.test_certificate_files import ENCRYPTED, KEY, LEAF, ROOT
+from tests.unit.adapters.pki.certificate_files_fixtures import ENCRYPTED, KEY, LEAF, ROOT
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
-from tests.unit.cli.test_commands import run
 
 
 @pytest.fixture

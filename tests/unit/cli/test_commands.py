@@ -15,7 +15,7 @@ from typing import Any
 import click
 import pytest
 import yaml
-from click.testing import CliRunner, Result
+from click.testing import CliRunner
 
 from cloudless.cli import root_command
 from cloudless.cli.command_table import COMMANDS
@@ -39,6 +39,7 @@ from cloudless.errors import (
 )
 from cloudless.rpc.v1 import cluster_pb2, event_pb2, node_pb2, objects_pb2, workload_pb2
 from cloudless.rpc.v1.common_pb2 import CONSISTENCY_BOUNDED, CONSISTENCY_STALE, ResponseHeader
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
 
 NODE = node_pb2.Node(
@@ -64,10 +65,6 @@ def coordinator() -> Iterator[FakeCoordinator]:
     made.answer(rpc_catalog.GET_NODE, node_pb2.GetNodeResponse(node=NODE))
     yield made
     made.stop()
-
-
-def run(coordinator: FakeCoordinator, *words: str, stdin: str | None = None) -> Result:
-    return CliRunner().invoke(cli, ["--coordinator", coordinator.address, *words], input=stdin)
 
 
 def every_command() -> Iterator[list[str]]:

@@ -3,8 +3,8 @@
 # ruff: noqa: F811
 
 from cloudless.client.transport import rpc_catalog as rpc
-from tests.unit.cli.test_option_effects import sent
-from tests.unit.cli.test_volume_backups import answer, coordinator, run  # noqa: F401
+from tests.unit.cli.option_effects_fixtures import sent
+from tests.unit.cli.volume_backups_fixtures import answer, coordinator, run  # noqa: F401
 
 
 def test_damaged_snapshots_are_deleted_only_after_confirmation(coordinator, run):

@@ -9,7 +9,7 @@ from cloudless.core.monitoring.doctor.facts import ClusterFacts, CoordinatorFact
 from cloudless.core.monitoring.doctor.network_rules import check_port_conflicts
 from cloudless.rpc.codec import to_message
 from cloudless.rpc.v1 import cluster_pb2, node_pb2, objects_pb2, workload_pb2
-from tests.unit.agent.test_probes import build_task
+from tests.unit.agent.probes_fixtures import build_task
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
 
 

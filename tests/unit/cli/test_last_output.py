@@ -11,8 +11,8 @@ from cloudless.cli.main import cli
 from cloudless.client.operations.tasks.failed_task_logs import LINES_MAX, find_failed
 from cloudless.client.transport import rpc_catalog
 from cloudless.rpc.v1 import objects_pb2, workload_pb2
+from tests.unit.cli.rollouts_fixtures import first
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
-from tests.unit.cli.test_rollouts import first
 
 NOW_MS = int(time.time() * 1000)
 

@@ -21,7 +21,7 @@ from cloudless.rpc.v1 import cluster_pb2, event_pb2, identity_pb2, node_pb2, sec
 from tests.architecture.tree import ROOT
 from tests.harness.builders import TestCluster
 from tests.unit.cli.scripted_coordinator import METHODS
-from tests.unit.coordinator.identity.test_authorizer import build, enrol
+from tests.unit.coordinator.identity.authorizer_fixtures import build, enrol
 
 EVERYDAY = [
     "workload list", "workload list -o json", "workload list -o wide", "workload get web", "workload apply -f web.yaml",

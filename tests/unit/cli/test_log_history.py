@@ -8,10 +8,9 @@ import pytest
 from cloudless.client.transport import rpc_catalog
 from cloudless.rpc.v1 import event_pb2, workload_pb2
 from cloudless.rpc.v1.workload_pb2 import ReadLogsResponse
+from tests.unit.cli.commands_fixtures import run
+from tests.unit.cli.log_history_fixtures import END, START, chunk
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
-from tests.unit.cli.test_commands import run
-
-START, END = ReadLogsResponse(history_complete=False), ReadLogsResponse(history_complete=True)
 
 
 @pytest.fixture
@@ -19,10 +18,6 @@ def coordinator():
     fake = FakeCoordinator()
     yield fake
     fake.stop()
-
-
-def chunk(task_id, at_ms, data, slot=0):
-    return ReadLogsResponse(task_id=task_id, stream="stdout", data=data, at_ms=at_ms, attempt=2, slot=slot)
 
 
 @pytest.mark.parametrize(

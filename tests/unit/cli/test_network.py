@@ -9,7 +9,8 @@ from cloudless.client.operations.network import route_probe
 from cloudless.client.transport import rpc_catalog
 from cloudless.rpc.v1 import cluster_pb2, workload_pb2
 from cloudless.rpc.v1 import network_pb2 as pb
-from tests.unit.cli.test_commands import FakeCoordinator, run
+from tests.unit.cli.commands_fixtures import run
+from tests.unit.cli.scripted_coordinator import FakeCoordinator
 
 
 @pytest.fixture

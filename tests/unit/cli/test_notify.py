@@ -9,8 +9,8 @@ from cloudless.client.operations.monitoring.notifications import send_test_notif
 from cloudless.client.transport import rpc_catalog
 from cloudless.coordinator.api.state_access import deadline_s
 from cloudless.rpc.v1 import notification_pb2 as pb
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
-from tests.unit.cli.test_commands import run
 
 URL = "json://localhost/token"
 

@@ -13,6 +13,7 @@ from cloudless.client.transport import rpc_catalog
 from cloudless.errors import Denied, NotFound
 from cloudless.rpc.v1 import event_pb2, identity_pb2, workload_pb2
 from tests.unit.cli.command_tree import prepare_directory, start_coordinator
+from tests.unit.cli.option_effects_fixtures import sent
 
 TASKS = {"web-0-aaaa": "prod", "web-0-bbbb": "staging", "db-0-cccc": "prod"}
 
@@ -42,10 +43,6 @@ def run(coordinator, tmp_path, monkeypatch):
     for name, value in (prepare_directory(tmp_path) | {"CLOUDLESS_COORDINATORS": coordinator.address}).items():
         monkeypatch.setenv(name, value)
     return lambda line, **variables: CliRunner().invoke(cli, line.split(), env=variables)
-
-
-def sent(coordinator, method):
-    return [request for request in coordinator.requests if isinstance(request, method.request)]
 
 
 @pytest.mark.parametrize(

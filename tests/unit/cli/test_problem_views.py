@@ -30,8 +30,8 @@ from tests.architecture.tree import ROOT
 from tests.harness.virtual_time import virtually
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
 from tests.unit.cli.typed_commands import check_options
-from tests.unit.coordinator.api.test_cluster import MEMBERS, PEERS, QUOTA
-from tests.unit.coordinator.api.test_scheduler import CONTEXT, build_access
+from tests.unit.coordinator.api.cluster_fixtures import MEMBERS, PEERS, QUOTA
+from tests.unit.coordinator.api.scheduler_fixtures import CONTEXT, build_access
 from tests.unit.coordinator.leading import CLOCK, leading
 from tests.unit.core.monitoring.problems.shop import NOW_MS, Shop
 

@@ -15,8 +15,8 @@ from cloudless.rpc.v1 import (
     volume_pb2,
     volume_protection_pb2,
 )
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
-from tests.unit.cli.test_commands import run
 
 URL = "s3://bucket/shop"
 PLAN = {"standbys": [{"volumes": ["db"], "action": "protect", "restarted_workloads": ["pg"]}], "max_loss_s": 84}

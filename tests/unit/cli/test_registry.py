@@ -7,8 +7,8 @@ from cloudless.client.transport import rpc_catalog
 from cloudless.errors import Denied
 from cloudless.rpc.v1 import secret_pb2 as pb
 from tests.processes.image_registry import ImageRegistry
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
-from tests.unit.cli.test_commands import run
 
 
 @pytest.fixture

@@ -13,6 +13,7 @@ from cloudless.client.transport import rpc_catalog
 from cloudless.errors import NotFound
 from cloudless.rpc.v1 import objects_pb2 as objects
 from cloudless.rpc.v1 import workload_pb2 as pb
+from tests.unit.cli.rollouts_fixtures import first, rollout_of
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
 
 
@@ -25,33 +26,6 @@ def coordinator() -> Iterator[FakeCoordinator]:
 
 def run(coordinator: FakeCoordinator, *words: str) -> Result:
     return CliRunner().invoke(cli, ["--coordinator", coordinator.address, "workload", *words])
-
-
-def rollout_of(
-    phase: str = "", *, generation: int = 2, rollback_of: int = 0, reason: str = "", **counts: Any
-) -> pb.GetRolloutResponse:
-    """Return how a workload stands whose rollout is in `phase` (none: it never changed)."""
-    seen = {"desired": 3, "active": 3, "running": 3, "ready": 3, "updated": 3, "state": "RUNNING", **counts}
-    record = objects.WorkloadRecord(
-        namespace="default",
-        name="web",
-        generation=generation,
-        task_generation=1 if rollback_of else generation,
-        rollout_generation=generation if phase else 0,
-        rollback_of=rollback_of,
-    )
-    answer = pb.GetRolloutResponse(workload=pb.Workload(record=record, summary=pb.WorkloadSummary(**seen)))
-    if phase:
-        answer.rollout.CopyFrom(
-            objects.RolloutRecord(
-                rollout=generation,
-                generation=record.task_generation,
-                rollback_of=rollback_of,
-                phase=objects.RolloutPhase.Value(f"ROLLOUT_PHASE_{phase}"),
-                reason=reason,
-            )
-        )
-    return answer
 
 
 def test_apply_with_wait_reports_progress_and_succeeds(coordinator: FakeCoordinator, tmp_path: Any) -> None:
@@ -103,15 +77,6 @@ def test_a_failed_rollout_is_reported_by_the_exit_code(
     ended = run(coordinator, "rollout", "status", "web", "--wait")
     assert ended.exit_code == 10
     assert words in ended.stderr
-
-
-def first(available: int | None, crashing: str = "") -> pb.GetRolloutResponse:
-    """Return how a workload stands that has its first template, of which the leader takes no notes."""
-    answer = rollout_of(generation=1)
-    answer.crashing = crashing
-    if available is not None:
-        answer.available = available
-    return answer
 
 
 @pytest.mark.parametrize("words", [("wait", "web"), ("wait", "web", "--for", "rolled-out")])

@@ -32,7 +32,7 @@ from cloudless.core.model import Role
 from cloudless.errors import Unavailable
 from cloudless.rpc.v1 import common_pb2, node_pb2
 from tests.harness.builders import TestCluster
-from tests.unit.coordinator.identity.test_authorizer import THEIRS, build, enrol
+from tests.unit.coordinator.identity.authorizer_fixtures import THEIRS, build, enrol
 from tests.waiting import DEADLINE_S
 
 CLOSED = "127.0.0.1:1"

@@ -8,7 +8,7 @@ from cloudless.client.operations.cluster.status import get_current_status
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.client.transport.sync_client import Client
 from tests.unit.cli.command_tree import start_coordinator
-from tests.unit.cli.test_volume_backups import answer
+from tests.unit.cli.volume_backups_fixtures import answer
 
 
 @pytest.mark.parametrize(("ages_s", "expected"), [((0, 0), "c0"), ((30, 30, 0), "c2"), ((30, 30), "c0"), ((30,), "c0")])

@@ -9,8 +9,8 @@ import pytest
 from cloudless.client.transport import rpc_catalog
 from cloudless.errors import Conflict
 from cloudless.rpc.v1 import objects_pb2, workload_pb2
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
-from tests.unit.cli.test_commands import run
 
 
 @pytest.fixture

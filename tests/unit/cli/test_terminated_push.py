@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.client.operations.test_uploads import client, install_docker  # noqa: F401
+from tests.unit.client.operations.uploads_fixtures import client, install_docker  # noqa: F401
 from tests.waiting import DEADLINE_S
 
 

@@ -8,8 +8,8 @@ import pytest
 from cloudless.client.transport import rpc_catalog
 from cloudless.errors import NotFound
 from cloudless.rpc.v1 import volume_pb2 as pb
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
-from tests.unit.cli.test_commands import run
 
 DATA = pb.PersistentVolume(namespace="shop", name="db", id="v1", node_id="n1", state="FREE")
 DELETED = pb.PersistentVolume(namespace="shop", name="db", id="v0", node_id="n1", state="DELETED")

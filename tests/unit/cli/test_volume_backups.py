@@ -3,49 +3,18 @@
 import gzip
 import hashlib
 import json
-import shlex
 from contextlib import nullcontext
 
 import pytest
-from click.testing import CliRunner
 
 from cloudless.cli.machines import key_replacement
-from cloudless.cli.main import cli
 from cloudless.cli.options.volume_backups import parse_time_ms
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.errors import Denied
-from tests.unit.cli.command_tree import start_coordinator
-from tests.unit.cli.test_option_effects import sent
-
-S3 = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
-
-
-@pytest.fixture
-def coordinator():
-    coordinator = start_coordinator()
-    yield coordinator
-    coordinator.stop()
-
-
-@pytest.fixture
-def run(coordinator, tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-
-    def run(line, stdin=None, **variables):
-        arguments = ["-c", coordinator.address, *shlex.split(line)]
-        return CliRunner().invoke(cli, arguments, input=stdin, env=dict.fromkeys(S3) | variables)
-
-    return run
-
-
-def answer(coordinator, method, **fields):
-    coordinator.answer(method, method.response(**fields))
-
-
-def restoring(phase="DOWNLOADING", **fields):
-    restore = {"order": "o", "phase": f"RESTORE_PHASE_{phase}", "source": {"snapshot_id": "abc"}, **fields}
-    state = "RESTORING" if phase in ("DOWNLOADING", "UNDOING") else "IN_USE"
-    return {"namespace": "default", "name": "data", "state": state, "restore": restore}
+from tests.unit.cli.option_effects_fixtures import sent
+from tests.unit.cli.volume_backups_fixtures import S3, answer, restoring
+from tests.unit.cli.volume_backups_fixtures import coordinator as coordinator
+from tests.unit.cli.volume_backups_fixtures import run as run
 
 
 def test_a_target_gets_its_credentials_from_the_environment(coordinator, run):

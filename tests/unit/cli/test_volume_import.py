@@ -19,7 +19,7 @@ from cloudless.client.operations.volumes.tar_file_counter import ArchiveCounter
 from cloudless.client.operations.volumes.volume_archive import CHUNK_BYTES, read_archive
 from cloudless.client.transport.rpc_catalog import IMPORT_VOLUME
 from cloudless.rpc.v1.volume_pb2 import ImportVolumeRequest, ImportVolumeResponse
-from tests.unit.cli.test_commands import run
+from tests.unit.cli.commands_fixtures import run
 from tests.waiting import DEADLINE_S
 
 MIB = 1 << 20

@@ -9,10 +9,10 @@ from cloudless.cli.main import cli
 from cloudless.client.operations.volumes import volume_protection
 from cloudless.client.transport import rpc_catalog as rpc
 from tests.unit.cli.command_tree import start_coordinator
-from tests.unit.cli.test_option_effects import sent
-from tests.unit.cli.test_volume_backups import answer
+from tests.unit.cli.option_effects_fixtures import sent
+from tests.unit.cli.volume_backups_fixtures import answer
+from tests.unit.cli.volume_protection_fixtures import AUTO, build_volume
 
-AUTO = {"failover": "FAILOVER_MODE_AUTO", "interval_s": 10, "max_lag_s": 60, "stop_after_s": 15, "stop_grace_s": 5}
 FAILOVER = {"from_node_id": "h1", "to_node_id": "h2", "captured_at_ms": 60_000}
 
 
@@ -25,11 +25,6 @@ def coordinator():
 
 def run(coordinator, line, stdin=None):
     return CliRunner().invoke(cli, ["-c", coordinator.address, "volume", *line.split()], input=stdin)
-
-
-def build_volume(state="READY", message="", **fields):
-    standby = {"state": state, "node_id": "h2", "lag_s": 4.2, "group": ["data"], "message": message}
-    return {"namespace": "default", "name": "data", "node_id": "h1", "protection": AUTO, "standby": standby, **fields}
 
 
 def test_protect_prints_the_guarantees_and_reports_success_only_with_a_standby(coordinator, monkeypatch):

@@ -7,8 +7,8 @@ import pytest
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.rpc.v1 import node_pb2, objects_pb2, volume_pb2, workload_pb2
 from cloudless.rpc.v1 import volume_undo_pb2 as pb
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
-from tests.unit.cli.test_commands import run
 
 SNAPSHOT = objects_pb2.UndoSnapshot(number=3, label="release 7", captured_at_ms=1_800_000_000_000)
 

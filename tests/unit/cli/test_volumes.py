@@ -12,8 +12,8 @@ from cloudless.client.operations.volumes import volume_import
 from cloudless.client.transport import rpc_catalog
 from cloudless.rpc.v1 import node_pb2, objects_pb2, volume_pb2, workload_pb2
 from cloudless.rpc.v1.volume_backup_pb2 import ListVolumeBackupsResponse
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
-from tests.unit.cli.test_commands import run
 
 DATA = volume_pb2.PersistentVolume(
     namespace="default", name="db.data.0", id="v1", node_id="agent-1", state="IN_USE", task_ids=["db-a"], revision=7

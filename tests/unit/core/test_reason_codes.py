@@ -7,7 +7,7 @@ import pytest
 from cloudless.core.legacy_messages import parse_folder_warning
 from cloudless.core.reason_codes import ReasonCode, to_stored_code
 from cloudless.core.volumes.write_conflicts import Holder, describe_block
-from tests.unit.agent.test_probes import build_task
+from tests.unit.agent.probes_fixtures import build_task
 
 RELEASED_MESSAGES = {
     ReasonCode.OUT_OF_MEMORY: ("ran out of memory", "the task was killed because it ran out of memory (limit 24 MB)"),

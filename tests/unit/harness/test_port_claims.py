@@ -4,7 +4,7 @@ import os
 
 from tests.claims import claim, claim_all
 from tests.free_ports import DEV_CLUSTER_PORTS, LOWEST
-from tests.integration.test_dev_cluster import OFFSETS, ports_of
+from tests.integration.dev_cluster_fixtures import OFFSETS, ports_of
 
 
 def test_a_failed_claim_of_several_numbers_releases_them():

@@ -22,7 +22,7 @@ from cloudless.observability import tracing
 from cloudless.rpc.codec import decode_record, encode_record
 from tests.harness.builders import TestCluster, build_workload
 from tests.unit.observability.recorded import Recorded
-from tests.unit.observability.test_tracing import ELSEWHERE
+from tests.unit.observability.tracing_fixtures import ELSEWHERE
 
 NOW_MS = 5_000_000
 

@@ -27,7 +27,7 @@ from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.httpapi.serving import serving
 from tests.unit.coordinator.leading import CLOCK, Cluster, leading
 from tests.unit.observability.recorded import Recorded
-from tests.unit.observability.test_tracing import NOT_RECORDED
+from tests.unit.observability.tracing_fixtures import NOT_RECORDED
 from tests.waiting import DEADLINE_S
 
 Serve = Callable[[], pb.GetStatusResponse]

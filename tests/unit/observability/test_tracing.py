@@ -17,10 +17,9 @@ from cloudless.observability.otlp import QUEUE_LENGTH_MAX, OtlpTracer, TraceSett
 from cloudless.observability.secret_filter import register_secret
 from cloudless.settings import read_agent_settings, read_coordinator_settings, read_trace_settings
 from tests.unit.observability.recorded import Recorded
+from tests.unit.observability.tracing_fixtures import ELSEWHERE, NOT_RECORDED
 from tests.waiting import DEADLINE_S
 
-ELSEWHERE = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
-NOT_RECORDED = ELSEWHERE[:-1] + "0"
 NAMED = {"CLOUDLESS_NODE_ID": "c1"}
 
 

@@ -1,17 +1,13 @@
 """Parsing of user-supplied certificate files, and strict validation of certificates from the internal CA."""
 
 import ssl
-import time
 from contextlib import suppress
 
 import pytest
-from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ed25519, rsa
 from cryptography.hazmat.primitives.serialization import (
-    BestAvailableEncryption,
     Encoding,
     PrivateFormat,
-    load_pem_private_key,
     pkcs7,
     pkcs12,
 )
@@ -25,15 +21,19 @@ from cloudless.adapters.pki.server_certificates import (
     to_key_pem,
 )
 from cloudless.errors import InvalidSpec
+from tests.unit.adapters.pki.certificate_files_fixtures import (
+    ENCRYPTED,
+    KEY,
+    LEAF,
+    LOCK,
+    NOW_MS,
+    PARSED,
+    PARSED_KEY,
+    ROOT,
+    ROOT_KEY,
+)
 
-NOW_MS = int(time.time() * 1000)
-KEY, ROOT_KEY = new_key_pem(), new_key_pem()
-ROOT = build_root(ROOT_KEY, NOW_MS).encode()
-LEAF = sign_host("app.test", KEY, ROOT.decode(), ROOT_KEY, NOW_MS).pem.encode()
 ALL = KEY + LEAF + ROOT
-PARSED, PARSED_KEY = x509.load_pem_x509_certificates(LEAF + ROOT), load_pem_private_key(KEY, None)
-LOCK = BestAvailableEncryption(b"tiger")
-ENCRYPTED = PARSED_KEY.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, LOCK)
 
 FORMS = {
     "fullchain": [LEAF + ROOT, KEY],

@@ -5,7 +5,7 @@ import pytest
 from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.errors import BadCredentials
-from tests.unit.coordinator.identity.test_authorizer import THEIRS, build
+from tests.unit.coordinator.identity.authorizer_fixtures import THEIRS, build
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from cloudless.agent.tasks.file_injection import TaskFiles
 from cloudless.core.model import ConfigFile
 from cloudless.errors import PermanentError
 from cloudless.ports import StartRequest
-from tests.unit.agent.test_probes import build_task
+from tests.unit.agent.probes_fixtures import build_task
 
 pytestmark = pytest.mark.any_user
 

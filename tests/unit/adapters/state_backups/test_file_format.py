@@ -9,7 +9,6 @@ import json
 import os
 import random
 import tempfile
-from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
@@ -18,28 +17,9 @@ from cloudless.adapters.state_backups import encryption, file_format
 from cloudless.adapters.state_backups.encryption import normalize_secret
 from cloudless.adapters.state_backups.file_format import check_file, extract, read_header, read_parts, write_backup
 from cloudless.adapters.state_backups.identity_files import FilePart, collect_parts, install_part
-from cloudless.core.backups.state import IDENTITY, STATE, BackupMember, Manifest, Part, parse_manifest
+from cloudless.core.backups.state import IDENTITY, STATE, parse_manifest
 from cloudless.errors import CorruptBackup, DataDirInUse, InvalidSpec, WrongKey
-
-SECRET = b"a long enough passphrase"
-CONTENTS = {STATE: random.Random(1).randbytes(700_000) + bytes(300_000), IDENTITY: b"keys"}
-
-
-def manifest_of(contents: dict[str, bytes]) -> Manifest:
-    parts = tuple(
-        Part(name=name, size_bytes=len(content), sha256=hashlib.sha256(content).hexdigest())
-        for name, content in contents.items()
-    )
-    return Manifest(
-        cluster_id="c1", etcd_cluster_id="beef", revision=7, state_digest="0" * 32, created_at_ms=1_700_000_000_000,
-        created_by="coordinator-1", cloudless_version="0.1.0", etcd_version="3.5.30", parts=parts,
-        members=(BackupMember(name="coordinator-1", peer_urls=("http://h:1",)),),
-    )  # fmt: skip
-
-
-def pieces_of(contents: dict[str, bytes], size: int = 10_007) -> Iterable[bytes]:
-    whole = b"".join(contents.values())
-    return (whole[at : at + size] for at in range(0, len(whole), size))
+from tests.unit.adapters.state_backups.file_format_fixtures import CONTENTS, SECRET, manifest_of, pieces_of
 
 
 @pytest.fixture(autouse=True)

@@ -19,7 +19,7 @@ from cloudless.adapters.state_backups.storage_targets import (
 from cloudless.core.backups.state import build_name
 from cloudless.errors import CorruptBackup, NotFound, TargetFailed
 from tests.bucket import serve_bucket
-from tests.unit.adapters.state_backups.test_file_format import CONTENTS, SECRET, manifest_of, pieces_of
+from tests.unit.adapters.state_backups.file_format_fixtures import CONTENTS, SECRET, manifest_of, pieces_of
 
 NAMES = [build_name("c1", 1_700_000_000_000 + hour * 3_600_000, hour) for hour in range(3)]
 

@@ -6,7 +6,6 @@ import random
 import shutil
 import stat
 import subprocess
-import time
 import tracemalloc
 from contextlib import suppress
 
@@ -15,36 +14,12 @@ import pytest
 from cloudless.adapters.host.tree_copy import find_difference
 from cloudless.adapters.volume_backups.file_sync import CHUNK_BYTES
 from cloudless.adapters.volume_backups.source_tree import DEPTH_MAX
-from cloudless.adapters.volume_backups.staging_space import StagingSpace
-from cloudless.adapters.volume_backups.timestamp_trust import CLOCK_REALTIME_COARSE, TimestampTrust
-from cloudless.adapters.volume_backups.tree_sync import TreeSync, remove_tree
+from cloudless.adapters.volume_backups.timestamp_trust import TimestampTrust
+from cloudless.adapters.volume_backups.tree_sync import remove_tree
 from cloudless.errors import BackupError
+from tests.unit.adapters.volume_backups.tree_sync_fixtures import Volume, list_files
 
 pytestmark = pytest.mark.any_user
-
-
-def wait_for_clock_tick():
-    now_ns = time.time_ns()
-    while time.clock_gettime_ns(CLOCK_REALTIME_COARSE) <= now_ns:
-        os.sched_yield()
-
-
-class Volume:
-    def __init__(self, root):
-        self.source, self.copy = root / "source", root / "staging/volume"
-        self.source.mkdir()
-        self.copy.parent.mkdir()
-        self.on_step = lambda: None
-        self.sync = TreeSync(self.copy.parent, StagingSpace(root, 0), lambda _: self.on_step(), reflinks=False)
-
-    def copy_live(self):
-        wait_for_clock_tick()
-        self.sync.run(self.source, live=True)
-
-    def copy_frozen(self):
-        self.on_step = lambda: None
-        self.sync.run(self.source, live=False)
-        self.sync.finish()
 
 
 @pytest.fixture(params=["full", "indexed"])
@@ -53,12 +28,6 @@ def volume(tmp_path, request):
     if request.param == "indexed":
         volume.sync.reset_index(TimestampTrust(volume.source))
     return volume
-
-
-def list_files(top, is_kind=stat.S_ISREG):
-    paths = (os.path.join(parent, name) for parent, _, names in os.walk(top) for name in (".", *names))
-    statuses = {os.path.relpath(path, top): os.lstat(path) for path in paths}
-    return {path: (s.st_nlink, s.st_mtime_ns) for path, s in statuses.items() if is_kind(s.st_mode)}
 
 
 def test_a_write_through_mmap_is_copied_although_no_timestamp_changes(volume):

@@ -5,9 +5,9 @@ import pytest
 from cloudless.cli.options import confirmation
 from cloudless.client.compose import up
 from cloudless.client.transport import rpc_catalog
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import Cluster, has_written
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
-from tests.unit.cli.test_commands import run
 
 
 @pytest.fixture(autouse=True)

@@ -5,13 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.adapters.host.procfs import boot_id
 from cloudless.client.compose import up
 from cloudless.client.compose.placement import mount_choice
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.compose.convert.placement import NODE_LABEL
 from cloudless.errors import Denied
-from cloudless.rpc.v1 import node_pb2
+from tests.unit.cli.compose.bind_mounts_fixtures import set_level, set_local_node
 from tests.unit.cli.compose.projects import write
 
 ARCHIVE = {"image": "x", "restart": "always", "volumes": ["./inbox:/inbox", "~/Movies:/media:ro"]}
@@ -28,16 +27,6 @@ def project(cluster, coordinator, folder, monkeypatch):
     set_level(coordinator, "0.7")
     set_local_node(coordinator, "n1")
     write({"archive": ARCHIVE})
-
-
-def set_level(coordinator, level):
-    coordinator.answer(rpc_catalog.GET_STATUS, rpc_catalog.GET_STATUS.response(feature_level=level))
-
-
-def set_local_node(coordinator, local, address="127.0.0.1:8090"):
-    info = {name: {"boot_id": boot_id() if name == local else name, "executors": ["docker"]} for name in ("n1", "n2")}
-    nodes = [node_pb2.Node(id=name, info={**fields, "address": address}) for name, fields in info.items()]
-    coordinator.answer(rpc_catalog.LIST_NODES, node_pb2.ListNodesResponse(nodes=nodes))
 
 
 def move_to_laptop(coordinator, folder, monkeypatch):

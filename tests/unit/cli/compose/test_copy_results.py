@@ -9,7 +9,7 @@ from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import Conflict
 from tests.unit.cli.compose.projects import service
-from tests.unit.cli.compose.test_service_tasks import deploy, task  # noqa: F401
+from tests.unit.cli.compose.service_tasks_fixtures import deploy, task  # noqa: F401
 
 Response = rpc.COPY_TASK_FILES.response
 STARTED = Response(started={"path": "/data", "exists": True, "is_directory": True})

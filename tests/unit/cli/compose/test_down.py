@@ -4,8 +4,8 @@ import pytest
 
 from cloudless.cli.options import confirmation
 from cloudless.client.transport import rpc_catalog
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import asked, has_written, hold, service, write
-from tests.unit.cli.test_commands import run
 
 FOLDER = "dir-files-0a1b2c"
 MOUNTS = [

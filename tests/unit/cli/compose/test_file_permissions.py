@@ -4,7 +4,7 @@ import pytest
 
 from cloudless.client.transport import rpc_catalog
 from tests.unit.cli.compose.projects import write
-from tests.unit.cli.compose.test_up import plan
+from tests.unit.cli.compose.up_fixtures import plan
 
 
 @pytest.mark.parametrize(("level", "fields"), [("0.3", {}), ("0.4", {"mode": "0400", "uid": "999"})])

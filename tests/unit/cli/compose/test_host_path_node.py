@@ -5,8 +5,8 @@ import pytest
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.compose.convert.placement import NODE_LABEL
 from cloudless.rpc.v1 import node_pb2
+from tests.unit.cli.compose.bind_mounts_fixtures import set_level
 from tests.unit.cli.compose.projects import write
-from tests.unit.cli.compose.test_bind_mounts import set_level
 
 WEB = {"image": "x", "restart": "always", "volumes": ["/srv/assets:/assets"]}
 

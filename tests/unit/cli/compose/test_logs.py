@@ -4,9 +4,9 @@ import pytest
 
 from cloudless.client.transport import rpc_catalog
 from cloudless.rpc.v1 import cluster_pb2, workload_pb2
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import hold, service
-from tests.unit.cli.test_commands import run
-from tests.unit.cli.test_log_history import END, START, chunk
+from tests.unit.cli.log_history_fixtures import END, START, chunk
 
 
 @pytest.mark.parametrize(("words", "shown"), [(("--tail", "2"), ["other", "new"]), ((), ["old", "other", "new"])])

@@ -11,8 +11,8 @@ from cloudless.client.compose.releases import uploads
 from cloudless.client.transport import rpc_catalog
 from cloudless.errors import Denied
 from cloudless.rpc.v1 import artifact_pb2, objects_pb2, workload_pb2
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import write
-from tests.unit.cli.test_commands import run
 
 
 def list_unavailable_image(coordinator, *, lost):

@@ -8,8 +8,8 @@ import pytest
 from cloudless.client.compose.releases import uploads
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.compose.project_identity import normalize_remote
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import asked, write
-from tests.unit.cli.test_commands import run
 
 DB = {"image": "postgres:17", "volumes": ["data:/data"]}
 FIRST = {"db": DB, "billing": {"image": "billing"}}

@@ -9,8 +9,8 @@ from cloudless.client.transport import rpc_catalog
 from cloudless.core.artifacts.index_encoding import digest_of, encode_index
 from cloudless.core.compose.names import to_hashed_name
 from cloudless.rpc.v1 import artifact_pb2, objects_pb2, secret_pb2, workload_pb2
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import has_written, hold, service, specs, write
-from tests.unit.cli.test_commands import run
 
 
 @pytest.fixture(autouse=True)

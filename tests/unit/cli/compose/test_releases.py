@@ -11,33 +11,11 @@ from cloudless.core.artifacts.file_index import Entry, EntryKind
 from cloudless.core.artifacts.index_encoding import encode_index
 from cloudless.core.compose.names import STOPPED_ANNOTATION
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
-from cloudless.errors import RolloutFailed, TooLarge
-from cloudless.rpc.v1 import artifact_pb2, objects_pb2, release_pb2, workload_pb2
+from cloudless.errors import RolloutFailed
+from cloudless.rpc.v1 import artifact_pb2, release_pb2, workload_pb2
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import asked, hold, service, write
-from tests.unit.cli.test_commands import run
-
-HISTORY = release_pb2.ListReleasesResponse(
-    project="shop",
-    releases=[
-        {
-            "number": 2,
-            "status": objects_pb2.RELEASE_STATUS_FAILED,
-            "created_by": "ann",
-            "reason": "web keeps crashing",
-            "changes": [{"service": "web", "action": "changed", "fields": ["env"]}],
-        },
-        {"number": 1, "status": objects_pb2.RELEASE_STATUS_HEALTHY, "kind": objects_pb2.RELEASE_KIND_ADOPTION},
-    ],
-)
-
-
-def answer_rollback(coordinator, **fields):
-    response = release_pb2.RestoreReleaseResponse(restored_number=1, replaced_number=2, number=3, **fields)
-    coordinator.answer(rpc_catalog.RESTORE_RELEASE, response)
-
-
-def list_committed(coordinator):
-    return [request for request in asked(coordinator, rpc_catalog.RESTORE_RELEASE) if not request.dry_run]
+from tests.unit.cli.compose.releases_fixtures import HISTORY, answer_apply, answer_rollback, list_committed
 
 
 def test_history_lists_the_releases_without_a_compose_file(coordinator, compose):
@@ -85,19 +63,6 @@ def test_a_writable_folder_is_restored_only_if_no_file_would_be_deleted(coordina
     done = compose("-p", "shop", "rollback", "--yes")
     assert list(list_committed(coordinator)[0].synced_folders) == synced
     assert ("would delete added" in done.stderr) is (not synced)
-
-
-def answer_apply(coordinator, release=2, *, fits_restarts=True):
-    def apply(request):
-        if request.compose.restarts and not fits_restarts:
-            raise TooLarge("the change has too many bytes")
-        names = (manifest["metadata"]["name"] for manifest in yaml.safe_load_all(request.manifest))
-        results = [
-            {"namespace": "shop", "name": name, "action": "unchanged", "starts_rollout": False} for name in names
-        ]
-        return workload_pb2.ApplyWorkloadResponse(results=results, release=0 if request.dry_run else release)
-
-    coordinator.answer(rpc_catalog.APPLY_WORKLOAD, apply)
 
 
 def test_up_sends_its_restarts_and_starts_with_the_apply(coordinator, cluster, compose):

@@ -8,9 +8,9 @@ import pytest
 from cloudless.cli.compose import run as terminal_run
 from cloudless.client.compose.releases import uploads
 from cloudless.client.compose.service_tasks import run_volumes
+from tests.unit.cli.commands_fixtures import run as run_cli
+from tests.unit.cli.compose.bind_mounts_fixtures import set_level, set_local_node
 from tests.unit.cli.compose.projects import hold, service, write
-from tests.unit.cli.compose.test_bind_mounts import set_level, set_local_node
-from tests.unit.cli.test_commands import run as run_cli
 
 
 @pytest.fixture

@@ -8,9 +8,9 @@ from cloudless.client.compose.releases.history import list_reverted_images
 from cloudless.client.transport import rpc_catalog
 from cloudless.errors import RolloutFailed
 from cloudless.rpc.v1.release_pb2 import ListReleasesResponse
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import asked
-from tests.unit.cli.compose.test_releases import answer_apply, answer_rollback, list_committed
-from tests.unit.cli.test_commands import run
+from tests.unit.cli.compose.releases_fixtures import answer_apply, answer_rollback, list_committed
 
 FILE = "services: {web: {image: app}}\n"
 

@@ -6,8 +6,8 @@ from cloudless.client.compose import service_startup
 from cloudless.client.compose.crash_watch import CrashWatch
 from cloudless.client.transport import rpc_catalog
 from cloudless.rpc.v1 import objects_pb2, workload_pb2
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import hold, service
-from tests.unit.cli.test_commands import run
 
 
 def start(coordinator, condition, crashing):

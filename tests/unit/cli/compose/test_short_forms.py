@@ -9,8 +9,8 @@ from cloudless.client.compose import status, up
 from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.compose.releases import uploads
 from cloudless.client.transport import rpc_catalog
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import asked, has_written, write
-from tests.unit.cli.test_commands import run
 
 DATABASE = {"db": {"image": "postgres", "volumes": ["data:/data"]}}
 

@@ -21,8 +21,8 @@ from cloudless.core.compose.names import PART_LENGTH_MAX, to_hashed_name
 from cloudless.core.model import PreviewRecord
 from cloudless.errors import Conflict, NoSpace
 from cloudless.rpc.v1 import node_pb2, workload_pb2
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import asked, has_written, hold, service, write
-from tests.unit.cli.test_commands import run
 from tests.waiting import NEVER_S
 
 UP = ("compose", "up", "-d")

@@ -10,17 +10,9 @@ from cloudless.core.compose.convert.placement import NODE_LABEL
 from cloudless.core.compose.names import to_hashed_name
 from cloudless.errors import Conflict, Denied, FieldViolation, RolloutFailed
 from cloudless.rpc.v1 import artifact_pb2, node_pb2, objects_pb2, workload_pb2
-from tests.unit.cli.compose.projects import asked, has_written, hold, service, specs, write
-from tests.unit.cli.test_commands import run
-
-
-def plan(coordinator, *nodes):
-    """Return the specifications that a coordinator with these nodes is asked about."""
-    coordinator.answer(rpc_catalog.LIST_NODES, node_pb2.ListNodesResponse(nodes=nodes))
-    coordinator.answer(rpc_catalog.PLAN_WORKLOAD, workload_pb2.PlanWorkloadResponse())
-    done = run(coordinator, "compose", "plan")
-    assert not has_written(coordinator)
-    return specs(asked(coordinator, rpc_catalog.PLAN_WORKLOAD)[-1].manifest) if done.exit_code < 2 else done.stderr
+from tests.unit.cli.commands_fixtures import run
+from tests.unit.cli.compose.projects import has_written, hold, service, specs, write
+from tests.unit.cli.compose.up_fixtures import plan
 
 
 def node(name, **info):

@@ -9,8 +9,8 @@ from cloudless.client.compose.safeguards import anonymous_volumes
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.volumes.data_directory_selection import COPY
 from cloudless.errors import Denied, NoSpace, NotFound, Unavailable
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import asked, specs, write
-from tests.unit.cli.test_commands import run
 
 pytestmark = pytest.mark.usefixtures("cluster")
 UP = ("up", "-d")

@@ -5,8 +5,8 @@ import pytest
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.rpc.v1 import cluster_pb2, objects_pb2, workload_pb2
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
-from tests.unit.cli.test_commands import run
 
 
 @pytest.fixture

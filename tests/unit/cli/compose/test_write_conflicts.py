@@ -2,8 +2,8 @@
 
 import pytest
 
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import has_written, hold, service, write
-from tests.unit.cli.test_commands import run
 
 DATA = {"name": "a", "mount_path": "/data", "persistent": True, "claim": "data"}
 DB = {"image": "x", "volumes": ["data:/data"]}

@@ -11,7 +11,7 @@ from cloudless.core.monitoring.doctor import Facts, diagnose, has_trouble
 from cloudless.core.monitoring.doctor.problem_rules import FALLBACK_FINDINGS, merge_problems
 from cloudless.core.monitoring.problems.catalog import KINDS, build_problem
 from cloudless.rpc.v1.cluster_pb2 import GetStatusResponse
-from tests.unit.core.monitoring.doctor.test_diagnosis import PLANTED, codes, coordinator, silent
+from tests.unit.core.monitoring.doctor.diagnosis_fixtures import PLANTED, codes, coordinator, silent
 
 
 def problem(kind, subject="", **fields):

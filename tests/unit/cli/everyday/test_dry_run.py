@@ -7,11 +7,12 @@ from click.testing import CliRunner
 
 from cloudless.cli.install.installer import Installer
 from cloudless.cli.local_admin import recovery
+from cloudless.cli.root_command import cli
 from cloudless.client.transport import rpc_catalog
 from cloudless.errors import FieldViolation, InvalidSpec
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import asked
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
-from tests.unit.cli.test_commands import cli, run
 
 
 @pytest.mark.parametrize("flags", [(), ("--plan",), ("--dry-run",)])

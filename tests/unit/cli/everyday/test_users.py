@@ -10,7 +10,7 @@ from click.testing import CliRunner
 from cloudless.cli.main import cli
 from cloudless.cli.options import confirmation
 from tests.harness.memory_store import MemoryStore
-from tests.unit.coordinator.identity.test_over_tls import Coordinator
+from tests.unit.coordinator.identity.over_tls_fixtures import Coordinator
 
 DENIED = 6
 

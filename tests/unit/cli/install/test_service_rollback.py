@@ -12,7 +12,7 @@ from click.testing import CliRunner
 from cloudless.cli.install import environments, executable, readiness, service_switch
 from cloudless.cli.install.systemd import ServiceState
 from cloudless.errors import StartupError
-from tests.unit.cli.install.test_agent_service import SERVICE, UNIT, agent, installer, systemd  # noqa: F401
+from tests.unit.cli.install.agent_service_fixtures import SERVICE, UNIT, agent, installer, systemd  # noqa: F401
 
 CRASH = "raise SystemExit('the new build crashed' + 20 * '\\nFound left-over process 642 (caddy)')"
 

@@ -21,9 +21,9 @@ from cloudless.core.model import TaskState
 from cloudless.errors import Conflict, Denied
 from cloudless.rpc.v1 import cluster_pb2, identity_pb2, node_pb2
 from tests.fake_systemd import FakeSystemd
-from tests.unit.agent.test_journal import build_local
+from tests.unit.agent.journal_fixtures import build_local
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
-from tests.unit.coordinator.identity.test_authorizer import build
+from tests.unit.coordinator.identity.authorizer_fixtures import build
 
 
 @pytest.fixture

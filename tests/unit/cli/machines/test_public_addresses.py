@@ -14,9 +14,9 @@ from cloudless.core.model.node import PUBLIC_ADDRESS_LABEL
 from cloudless.core.network.public_dns.node_addresses import ADDRESS_LABELS
 from cloudless.rpc.v1.network_pb2 import ExplainRouteResponse
 from cloudless.rpc.v1.node_pb2 import Node
-from tests.unit.cli.machines import test_provisioner
+from tests.unit.cli.machines import provisioner_fixtures
 
-rig = test_provisioner.rig
+rig = provisioner_fixtures.rig
 PUBLIC, OTHER, IPV6 = "11.0.0.1", "11.0.0.2", "2a00::1"
 
 
@@ -52,7 +52,7 @@ def test_only_a_new_host_is_labeled(rig, tmp_path, monkeypatch, ssh_addresses, i
     monkeypatch.setattr(public_addresses, "list_nodes", lambda client: [node])
     monkeypatch.setattr(public_addresses, "label_node", lambda client, name, labels: node.spec.labels.update(labels))
     machine = Machine(Ssh("a", (), tmp_path, interactive=False))
-    Provisioner(MagicMock(), ProvisionRequest(), [machine], test_provisioner.Cluster()).run()
+    Provisioner(MagicMock(), ProvisionRequest(), [machine], provisioner_fixtures.Cluster()).run()
     assert (machine.error, node.spec.labels.get(PUBLIC_ADDRESS_LABEL)) == (None, expected)
 
 

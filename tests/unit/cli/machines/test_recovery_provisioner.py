@@ -14,9 +14,9 @@ from cloudless.cli.machines.ssh import Ssh
 from cloudless.core.backups.volumes.targets import parse_target
 from cloudless.errors import AlreadyExists, InvalidSpec, StartupError
 from cloudless.offline.state_repositories import RecoverySource
-from tests.unit.cli.machines import test_provisioner
+from tests.unit.cli.machines import provisioner_fixtures
 
-rig = test_provisioner.rig
+rig = provisioner_fixtures.rig
 URL = "s3://bucket/prefix"
 SOURCE = RecoverySource(*parse_target(URL, {"AWS_SECRET_ACCESS_KEY": "the-secret"}), "the-key")
 
@@ -27,7 +27,7 @@ def recover(tmp_path, monkeypatch):
     sign_in = Mock()
     monkeypatch.setattr(recovery_provisioner, "RECOVERY_FILE", str(tmp_path / "marker"))
     monkeypatch.setattr(recovery_provisioner, "sign_in_to_restored_cluster", sign_in)
-    monkeypatch.setattr(recovery_provisioner, "query_membership", lambda options: test_provisioner.Cluster())
+    monkeypatch.setattr(recovery_provisioner, "query_membership", lambda options: provisioner_fixtures.Cluster())
 
     def run(drill=False):
         machines = [Machine(Ssh(target, (), tmp_path, interactive=False)) for target in "ab"]

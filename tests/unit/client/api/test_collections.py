@@ -1,7 +1,6 @@
 """The collections send the right requests, and convert the responses to plain values."""
 
 import dataclasses
-from datetime import UTC, datetime
 
 import pytest
 
@@ -11,8 +10,7 @@ from cloudless.client import Image, LogLine, Node, ProgressKind, Route, Secret, 
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.errors import Conflict, InvalidSpec, NotFound, RolloutFailed, WaitTimeout
 from cloudless.rpc.v1 import artifact_pb2, network_pb2, node_pb2, objects_pb2, secret_pb2, volume_pb2, workload_pb2
-
-NOON_MS, NOON = 1_800_014_400_000, datetime(2027, 1, 15, 12, tzinfo=UTC)
+from tests.unit.client.api.collections_fixtures import NOON, NOON_MS
 
 
 def build_manifest(name, **metadata):

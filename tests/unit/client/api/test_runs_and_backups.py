@@ -6,8 +6,8 @@ import pytest
 
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.errors import BackupError, InvalidSpec, RolloutFailed
-from tests.unit.cli.test_volume_backups import answer, restoring
-from tests.unit.client.api.test_collections import NOON, NOON_MS
+from tests.unit.cli.volume_backups_fixtures import answer, restoring
+from tests.unit.client.api.collections_fixtures import NOON, NOON_MS
 
 
 def test_a_failed_run_raises_and_keeps_its_exit_code(cluster, coordinator):

@@ -4,8 +4,8 @@ import pytest
 
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.errors import InvalidSpec
-from tests.unit.cli.test_volume_backups import answer
-from tests.unit.cli.test_volume_protection import build_volume
+from tests.unit.cli.volume_backups_fixtures import answer
+from tests.unit.cli.volume_protection_fixtures import build_volume
 
 
 def test_protect_returns_the_ready_standby(cluster, coordinator):

@@ -11,7 +11,7 @@ from cloudless.errors import AgentUnreachable, Conflict, InvalidSpec, NotFound, 
 from cloudless.rpc.v1 import workload_pb2
 from tests.unit.cli.compose.conftest import cluster, coordinator, folder  # noqa: F401
 from tests.unit.cli.compose.projects import has_written, specs, write
-from tests.unit.cli.compose.test_releases import HISTORY, answer_rollback, list_committed
+from tests.unit.cli.compose.releases_fixtures import HISTORY, answer_rollback, list_committed
 from tests.unit.cli.conftest import _disable_attempt_timeout, attempts_time_out  # noqa: F401
 from tests.waiting import NEVER_S
 

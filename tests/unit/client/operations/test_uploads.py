@@ -4,9 +4,7 @@ import os
 import socket
 import tempfile
 import threading
-from concurrent.futures import ThreadPoolExecutor
 
-import grpc
 import pytest
 
 from cloudless.client.operations.artifacts.artifact_push import push_folder, report_push_warnings
@@ -14,50 +12,11 @@ from cloudless.client.operations.artifacts.image_push import ImagePusher, push_i
 from cloudless.client.operations.volumes import volume_import
 from cloudless.client.operations.volumes.volume_archive import read_archive
 from cloudless.client.progress import ProgressEvent, ProgressKind, report_step, reporting_to
-from cloudless.client.transport import rpc_catalog
 from cloudless.client.transport.cancellation import Canceled, CancelScope
-from cloudless.client.transport.sync_client import Client
 from cloudless.errors import UserError
-from cloudless.rpc.v1 import artifact_pb2, volume_pb2
-from tests.unit.cli.test_saved_images import save
-
-
-def receive_push(requests, context):
-    begin = next(requests).begin
-    yield artifact_pb2.PushArtifactResponse(accepted={"node_id": "n1"})
-    next(requests)  # the file index
-    yield artifact_pb2.PushArtifactResponse(missing={"positions": [0]})
-    list(requests)
-    artifact = artifact_pb2.Artifact(kind=begin.kind, name=begin.name, image_id=begin.image_id, node_ids=["n1"])
-    yield artifact_pb2.PushArtifactResponse(pushed={"artifact": artifact})
-
-
-def receive_import(requests, context):
-    next(requests)
-    yield volume_pb2.ImportVolumeResponse(node_id="n1")
-    list(requests)
-    yield volume_pb2.ImportVolumeResponse(node_id="n1", done=True)
-
-
-class Receiver(grpc.GenericRpcHandler):
-    """A coordinator that accepts every upload. All other RPCs return an empty response."""
-
-    def service(self, details):
-        for method, receive in ((rpc_catalog.PUSH_ARTIFACT, receive_push), (rpc_catalog.IMPORT_VOLUME, receive_import)):
-            if details.method == method.path:
-                codec = method.request.FromString, method.response.SerializeToString
-                return grpc.stream_stream_rpc_method_handler(receive, *codec)
-        return grpc.unary_unary_rpc_method_handler(lambda request, context: b"")
-
-
-@pytest.fixture
-def client():
-    server = grpc.server(ThreadPoolExecutor(2), handlers=[Receiver()])
-    address = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
-    server.start()
-    with Client([address]) as client:
-        yield client
-    server.stop(None).wait()
+from tests.unit.cli.saved_images_fixtures import save
+from tests.unit.client.operations.uploads_fixtures import client as client
+from tests.unit.client.operations.uploads_fixtures import install_docker as install_docker
 
 
 @pytest.fixture
@@ -67,21 +26,6 @@ def events(capfd):
     with reporting_to(events.append):
         yield events
     assert capfd.readouterr() == ("", "")
-
-
-@pytest.fixture
-def install_docker(tmp_path, monkeypatch):
-    """Return a function that installs a fake `docker` program. Its argument is the shell code for `docker save`."""
-    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
-    monkeypatch.setattr("cloudless.client.operations.artifacts.image_push.BUILD_RESERVE_BYTES", 0)
-
-    def install(save_script, size_bytes=1):
-        inspect = f'case "$4" in *Size*) echo {size_bytes} ;; *) echo sha256:1 ;; esac'
-        script = f'#!/bin/sh\ncase "$2" in\n  inspect) {inspect} ;;\n  save) {save_script} ;;\nesac\n'
-        (tmp_path / "docker").write_text(script)
-        (tmp_path / "docker").chmod(0o755)
-
-    return install
 
 
 def test_a_local_docker_image_is_pushed(client, events, install_docker, tmp_path):

@@ -10,7 +10,7 @@ from cloudless.client.transport.failover import NoCoordinatorReachable
 from cloudless.client.transport.rpc_catalog import LIST_NODES
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.identity.identity_uri import IdentityKind
-from tests.unit.coordinator.identity.test_authorizer import THEIRS, build
+from tests.unit.coordinator.identity.authorizer_fixtures import THEIRS, build
 from tests.waiting import DEADLINE_S
 
 ANN = build(IdentityKind.PERSON, "ann")

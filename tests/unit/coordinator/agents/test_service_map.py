@@ -25,7 +25,7 @@ from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest
 from tests.harness.builders import build_workload
 from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.agents.map_rig import Node, add_task, coordinating, serving
-from tests.unit.coordinator.api.test_scheduler import build_access
+from tests.unit.coordinator.api.scheduler_fixtures import build_access
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.service_records import PORTS, desired, local, observed
 

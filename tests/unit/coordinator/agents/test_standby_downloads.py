@@ -8,7 +8,7 @@ from cloudless.core.model import Placement, Volume, VolumeRecord, VolumeStandby
 from cloudless.core.standbys.downloads import list_standby_downloads
 from tests.harness.builders import DOCKER, build_workload
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.agents.test_sessions import Agent, with_logins
+from tests.unit.coordinator.agents.sessions_fixtures import Agent, with_logins
 from tests.unit.core.monitoring.what_if.scenario import DATA, with_database
 
 

@@ -13,7 +13,7 @@ from cloudless.errors import Conflict, Denied, FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ErrorDetail
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.api.test_privileges import BOUND, CONTEXT, be, serving
+from tests.unit.coordinator.api.privileges_fixtures import BOUND, CONTEXT, be, serving
 
 PORTS = [{"name": "admin", "containerPort": 81}, {"name": "http", "containerPort": 80, "publish": 8000}]
 TAKEN = {"ports": PORTS, "ingress": [{"host": "shop.example.com", "port": "http"}], "aliases": ["www"]}

@@ -1,7 +1,6 @@
 """Ownership of hosts, published ports and aliases, including concurrent requests."""
 
 import asyncio
-import json
 
 import pytest
 
@@ -11,21 +10,10 @@ from cloudless.core.model import CoordinatorRecord
 from cloudless.errors import Conflict, InvalidSpec
 from cloudless.rpc.v1 import workload_pb2 as pb
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.api import test_secrets
-from tests.unit.coordinator.api.test_privileges import BOUND, CONTEXT, be, serving
-from tests.unit.coordinator.api.test_scheduler import build_access
-
-
-def write(name, namespace="default", port=None, **spec):
-    spec = {"command": ["run"], "ports": [{"name": "http", **(port or {})}], **spec}
-    metadata = {"name": name, "namespace": namespace}
-    return json.dumps({"apiVersion": "cloudless/v1", "kind": "Workload", "metadata": metadata, "spec": spec})
-
-
-async def apply(workloads, *documents, **options):
-    request = pb.ApplyWorkloadRequest(manifest="\n---\n".join(documents), **options)
-    return (await workloads.ApplyWorkload(request, CONTEXT)).results[0]
-
+from tests.unit.coordinator.api import secrets_fixtures
+from tests.unit.coordinator.api.claims_fixtures import apply, write
+from tests.unit.coordinator.api.privileges_fixtures import BOUND, CONTEXT, be, serving
+from tests.unit.coordinator.api.scheduler_fixtures import build_access
 
 SITE = write("site", ingress=["a.example.com"])
 API = {"host": "a.example.com", "path": "/api"}
@@ -126,7 +114,7 @@ async def test_one_apply_hands_port_80_to_the_proxy_and_back_but_no_workload_has
 
 @virtually
 async def test_a_host_port_is_held_while_it_may_be_rolled_back_to_and_is_claimed_again_by_undo(tmp_path):
-    async with test_secrets.serving(tmp_path, "0.3") as api:
+    async with secrets_fixtures.serving(tmp_path, "0.3") as api:
         await apply(api.workloads, write("web", port={"hostPort": 5432}))
         await apply(api.workloads, write("web"))
         with pytest.raises(Conflict, match="it is already a host port of"):
@@ -140,7 +128,7 @@ async def test_a_host_port_is_held_while_it_may_be_rolled_back_to_and_is_claimed
 @virtually
 async def test_the_secret_of_a_login_has_to_exist_and_to_stay(tmp_path):
     guarded = write("web", ingress=[API | {"basicAuth": "db"}])
-    async with test_secrets.serving(tmp_path, "0.3") as api:
+    async with secrets_fixtures.serving(tmp_path, "0.3") as api:
         with pytest.raises(InvalidSpec, match="basicAuth: secret db does not exist"):
             await apply(api.workloads, guarded)
         await api.set(b"ann:tiger")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 from types import SimpleNamespace
-from typing import Any
 
 from cloudless.coordinator.api.cluster.status import ClusterHandlers as ClusterCalls
 from cloudless.coordinator.monitoring.problems.monitor import ProblemMonitor
@@ -14,13 +13,9 @@ from cloudless.core.orchestration.task_statistics import RESTARTS_MIN
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from tests.harness.builders import build_workload
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.api.test_scheduler import CONTEXT, build_access
+from tests.unit.coordinator.api.cluster_fixtures import MEMBERS, PEERS, QUOTA
+from tests.unit.coordinator.api.scheduler_fixtures import CONTEXT, build_access
 from tests.unit.coordinator.leading import CLOCK, leading, report
-
-VOTERS = {"c1", "c2", "c3"}
-MEMBERS: Any = SimpleNamespace(voters=lambda: VOTERS, role_of=lambda id: "voter", status=None)
-PEERS: Any = SimpleNamespace(linked=VOTERS.__contains__)
-QUOTA: Any = SimpleNamespace(quota_bytes=1, hours_left=None, shortage="")
 
 
 @virtually

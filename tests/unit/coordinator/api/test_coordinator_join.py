@@ -12,7 +12,7 @@ from cloudless.coordinator.cluster.membership.members import Members
 from cloudless.core.cluster.membership.membership_queries import joins_of
 from cloudless.errors import Unavailable
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.api.test_state_access import build_access
+from tests.unit.coordinator.api.state_access_fixtures import build_access
 from tests.unit.coordinator.leading import CLOCK, leading
 from tests.unit.coordinator.scripted_etcd import ScriptedEtcd, build_member
 

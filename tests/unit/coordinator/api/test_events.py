@@ -13,7 +13,7 @@ from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.errors import HistoryUnavailable
 from cloudless.rpc.v1 import common_pb2, event_pb2
 from tests.harness.virtual_time import eventually, virtually
-from tests.unit.coordinator.state.test_replica import build_store, following, put
+from tests.unit.coordinator.state.replica_fixtures import build_store, following, put
 
 
 @virtually

@@ -17,7 +17,7 @@ from cloudless.core.artifacts.image_references import list_registry_images, list
 from cloudless.core.model import ArtifactKind, ArtifactRecord, ArtifactVersion, ExecutorKind, TaskDesired
 from cloudless.errors import Conflict, Unavailable
 from tests.harness.builders import TestCluster, build_malformed, build_task_template, build_workload
-from tests.unit.coordinator.api.test_artifacts import serving
+from tests.unit.coordinator.api.artifacts_fixtures import serving
 from tests.unit.coordinator.leading import CLOCK
 
 DOCKER = {"executor": ExecutorKind.DOCKER}

@@ -21,7 +21,7 @@ from cloudless.core.artifacts.artifact_catalog import list_artifacts
 from cloudless.core.artifacts.docker_save_archive import SavedImage
 from cloudless.errors import TemporaryError
 from tests.harness.builders import build_node
-from tests.unit.coordinator.api.test_artifacts import FULL_MB, serving
+from tests.unit.coordinator.api.artifacts_fixtures import FULL_MB, serving
 
 BASE, PACKAGES, CODE = (os.urandom(size) + bytes(size) for size in (2 << 20, 1 << 20, 1000))
 

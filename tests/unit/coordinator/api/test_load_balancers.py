@@ -11,10 +11,10 @@ from cloudless.errors import CloudlessError, Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1 import network_pb2 as pb
 from tests.harness.builders import build_map
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.api.test_claims import apply, write
-from tests.unit.coordinator.api.test_network import WORKING, add_node, setter
-from tests.unit.coordinator.api.test_privileges import BOUND, CONTEXT, be, serving
-from tests.unit.coordinator.api.test_scheduler import build_access
+from tests.unit.coordinator.api.claims_fixtures import apply, write
+from tests.unit.coordinator.api.network_fixtures import WORKING, add_node, setter
+from tests.unit.coordinator.api.privileges_fixtures import BOUND, CONTEXT, be, serving
+from tests.unit.coordinator.api.scheduler_fixtures import build_access
 
 ANY = {"host": "*", "allowHttp": True}
 

@@ -3,10 +3,9 @@
 import pytest
 
 from cloudless.coordinator.api.network.ingress import IngressHandlers
-from cloudless.coordinator.api.network.settings import NetworkSettingsHandlers
 from cloudless.coordinator.api.nodes import NodeHandlers
 from cloudless.core import keys
-from cloudless.core.model import NodeNetwork, NodeStatus, Reachability, TaskDesired, TaskObserved, TaskSpec, TaskState
+from cloudless.core.model import NodeNetwork, TaskDesired, TaskObserved, TaskSpec, TaskState
 from cloudless.core.network.certificates.status import CertificateState, CertificateStatus
 from cloudless.core.network.certificates.tls_hosts import CertificateSource
 from cloudless.core.network.external_access.node_network_status import NetworkNode
@@ -15,23 +14,14 @@ from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1 import network_pb2 as pb
 from cloudless.rpc.v1 import node_pb2
 from cloudless.rpc.v1.workload_pb2 import ExplainWorkloadRequest, PlanWorkloadRequest
-from tests.harness.builders import build_node
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.api.test_claims import apply, write
-from tests.unit.coordinator.api.test_privileges import BOUND, CONTEXT, be, serving
-from tests.unit.coordinator.api.test_scheduler import build_access
+from tests.unit.coordinator.api.claims_fixtures import apply, write
+from tests.unit.coordinator.api.network_fixtures import WORKING, add_node, setter
+from tests.unit.coordinator.api.privileges_fixtures import BOUND, CONTEXT, be, serving
+from tests.unit.coordinator.api.scheduler_fixtures import build_access
 
-WORKING = NodeNetwork(http_port=80, https_port=443)
 PLAIN = NodeNetwork(plain=True, kernel_fault="it is not root", http_port=8880, https_port=8443)
 EXPOSED = write("web", port={"port": 80, "publish": 8000}, ingress=["app.localhost"])
-
-
-async def add_node(made, number, network):
-    name = f"n{number}"
-    info = build_node(name, address=f"10.0.0.{number}:8090", network=network, capabilities=())
-    await made.cluster.put(keys.node_info(name), info)
-    await made.cluster.put(keys.node_status(name), NodeStatus(reachability=Reachability.REACHABLE))
-    await made.cluster.replica.linearize(timeout_s=1)
 
 
 async def add_ready_task(made, task_id, node_id):
@@ -46,11 +36,6 @@ async def add_ready_task(made, task_id, node_id):
     await made.cluster.put(keys.task_desired(task_id), desired)
     await made.cluster.put(keys.task_observed(task_id), seen)
     await made.cluster.replica.linearize(timeout_s=1)
-
-
-def setter(made):
-    calls = NetworkSettingsHandlers(build_access(made.cluster))
-    return lambda **fields: calls.SetNetwork(pb.SetNetworkRequest(**fields), CONTEXT)
 
 
 @virtually

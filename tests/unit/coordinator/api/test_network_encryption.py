@@ -12,10 +12,9 @@ from cloudless.core.model import NodeNetwork, NodeStatus, Reachability
 from cloudless.core.model.network.encryption import PROBING, NodeTunnel
 from cloudless.core.network.settings import encryption_of
 from cloudless.errors import Conflict, InvalidSpec
-from tests.harness.virtual_time import eventually, virtually
-from tests.unit.coordinator.agents.test_service_map import running
-from tests.unit.coordinator.api.test_network import add_node, setter
-from tests.unit.coordinator.api.test_privileges import serving
+from tests.harness.virtual_time import eventually, running, virtually
+from tests.unit.coordinator.api.network_fixtures import add_node, setter
+from tests.unit.coordinator.api.privileges_fixtures import serving
 from tests.unit.coordinator.leading import CLOCK
 
 WORKING = NodeTunnel(stage=PROBING, connected=("n1", "n2"))

@@ -9,7 +9,7 @@ from cloudless.errors import InvalidSpec
 from cloudless.rpc.v1 import workload_pb2 as pb
 from tests.harness.builders import build_workload
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.api.test_privileges import CONTEXT, serving
+from tests.unit.coordinator.api.privileges_fixtures import CONTEXT, serving
 
 TYPED = {
     "SWITCH": "on",

@@ -1,14 +1,12 @@
 """NotificationService with real Apprise: URLs are validated, encrypted and never disclosed."""
 
 import socket
-from contextlib import asynccontextmanager
 
 import pytest
 
 from cloudless.adapters.notifications.process import deliver
 from cloudless.adapters.notifications.worker import hide_url
 from cloudless.adapters.pki.encryption import ClusterKey
-from cloudless.coordinator.api.monitoring.notifications import NotificationHandlers
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
 from cloudless.coordinator.identity.secret_encryption import plan_secret_reencryption
 from cloudless.coordinator.identity.state_checksum_masking import format_digest
@@ -16,43 +14,12 @@ from cloudless.coordinator.monitoring.problems.monitor import ProblemMonitor
 from cloudless.core import keys
 from cloudless.core.identity.authorization import Caller
 from cloudless.core.identity.key_rotation import keys_in_use
-from cloudless.core.model import ClusterRecord, EventRecord, NotificationStatus, Role
+from cloudless.core.model import EventRecord, NotificationStatus, Role
 from cloudless.core.monitoring.notifications.destinations import DESTINATIONS_MAX, status_of
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Unavailable
-from cloudless.rpc.v1 import notification_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from tests.notification_receivers import TOKEN, Webhook
-from tests.unit.coordinator.identity.serving import CLUSTER_ID, context, serving
-
-URL = f"http://localhost/{TOKEN}"
-
-
-class Api:
-    def __init__(self, service):
-        self.service, self.handlers = service, NotificationHandlers(service)
-
-    async def put(self, key, record):
-        await self.service.cluster.put(key, record)
-        await self.service.cluster.replica.linearize(timeout_s=60)
-
-    async def call(self, method, **fields):
-        call_context = context()
-        call_context.time_remaining = lambda: 60
-        return await getattr(self.handlers, method)(getattr(pb, f"{method}Request")(**fields), call_context)
-
-    async def set(self, name="ops", url=URL, heartbeat=True, **fields):
-        return await self.call("SetDestination", name=name, url=url, heartbeat=heartbeat, **fields)
-
-    async def send_test(self):
-        return (await self.call("TestDestination", name="ops")).error
-
-
-@asynccontextmanager
-async def serving_api(folder, level="0.9", **fields):
-    async with serving(folder) as service:
-        api = Api(service)
-        await api.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level=level, **fields))
-        yield api
+from tests.unit.coordinator.api.notifications_fixtures import URL, serving_api
 
 
 async def test_a_test_reports_the_real_result_and_the_url_is_never_disclosed(tmp_path):

@@ -10,7 +10,7 @@ from cloudless.core.manifest import WorkloadManifest
 from cloudless.core.orchestration.revisions import change_spec
 from cloudless.core.orchestration.start_first.update_order import NO_CAPACITY
 from tests.unit.core.orchestration.rollouts import REF
-from tests.unit.core.orchestration.test_update_order import MOST_OF_A_NODE, Site
+from tests.unit.core.orchestration.update_order_fixtures import MOST_OF_A_NODE, Site
 
 
 @pytest.mark.parametrize(

@@ -2,42 +2,14 @@
 
 import pytest
 
-from cloudless.coordinator.controllers.workload_scheduler import WorkloadScheduler
 from cloudless.core import keys
 from cloudless.core.model import TaskState
 from cloudless.errors import InvalidSpec
 from cloudless.rpc.v1 import workload_pb2 as pb
 from tests.harness.virtual_time import eventually, running, virtually
-from tests.unit.coordinator.api.test_rollouts import TERM, Serving, serving
-from tests.unit.coordinator.leading import CLOCK, leading, report
-
-
-async def get_outcome(api, generation=0):
-    outcome = (await api.rollouts.GetRollout(pb.GetRolloutRequest(name="web", generation=generation), None)).outcome
-    return outcome.state, outcome.reason
-
-
-async def wait_until_succeeded(api):
-    for _ in range(600):
-        if await get_outcome(api) == ("succeeded", "completed"):
-            return
-        await CLOCK.sleep(0.1)
-    raise AssertionError(await api.look())
-
-
-def run_leader(cluster):
-    return WorkloadScheduler(cluster.replica, CLOCK).run(TERM, cluster.committer)
-
-
-async def deploy(cluster, **spec):
-    """Deploy a workload on two nodes. The leader and the agents do nothing afterward."""
-    for node_id in ("n1", "n2"):
-        await cluster.add_node(node_id)
-    api = Serving(cluster)
-    await api.apply("v1", **spec)
-    async with running(run_leader(cluster), api.obey()):
-        await wait_until_succeeded(api)
-    return api
+from tests.unit.coordinator.api.rollout_outcome_fixtures import deploy, get_outcome, run_leader, wait_until_succeeded
+from tests.unit.coordinator.api.rollouts_fixtures import serving
+from tests.unit.coordinator.leading import leading, report
 
 
 @pytest.mark.parametrize(("replicas", "node_fails"), [(0, False), (1, False), (0, True)])

@@ -12,8 +12,8 @@ from cloudless.errors import InvalidSpec, NotFound
 from cloudless.observability.request_metrics import RequestMetrics
 from cloudless.rpc.v1 import workload_pb2 as pb
 from tests.harness.virtual_time import running, virtually
-from tests.unit.coordinator.api.test_rollout_outcome import deploy, run_leader
-from tests.unit.coordinator.api.test_rollouts import Serving
+from tests.unit.coordinator.api.rollout_outcome_fixtures import deploy, run_leader
+from tests.unit.coordinator.api.rollouts_fixtures import Serving
 from tests.unit.coordinator.leading import CLOCK, leading, report
 
 

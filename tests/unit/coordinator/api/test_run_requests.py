@@ -11,8 +11,8 @@ from cloudless.errors import Conflict, Denied, InvalidSpec, NotFound
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.run_pb2 import ListRunsRequest, StartRunRequest
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.api.test_privileges import BOUND, CONTEXT, be, serving
-from tests.unit.coordinator.api.test_scheduler import build_access
+from tests.unit.coordinator.api.privileges_fixtures import BOUND, CONTEXT, be, serving
+from tests.unit.coordinator.api.scheduler_fixtures import build_access
 
 
 def build_handlers(coordinator):

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from cloudless.coordinator.api.nodes import NodeHandlers
 from cloudless.coordinator.api.scheduler_settings import SchedulerHandlers
-from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.coordinator.api.workloads import WorkloadHandlers
-from cloudless.coordinator.state.expiry_leases import RecordLeases, RollingLease
 from cloudless.core.model import Resources, SchedulerRecord, TaintEffect
 from cloudless.core.scheduling import get_scheduler_settings
 from cloudless.errors import Conflict, InvalidSpec
@@ -20,9 +17,9 @@ from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from tests.harness.builders import build_workload
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.leading import CLOCK, Cluster, leading
+from tests.unit.coordinator.api.scheduler_fixtures import CONTEXT, build_access
+from tests.unit.coordinator.leading import leading
 
-CONTEXT: Any = SimpleNamespace(time_remaining=lambda: 5.0)
 MANIFEST = """
 apiVersion: cloudless/v1
 kind: Workload
@@ -32,14 +29,6 @@ spec:
   replicas: %d
   resources: {requests: {cpu: 3000m, memory: 64Mi}}
 """
-
-
-def build_access(cluster: Cluster) -> StateAccess:
-    leases = RecordLeases(RollingLease(cluster.store, CLOCK), RollingLease(cluster.store, CLOCK))
-    ids = iter(range(1_000))
-    return StateAccess(
-        "c1", cluster.replica, cluster.committer, leases, CLOCK, SimpleNamespace(new=lambda: f"id-{next(ids)}")
-    )
 
 
 @virtually

@@ -9,11 +9,9 @@ import pytest
 from cloudless.coordinator.api.state_access import (
     SELECTOR_LENGTH_MAX,
     SELECTOR_TERMS_MAX,
-    StateAccess,
     WriteDecision,
     parse_selector,
 )
-from cloudless.coordinator.state.expiry_leases import RecordLeases, RollingLease
 from cloudless.core import keys
 from cloudless.core.model import NodeSpec
 from cloudless.core.plan import Change, PutRecord
@@ -21,7 +19,8 @@ from cloudless.errors import InvalidSpec, Unavailable
 from cloudless.rpc.v1 import common_pb2
 from tests.harness.faulty_store import REQUEST_LOST, always
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.leading import CLOCK, Cluster, leading
+from tests.unit.coordinator.api.state_access_fixtures import build_access
+from tests.unit.coordinator.leading import CLOCK, leading
 
 
 @pytest.mark.parametrize("selector", [{}, {"zone": "a"}, {str(n): "" for n in range(SELECTOR_TERMS_MAX)}])
@@ -41,11 +40,6 @@ def test_a_selector_longer_than_any_object_has_labels_is_refused(selector: dict[
     with pytest.raises(InvalidSpec) as refused:
         parse_selector(selector)
     assert [problem.field for problem in refused.value.problems] == fields
-
-
-def build_access(cluster: Cluster) -> StateAccess:
-    leases = RecordLeases(RollingLease(cluster.store, CLOCK), RollingLease(cluster.store, CLOCK))
-    return StateAccess("c1", cluster.replica, cluster.committer, leases, CLOCK, SimpleNamespace(new=lambda: "id"))
 
 
 @virtually

@@ -16,7 +16,7 @@ from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from tests.harness.builders import build_node
 from tests.harness.virtual_time import eventually, virtually
-from tests.unit.coordinator.api.test_rollouts import serving
+from tests.unit.coordinator.api.rollouts_fixtures import serving
 from tests.unit.coordinator.leading import report
 
 

@@ -2,7 +2,6 @@
 
 import pytest
 
-from cloudless.coordinator.api.volumes.volume_transfers import DiskUsage
 from cloudless.coordinator.api.volumes.volume_undelete_handler import VolumeUndeleteHandler
 from cloudless.coordinator.api.volumes.volumes import VolumeHandlers
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
@@ -16,27 +15,8 @@ from cloudless.rpc.v1 import volume_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from tests.harness.builders import build_node
 from tests.harness.virtual_time import eventually, virtually
-from tests.unit.coordinator.api.test_rollouts import serving
-
-DATA = {"name": "data", "mountPath": "/data", "persistent": True}
-NAME = "web.data.0"
-
-
-class Sizes:
-    """Agents whose volumes are limited by the free space on their disks."""
-
-    free_bytes = 1 << 30
-
-    async def measure(self, node_id, volume_ids, timeout_s):
-        return DiskUsage(dict.fromkeys(volume_ids, 1 << 30), self.free_bytes)
-
-
-async def begin(made):
-    """Return the service once a task has its volume."""
-    await made.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.2"))
-    await made.apply("v1", volumes=[DATA])
-    await eventually(lambda: len(made.cluster.wanted()) == 1)
-    return VolumeHandlers(made.rollouts._access, Sizes())
+from tests.unit.coordinator.api.rollouts_fixtures import serving
+from tests.unit.coordinator.api.volumes_fixtures import DATA, NAME, Sizes, begin
 
 
 async def see(volumes):

@@ -8,7 +8,7 @@ from cloudless.core import keys
 from cloudless.core.model import VolumeRecord
 from cloudless.rpc.v1 import workload_pb2 as pb
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.api.test_privileges import CONTEXT, serving
+from tests.unit.coordinator.api.privileges_fixtures import CONTEXT, serving
 
 DATA = {"name": "data", "mountPath": "/data", "persistent": True}
 

@@ -12,8 +12,8 @@ from cloudless.core.model import ArtifactKind
 from cloudless.core.plan import Change
 from cloudless.errors import Conflict, NoSpace
 from tests.harness.virtual_time import running
+from tests.unit.coordinator.compose_deploy.compose_deploy_fixtures import ENV, SHOP
 from tests.unit.coordinator.compose_deploy.conftest import Shop
-from tests.unit.coordinator.compose_deploy.test_compose_deploy import ENV, SHOP
 from tests.unit.coordinator.identity.serving import Service
 from tests.unit.coordinator.leading import CLOCK
 from tests.waiting import DEADLINE_S

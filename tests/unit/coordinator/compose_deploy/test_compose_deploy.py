@@ -20,24 +20,8 @@ from cloudless.core.plan import Change
 from cloudless.errors import Conflict, InvalidSpec, TooLarge
 from cloudless.rpc.v1.secret_pb2 import GetConfigRequest
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest
+from tests.unit.coordinator.compose_deploy.compose_deploy_fixtures import ENV, SHOP
 from tests.waiting import DEADLINE_S
-
-SHOP = """\
-services:
-  web:
-    image: web:${TAG:-1}
-    depends_on: {db: {condition: service_started, restart: true}}
-    configs: [conf]
-    ports: ["18080:80"]
-  db:
-    image: db
-    secrets: [key]
-    volumes: ["data:/data"]
-volumes: {data: {}, other: {}}
-secrets: {key: {environment: KEY}}
-configs: {conf: {content: "mode=${MODE:-live}"}}
-"""
-ENV = "KEY=canary-1\n"
 
 
 def list_actions(response):

@@ -5,7 +5,7 @@ from contextlib import suppress
 import pytest
 
 from cloudless.errors import Conflict, UserError
-from tests.unit.coordinator.compose_deploy.test_compose_deploy import ENV, SHOP
+from tests.unit.coordinator.compose_deploy.compose_deploy_fixtures import ENV, SHOP
 
 
 @pytest.mark.parametrize(

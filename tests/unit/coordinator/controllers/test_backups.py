@@ -10,22 +10,18 @@ from cloudless.coordinator.backups.state.backups import BackupResult, DigestReco
 from cloudless.coordinator.controllers.state_backups import BackupController
 from cloudless.coordinator.state.expiry_leases import RollingLease
 from cloudless.core import keys
-from cloudless.core.backups.state import Manifest, Part, find_status
+from cloudless.core.backups.state import find_status
 from cloudless.core.model import BackupSettings, BackupStatus, ClusterRecord, NodeSpec
 from cloudless.core.monitoring.problems.backup_problems import find_backup_problems
 from cloudless.core.monitoring.problems.coordinator_problems import Observations
 from cloudless.errors import CorruptBackup, Unavailable
 from tests.harness.virtual_time import eventually, running, virtually
-from tests.unit.coordinator.controllers.test_controllers import Numbered
+from tests.unit.coordinator.controllers.backups_fixtures import MANIFEST
+from tests.unit.coordinator.controllers.controllers_fixtures import Numbered
 from tests.unit.coordinator.leading import CLOCK, Cluster, leading
 
 TERM = 1
 EVERY_S = 100
-MANIFEST = Manifest(
-    cluster_id="c1", etcd_cluster_id="1", revision=5, state_digest="0" * 32, created_at_ms=0, created_by="own",
-    cloudless_version="0", etcd_version="3.5.30", proven=True,
-    parts=(Part(name="state", size_bytes=1, sha256="0" * 64),),
-)  # fmt: skip
 
 
 class FakeMaker:

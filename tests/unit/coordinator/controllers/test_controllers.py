@@ -30,22 +30,12 @@ from cloudless.errors import CloudlessError, Fenced, InvariantBroken, LeaseLost,
 from tests.harness.builders import build_node, build_workload
 from tests.harness.faulty_store import ANSWER_LOST, REQUEST_LOST, Fault, script
 from tests.harness.virtual_time import eventually, freeze, running, virtually
+from tests.unit.coordinator.controllers.controllers_fixtures import Numbered
 from tests.unit.coordinator.leading import CLOCK, Cluster, leading, report
 
 TERM = 1
 NODE_TIMEOUT_S = 3.0
 NEVER_HEARD_S = NODE_TIMEOUT_S + LivenessController.RECONNECT_GRACE_S
-
-
-class Numbered:
-    """The `IdGenerator` port, counting."""
-
-    def __init__(self) -> None:
-        self.count = 0
-
-    def new(self) -> str:
-        self.count += 1
-        return f"{self.count:016x}"
 
 
 # --- orchestrator ---

@@ -8,9 +8,10 @@ from cloudless.core import keys
 from cloudless.core.model import ClusterRecord
 from cloudless.errors import AgentUnreachable, Conflict
 from cloudless.rpc.v1 import volume_pb2 as pb
-from tests.harness.virtual_time import eventually, virtually
-from tests.unit.coordinator.api.test_rollouts import CLOCK, TERM, running, serving
-from tests.unit.coordinator.api.test_volumes import NAME, Sizes, begin
+from tests.harness.virtual_time import eventually, running, virtually
+from tests.unit.coordinator.api.rollouts_fixtures import TERM, serving
+from tests.unit.coordinator.api.volumes_fixtures import NAME, Sizes, begin
+from tests.unit.coordinator.leading import CLOCK
 
 
 class Copier:

@@ -14,9 +14,10 @@ from cloudless.core.model import ClusterRecord, HeldVolume, RestorePhase, Restor
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import AgentUnreachable, CorruptBackup, InvalidSpec, TargetUnreachable
 from cloudless.rpc.v1 import volume_restore_pb2 as pb
-from tests.harness.virtual_time import eventually, virtually
-from tests.unit.coordinator.api.test_rollouts import CLOCK, TERM, running, serving
-from tests.unit.coordinator.api.test_volumes import NAME, begin
+from tests.harness.virtual_time import eventually, running, virtually
+from tests.unit.coordinator.api.rollouts_fixtures import TERM, serving
+from tests.unit.coordinator.api.volumes_fixtures import NAME, begin
+from tests.unit.coordinator.leading import CLOCK
 from tests.unit.core.backups.restores.restores import TARGET, build_repository, snapshot
 
 

@@ -10,7 +10,7 @@ from cloudless.core import keys
 from cloudless.core.model import BackupPolicy, ClusterRecord, RolloutPhase, RolloutRecord, VolumeRecord
 from cloudless.core.model.run import Run, RunHistory, RunState, RunTrigger
 from tests.unit.coordinator.httpapi.serving import serving, stub
-from tests.unit.coordinator.httpapi.test_visibility import ADMIN, BOUND_VIEWER, As, manifest
+from tests.unit.coordinator.httpapi.visibility_fixtures import ADMIN, BOUND_VIEWER, As, manifest
 
 CLUSTER = ClusterRecord(id="ours", feature_level="0.11")
 

@@ -27,39 +27,15 @@ from cloudless.core.model import (
 )
 from cloudless.core.redaction import REDACTED
 from tests.harness.builders import TestCluster, build_task_template
-from tests.unit.coordinator.httpapi.serving import AllowAllAuthorizer, serving
-from tests.unit.coordinator.httpapi.test_watches import events_of, next_with
+from tests.unit.coordinator.httpapi.serving import serving
+from tests.unit.coordinator.httpapi.visibility_fixtures import ADMIN, BOUND_VIEWER, OPERATOR, VIEWER, As, manifest
+from tests.unit.coordinator.httpapi.watches_fixtures import events_of, next_with
 
-ADMIN, OPERATOR, VIEWER = (Caller("ann", role) for role in (Role.ADMIN, Role.OPERATOR, Role.VIEWER))
 BOUND = Caller("bob", Role.OPERATOR, ("team-a",))
-BOUND_VIEWER = Caller("eve", Role.VIEWER, ("team-a",))
 AUTHORITY = AuthorityRecord(
     id="ca", purpose=AuthorityPurpose.CLUSTER, generation=1, phase=AuthorityPhase.ISSUING, phase_since_ms=0,
     certificate_pem="", sealed_key=b"", sealed_with="", pin="", not_after_ms=0, leaf_lifetime_s=0,
 )  # fmt: skip
-
-
-class As(AllowAllAuthorizer):
-    """Every call is made by `caller`."""
-
-    def __init__(self, caller):
-        super().__init__()
-        self.caller = caller
-
-    def enter(self, method, context):
-        set_current_caller(AuthenticatedCaller(self.caller, SimpleNamespace()))
-
-
-def manifest(name="web", namespace="team-a", **spec):
-    text = {"command": ["run"], "replicas": 1, **spec}
-    return json.dumps(
-        {
-            "apiVersion": "cloudless/v1",
-            "kind": "Workload",
-            "metadata": {"name": name, "namespace": namespace},
-            "spec": text,
-        }
-    )
 
 
 async def put_task(served, task_id, namespace, workload="web"):

@@ -7,7 +7,6 @@ import json
 from collections.abc import AsyncIterator
 from typing import Any
 
-import aiohttp
 import pytest
 
 from cloudless.coordinator.httpapi import api
@@ -17,31 +16,10 @@ from cloudless.core.model import NodeSpec
 from cloudless.errors import Denied
 from cloudless.rpc.v1 import workload_pb2
 from tests.unit.coordinator.httpapi.serving import AllowAllAuthorizer, Served, serving
+from tests.unit.coordinator.httpapi.watches_fixtures import Event, events_of, next_with
 from tests.waiting import DEADLINE_S, NEVER_S, until
 
 WATCH = "cloudless.rpc.v1.EventService/Watch"
-Event = dict[str, str]
-
-
-async def events_of(answer: aiohttp.ClientResponse) -> AsyncIterator[Event]:
-    """Yield what a browser would: one dict of fields for each block; comments under the empty name."""
-    block: Event = {}
-    async for raw in answer.content:
-        line = raw.decode().rstrip("\n")
-        if line:
-            name, _, value = line.partition(":")
-            block[name] = value.removeprefix(" ")
-        elif block:
-            yield block
-            block = {}
-
-
-async def next_with(events: AsyncIterator[Event], name: str) -> Event:
-    async with asyncio.timeout(DEADLINE_S):
-        async for event in events:
-            if name in event:
-                return event
-    raise AssertionError(f"the stream ended without {name}")
 
 
 async def next_change(events: AsyncIterator[Event]) -> tuple[int, str]:

@@ -47,7 +47,7 @@ from generators.reference.access import render_access_reference
 from tests.architecture.tree import ROOT
 from tests.harness.builders import TestCluster
 from tests.unit.coordinator.httpapi.serving import free_port
-from tests.unit.coordinator.identity.test_authorizer import NOW_MS, OURS, THEIRS, build, enrol
+from tests.unit.coordinator.identity.authorizer_fixtures import NOW_MS, OURS, THEIRS, build, enrol
 from tests.waiting import DEADLINE_S
 
 OWN, OTHER = "team-a", "team-b"

@@ -20,44 +20,26 @@ from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 from cloudless.adapters.grpc.server import GrpcServer
 from cloudless.adapters.pki.ca_pinning import fetch_pinned_root
 from cloudless.adapters.pki.certificate import hash_key
-from cloudless.adapters.pki.cluster_key_store import KeyMaterial, generate_key_material
-from cloudless.adapters.pki.credentials import Credentials, build_credentials
-from cloudless.adapters.pki.csr import key_to_pem, new_key
+from cloudless.adapters.pki.credentials import Credentials
 from cloudless.coordinator.identity.authorizer import Authorizer, peer_address
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.identity.request_attribute_table import ATTRIBUTE_SOURCES
 from cloudless.coordinator.identity.request_attributes import _EXTRACTORS, find_facts
 from cloudless.coordinator.workers.manifest_cache import parse_inline, read_once
-from cloudless.core import keys
 from cloudless.core.identity.access_model import CallScope
 from cloudless.core.identity.access_rules import PACKAGE, RULES
 from cloudless.core.identity.authorization import BOOTSTRAP_PERIOD_MS, INITIAL_ENROLLMENT_MS, RequestFacts
-from cloudless.core.identity.identity_uri import ANY_COORDINATOR, Identity, IdentityKind, kind_of
-from cloudless.core.model import AuthorityPurpose, IdentityRecord, Role
+from cloudless.core.identity.identity_uri import ANY_COORDINATOR, IdentityKind
+from cloudless.core.model import Role
 from cloudless.errors import CloudlessError, Denied, Unauthenticated, Unavailable
 from cloudless.rpc.v1 import agent_pb2, cluster_pb2, exec_pb2, objects_pb2, peer_pb2, workload_pb2
 from tests.harness.builders import TestCluster
+from tests.unit.coordinator.identity.authorizer_fixtures import CLUSTER, DAY_MS, NOW_MS, OURS, THEIRS, build, enrol
 from tests.waiting import DEADLINE_S
 
-CLUSTER = AuthorityPurpose.CLUSTER
-NOW_MS = int(time.time() * 1000)
-DAY_MS = 86_400_000
-OURS, THEIRS = generate_key_material("ours", NOW_MS - 7 * DAY_MS), generate_key_material("theirs", NOW_MS)
 GET_STATUS = f"{PACKAGE}ClusterService/GetStatus"
 GET_FORMATION = f"{PACKAGE}ClusterService/GetFormation"
 SCALE = f"{PACKAGE}WorkloadService/ScaleWorkload"
-
-
-def build(kind: IdentityKind, name: str, holdings: KeyMaterial = OURS, now_ms: int = NOW_MS) -> Credentials:
-    key, authority = new_key(), holdings.decrypt_issuing(CLUSTER)
-    identity = Identity(holdings.cluster_id, kind, name)
-    chain = authority.chain_pem(authority.sign_identity(identity, key.public_key(), now_ms))
-    return build_credentials(chain, key_to_pem(key), holdings.roots_pem(CLUSTER))
-
-
-def enrol(cluster: TestCluster, credentials: Credentials, role: Role, **fields: Any) -> None:
-    record = IdentityRecord(name=credentials.identity.name, role=role, key_hashes=(credentials.key_hash,), **fields)
-    cluster.put(keys.identity(kind_of(role).value, record.name), record)
 
 
 @dataclass

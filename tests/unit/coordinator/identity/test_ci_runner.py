@@ -24,7 +24,7 @@ from cloudless.core.identity.ci_credential_format import format_credential, pars
 from cloudless.errors import BadCredentials, HostNotReady, InvalidSpec, Unauthenticated, WrongAuthority
 from cloudless.rpc.v1 import identity_pb2 as pb
 from tests.harness.memory_store import MemoryStore
-from tests.unit.coordinator.identity.test_over_tls import CLUSTER_ID, Coordinator
+from tests.unit.coordinator.identity.over_tls_fixtures import CLUSTER_ID, Coordinator
 from tests.waiting import DEADLINE_S, until
 
 VARIABLE = "CLOUDLESS_CREDENTIAL"

@@ -36,9 +36,9 @@ from cloudless.errors import AlreadyExists, Conflict, Denied, InvalidSpec
 from cloudless.rpc.v1 import cluster_pb2, secret_pb2, volume_restore_pb2, workload_pb2
 from cloudless.rpc.v1 import preview_pb2 as pb
 from tests.harness.builders import NODE_CAPACITY
-from tests.harness.virtual_time import eventually, virtually
-from tests.unit.coordinator.api.test_privileges import be
-from tests.unit.coordinator.api.test_rollouts import CLOCK, running
+from tests.harness.virtual_time import eventually, running, virtually
+from tests.unit.coordinator.api.privileges_fixtures import be
+from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.standbys.protected_cluster import AUTO, DATA, NAME, protected_cluster
 from tests.unit.core.backups.restores.restores import TARGET, build_repository, snapshot
 

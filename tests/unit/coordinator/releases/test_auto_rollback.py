@@ -8,38 +8,24 @@ from cloudless.core import keys
 from cloudless.core.model import HeldVolume, TaskState, VolumeProtection, VolumeRecord
 from cloudless.core.monitoring.problems.release_problems import find_release_problems
 from cloudless.core.standbys.pending_releases import list_pending_releases
-from cloudless.core.state.releases import defaults_to_safe_releases, find_project
+from cloudless.core.state.releases import defaults_to_safe_releases
 from cloudless.rpc.v1 import workload_pb2
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.identity.serving import context
 from tests.unit.coordinator.leading import CLOCK
+from tests.unit.coordinator.releases.auto_rollback_fixtures import (
+    ROLLED_BACK,
+    UPLOADS,
+    get_release,
+    map_versions,
+    report,
+    service,
+)
 from tests.unit.coordinator.releases.shop import AFTER_MIGRATION, JOB, SETTLE_S, build_manifest, mount, run_shop
-
-ROLLED_BACK = {1: "HEALTHY", 2: "FAILED", 3: "HEALTHY"}
-UPLOADS = {"volumes": mount("uploads")}
-
-
-def service(name, version=1, mode="", rollout=(), **spec):
-    rollout = {"rollbackRelease": True, "maxSurge": 0, "maxUnavailable": 1, **dict(rollout)}
-    return build_manifest(name, env={"V": str(version), "MODE": mode}, rollout=rollout, **spec)
-
-
-def map_versions(shop):
-    return {name: int(spec.env["V"]) for name, spec in shop.map_running().items()}
-
-
-def get_release(shop, number):
-    return next(release for release in find_project(shop.view, "shop").releases if release.number == number)
 
 
 def list_problems(shop):
     return [(problem.severity, problem.message) for problem in find_release_problems(shop.view, lambda _: True)]
-
-
-async def report(shop, workload, wait_s=SETTLE_S, **fields):
-    (task,) = (task for task in shop.view.tasks.values() if task.active and task.desired.workload == workload)
-    await shop.put(keys.task_observed(task.id), replace(task.observed, **fields))
-    await CLOCK.sleep(wait_s)
 
 
 @pytest.mark.parametrize(

@@ -12,8 +12,8 @@ from cloudless.rpc.v1 import workload_pb2
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.identity.serving import context
 from tests.unit.coordinator.leading import CLOCK
+from tests.unit.coordinator.releases.auto_rollback_fixtures import UPLOADS, get_release, map_versions, report, service
 from tests.unit.coordinator.releases.shop import AFTER_MIGRATION, JOB, mount, run_shop
-from tests.unit.coordinator.releases.test_auto_rollback import UPLOADS, get_release, map_versions, report, service
 
 
 def database(tag, mode=""):

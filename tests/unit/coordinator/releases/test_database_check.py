@@ -16,8 +16,16 @@ from cloudless.rpc.v1.database_check_pb2 import CheckDatabasesRequest
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.identity.serving import context
 from tests.unit.coordinator.leading import CLOCK
+from tests.unit.coordinator.releases.registry_images_fixtures import (
+    NEW,
+    OLD,
+    TAG,
+    run_cluster,
+    service,
+    set_features,
+    up,
+)
 from tests.unit.coordinator.releases.shop import mount
-from tests.unit.coordinator.releases.test_registry_images import NEW, OLD, TAG, run_cluster, service, set_features, up
 from tests.waiting import NEVER_S
 
 LAYOUTS = {OLD: ImageLayout("16", "/data"), NEW: ImageLayout("17", "/data")}

@@ -19,7 +19,7 @@ from cloudless.core.model import Role
 from cloudless.errors import Conflict, Denied, InvalidSpec
 from cloudless.rpc.v1 import edit_pb2, secret_pb2, workload_pb2
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.api.test_privileges import be
+from tests.unit.coordinator.api.privileges_fixtures import be
 from tests.unit.coordinator.identity.serving import context
 from tests.unit.coordinator.releases.fake_nodes import FakeNodeImages
 from tests.unit.coordinator.releases.shop import build_manifest, run_shop

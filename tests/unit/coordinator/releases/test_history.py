@@ -13,7 +13,7 @@ from cloudless.core.state.releases import find_project, find_release
 from cloudless.errors import Conflict
 from cloudless.rpc.v1 import objects_pb2, release_pb2
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.api.test_privileges import be
+from tests.unit.coordinator.api.privileges_fixtures import be
 from tests.unit.coordinator.identity.serving import context
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.releases.shop import build_manifest, run_shop

@@ -17,8 +17,7 @@ from cloudless.rpc.v1 import image_pb2 as pb
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.identity.serving import context
 from tests.unit.coordinator.leading import CLOCK
-from tests.unit.coordinator.releases.shop import JOB, SETTLE_S
-from tests.unit.coordinator.releases.test_registry_images import (
+from tests.unit.coordinator.releases.registry_images_fixtures import (
     NEW,
     NEWEST,
     OLD,
@@ -30,6 +29,7 @@ from tests.unit.coordinator.releases.test_registry_images import (
     service,
     up,
 )
+from tests.unit.coordinator.releases.shop import JOB, SETTLE_S
 
 IN_BLOG = {**plain(), "metadata": {"name": "web", "namespace": "blog"}}
 

@@ -1,100 +1,41 @@
 """Only a deployment changes the digest that a registry tag is pinned to."""
 
-import json
-from contextlib import asynccontextmanager
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
 from cloudless.adapters.docker.engine_errors import classify_pull_error
 from cloudless.coordinator.agents.assignments import _to_assignment
-from cloudless.coordinator.api.registry_images.adopter import DigestAdopter
-from cloudless.coordinator.api.registry_images.resolver import ImageResolver
-from cloudless.coordinator.api.releases.images import ImageHandlers
 from cloudless.coordinator.api.rollouts.edits import EditHandlers
-from cloudless.coordinator.api.rollouts.handlers import RolloutHandlers
-from cloudless.coordinator.api.workloads import WorkloadHandlers
-from cloudless.coordinator.controllers.image_digests import ImageDigestController
-from cloudless.coordinator.workers.manifest_cache import parse_inline
 from cloudless.core import keys
 from cloudless.core.artifacts.image_references import list_registry_images
 from cloudless.core.compose.plan.manifests import as_stopped
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PULL_INTERVAL_ANNOTATION
 from cloudless.core.model import ImagePullPolicy, TaskState
-from cloudless.core.model.node import ARCH_LABEL
 from cloudless.core.monitoring.problems.image_problems import find_mixed_versions
 from cloudless.core.monitoring.problems.problem_list import find_suspects, find_workload_problems
 from cloudless.core.tasks.node_features import FIELD_FEATURES, field_feature_of
 from cloudless.errors import InvalidSpec
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.edit_pb2 import EditWorkloadRequest
-from tests.harness.builders import build_node
-from tests.harness.virtual_time import running, virtually
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.identity.serving import context
 from tests.unit.coordinator.leading import CLOCK
-from tests.unit.coordinator.releases.fake_nodes import FakeNodeImages
-from tests.unit.coordinator.releases.shop import JOB, SETTLE_S, build_manifest, run_shop
-
-TAG = "example.com/web:stable"
-OLD, NEW, NEWEST = (f"sha256:{digit * 64}" for digit in "123")
-
-
-def service(name="web", annotations=(), **spec):
-    manifest = build_manifest(name, **{"image": TAG, **spec})
-    manifest["metadata"]["annotations"].update(annotations)
-    return manifest
-
-
-def plain(**spec):
-    return {**service(**spec), "metadata": {"name": "web", "namespace": "shop"}}
-
-
-async def set_features(shop, features):
-    node = build_node("n1", agent_id="a1", labels={ARCH_LABEL: "x86_64"}, capabilities=tuple(features))
-    await shop.put(keys.node_info("n1"), node)
-
-
-@asynccontextmanager
-async def run_cluster(directory, level="0.12"):
-    async with run_shop(directory, level) as shop:
-        # The simulated node does not prefetch images, which agents do since 0.8.
-        await set_features(shop, sorted(set(FIELD_FEATURES) - {field_feature_of("0.8")}))
-        shop.images = FakeNodeImages({TAG: OLD})
-        resolver = ImageResolver(shop.access, shop.images)
-        shop.parts = SimpleNamespace(
-            access=shop.access, read_manifests=parse_inline, planner=None, image_resolver=resolver
-        )
-        shop.workloads = WorkloadHandlers(shop.access, resolver=resolver)
-        shop.rollouts = RolloutHandlers(shop.access, resolver=resolver)
-        adopter = DigestAdopter(shop.cluster.replica, shop.cluster.committer, shop.images, CLOCK)
-        controller = ImageDigestController(shop.cluster.replica, CLOCK, lambda _: adopter)
-        async with running(controller.run(1, shop.cluster.committer)):
-            yield shop
-
-
-async def resolve(shop, *manifests, pull="policy"):
-    request = pb.ResolveImagesRequest(manifest="\n---\n".join(map(json.dumps, manifests)), pull=pull)
-    return await ImageHandlers(shop.parts).ResolveImages(request, context())
-
-
-async def up(shop, *manifests, pull="policy"):
-    resolved = await resolve(shop, *manifests, pull=pull)
-    assert not resolved.errors
-    response = await shop.apply(*manifests, compose=pb.ComposeStartup(), images=resolved.images)
-    await CLOCK.sleep(SETTLE_S)
-    return response
-
-
-async def restart(shop):
-    request = pb.UpdateRolloutRequest(namespace="shop", name="web", action=pb.ROLLOUT_ACTION_RESTART, keep_files=True)
-    response = await shop.rollouts.UpdateRollout(request, context())
-    await CLOCK.sleep(SETTLE_S)
-    return response
-
-
-def list_running(shop):
-    return sorted(task.desired.spec.registry_digest for task in shop.view.tasks.values() if task.active)
+from tests.unit.coordinator.releases.registry_images_fixtures import (
+    NEW,
+    NEWEST,
+    OLD,
+    TAG,
+    list_running,
+    plain,
+    resolve,
+    restart,
+    run_cluster,
+    service,
+    set_features,
+    up,
+)
+from tests.unit.coordinator.releases.shop import JOB, SETTLE_S
 
 
 @virtually

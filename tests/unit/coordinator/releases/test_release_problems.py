@@ -6,8 +6,8 @@ from cloudless.core.monitoring.problems.release_problems import find_release_pro
 from cloudless.core.monitoring.problems.workloads.causes import link_workload_causes
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.leading import CLOCK
+from tests.unit.coordinator.releases.auto_rollback_fixtures import report, service
 from tests.unit.coordinator.releases.shop import run_shop
-from tests.unit.coordinator.releases.test_auto_rollback import report, service
 
 
 def web(version, mode="", **rollout):

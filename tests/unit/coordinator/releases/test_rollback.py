@@ -15,7 +15,7 @@ from cloudless.core.volumes.names import IMAGE_VOLUME
 from cloudless.errors import Conflict, Denied, NotFound, TooLarge
 from cloudless.rpc.v1 import workload_pb2
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.api.test_privileges import be
+from tests.unit.coordinator.api.privileges_fixtures import be
 from tests.unit.coordinator.identity.serving import context
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.releases.shop import AFTER_MIGRATION, JOB, build_manifest, mount, run_shop

@@ -12,8 +12,7 @@ from tests.harness.builders import build_node
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.identity.serving import context
 from tests.unit.coordinator.leading import CLOCK
-from tests.unit.coordinator.releases.shop import JOB, SETTLE_S, build_manifest, mount, run_shop
-from tests.unit.coordinator.releases.test_registry_images import (
+from tests.unit.coordinator.releases.registry_images_fixtures import (
     NEW,
     NEWEST,
     OLD,
@@ -25,6 +24,7 @@ from tests.unit.coordinator.releases.test_registry_images import (
     service,
     up,
 )
+from tests.unit.coordinator.releases.shop import JOB, SETTLE_S, build_manifest, mount, run_shop
 
 SAFE = {"autoRollback": True, "rollbackRelease": True}
 

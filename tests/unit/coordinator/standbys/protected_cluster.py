@@ -21,7 +21,7 @@ from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import AgentUnreachable, Conflict
 from tests.harness.builders import build_node
 from tests.harness.virtual_time import eventually, running
-from tests.unit.coordinator.api.test_rollouts import Serving
+from tests.unit.coordinator.api.rollouts_fixtures import Serving
 from tests.unit.coordinator.leading import CLOCK, leading, report
 
 ZONES = {"n1": "a", "n2": "a", "n3": "b"}

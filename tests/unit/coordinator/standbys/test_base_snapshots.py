@@ -12,9 +12,9 @@ from cloudless.core.standbys import base_snapshots
 from cloudless.errors import InsufficientDiskSpace
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.leading import CLOCK
+from tests.unit.coordinator.standbys.double_faults_fixtures import revert
+from tests.unit.coordinator.standbys.planned_moves_fixtures import move
 from tests.unit.coordinator.standbys.protected_cluster import AUTO, DATA, LOG, protected_cluster
-from tests.unit.coordinator.standbys.test_double_faults import revert
-from tests.unit.coordinator.standbys.test_planned_moves import move
 
 
 def track_full_copies(cluster, duration_s=60):

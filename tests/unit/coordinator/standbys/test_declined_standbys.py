@@ -9,7 +9,7 @@ from cloudless.coordinator.api.protection import ProjectProtectionHandlers
 from cloudless.core import keys
 from cloudless.rpc.v1.project_protection_pb2 import CheckProtectionRequest, ProtectProjectRequest
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.standbys.test_protection_api import serving
+from tests.unit.coordinator.standbys.protection_api_fixtures import serving
 from tests.unit.core.protection.project import build_members
 
 

@@ -4,23 +4,21 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.coordinator.standbys.storage_interface import PoolSnapshot
 from cloudless.coordinator.state.job_runner import JobRunner
 from cloudless.core import keys
-from cloudless.core.model import HeldVolume, NodeSpec, SidecarOf, SwitchKind, VolumeSwitch
+from cloudless.core.model import HeldVolume, NodeSpec, SidecarOf
 from cloudless.core.model.node_condition import MEMORY_PRESSURE, NodeCondition
 from cloudless.core.plan import Change
 from cloudless.core.standbys.failover import find_automatic_obstacle
-from cloudless.core.standbys.snapshot_ids import build_snapshot_id
-from cloudless.core.standbys.switch_records import start_switch
 from cloudless.core.volumes.lifecycle_operations import adopt
 from cloudless.core.volumes.volume_lookup import find_copies
 from cloudless.errors import InsufficientDiskSpace
 from cloudless.offline.member_rebuild import invalidate_outdated_records
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.leading import CLOCK
+from tests.unit.coordinator.standbys.double_faults_fixtures import revert
+from tests.unit.coordinator.standbys.planned_moves_fixtures import drain, move, track_complete_snapshots, wait_for_stop
 from tests.unit.coordinator.standbys.protected_cluster import NAME, protected_cluster
-from tests.unit.coordinator.standbys.test_planned_moves import drain, move, track_complete_snapshots, wait_for_stop
 
 
 async def fail_drain(cluster):
@@ -32,14 +30,6 @@ async def fail_drain(cluster):
     for node_id in ("n2", "n3"):
         await cluster.set_online(node_id, False)
     await CLOCK.sleep(10)
-
-
-async def revert(cluster):
-    undo = PoolSnapshot(volume_id=cluster.volume.id, id=build_snapshot_id(1, 0, "undo"), undo=True)
-    cluster.pools.snapshots["n1"][undo.volume_id, undo.id] = undo
-    request = VolumeSwitch(order="order", kind=SwitchKind.REVERT, node_id="n1", agent_id=cluster.volume.agent_id)
-    await cluster.commit(start_switch(cluster.view, cluster.group, replace(request, snapshot_id=undo.id)))
-    await eventually(lambda: cluster.volume.id != undo.volume_id)
 
 
 @pytest.mark.parametrize("spec", [{}, {"placement": {"group": "shop"}}, {"rollout": {"maxUnavailable": 1}}])

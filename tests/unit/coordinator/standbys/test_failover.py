@@ -7,7 +7,6 @@ import pytest
 from cloudless.coordinator.standbys.storage_interface import PoolSnapshot
 from cloudless.core import keys
 from cloudless.core.model import NodeSpec, Resources, SwitchKind, SwitchPhase, VolumeSwitch
-from cloudless.core.standbys.failover import plan_failover
 from cloudless.core.standbys.snapshot_ids import build_snapshot_id
 from cloudless.core.standbys.standby_records import is_failing_over
 from cloudless.core.standbys.switch_records import start_switch
@@ -17,11 +16,8 @@ from cloudless.offline.member_rebuild import invalidate_outdated_records
 from tests.harness.builders import NODE_CAPACITY
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.leading import CLOCK
+from tests.unit.coordinator.standbys.failover_fixtures import plan
 from tests.unit.coordinator.standbys.protected_cluster import AUTO, DATA, LOG, MANUAL, NAME, protected_cluster
-
-
-def plan(cluster, *, confirmed=False):
-    return plan_failover(cluster.view, "default", NAME, "order", CLOCK.wall_ms(), confirmed=confirmed)
 
 
 @virtually

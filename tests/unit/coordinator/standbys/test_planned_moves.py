@@ -3,38 +3,12 @@
 import pytest
 
 from cloudless.core.orchestration.status_summary import find_phase
-from cloudless.core.orchestration.volumes.move_requests import cancel_move, plan_volume_move
-from cloudless.core.standbys.groups import list_group_tasks
+from cloudless.core.orchestration.volumes.move_requests import cancel_move
 from cloudless.errors import Conflict
-from cloudless.rpc.v1.node_pb2 import UpdateNodeRequest
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.leading import CLOCK
+from tests.unit.coordinator.standbys.planned_moves_fixtures import drain, move, track_complete_snapshots, wait_for_stop
 from tests.unit.coordinator.standbys.protected_cluster import DATA, LOG, NAME, protected_cluster
-
-
-async def move(cluster, node_id):
-    await cluster.commit(plan_volume_move(cluster.view, "default", NAME, node_id, "order", CLOCK.wall_ms(), {}).change)
-
-
-async def drain(cluster, draining=True):
-    return await cluster.nodes.UpdateNode(UpdateNodeRequest(node_id="n1", draining=draining, cordoned=draining), None)
-
-
-async def wait_for_stop(cluster):
-    await eventually(lambda: not list_group_tasks(cluster.view, cluster.group), within_s=60)
-
-
-def track_complete_snapshots(cluster):
-    """Return a set that receives the IDs of the snapshots that are taken while no task can write."""
-    ids, capture = set(), cluster.pools.capture
-
-    async def track(disk, snapshots, *, final=False):
-        if final and not list_group_tasks(cluster.view, cluster.group):
-            ids.add(snapshots[0].id)
-        await capture(disk, snapshots, final=final)
-
-    cluster.pools.capture = track
-    return ids
 
 
 @pytest.mark.parametrize("node_id", ["n2", "n3"])

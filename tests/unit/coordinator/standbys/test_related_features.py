@@ -14,8 +14,8 @@ from tests.harness.builders import build_node
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.standbys import protected_cluster as harness
+from tests.unit.coordinator.standbys.failover_fixtures import plan
 from tests.unit.coordinator.standbys.protected_cluster import AUTO, NAME, protected_cluster
-from tests.unit.coordinator.standbys.test_failover import plan
 
 
 @virtually

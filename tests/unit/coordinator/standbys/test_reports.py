@@ -10,7 +10,7 @@ from cloudless.core.monitoring.problems.standby_problems import find_standby_pro
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.standbys.protected_cluster import AUTO, DATA, LOG, protected_cluster
-from tests.unit.core.monitoring.notifications.test_planner import problem
+from tests.unit.core.monitoring.notifications.planner_fixtures import problem
 
 
 @virtually

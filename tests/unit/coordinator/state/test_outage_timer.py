@@ -12,7 +12,7 @@ from cloudless.core.model import NodeStatus, Reachability
 from cloudless.ports import Put
 from cloudless.rpc.codec import encode_record
 from tests.harness.virtual_time import running, virtually
-from tests.unit.coordinator.state.test_replica import CLOCK, build_store, following, write
+from tests.unit.coordinator.state.replica_fixtures import CLOCK, build_store, following, write
 
 
 async def mark_unreachable(store, **fields):

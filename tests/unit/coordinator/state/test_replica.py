@@ -3,47 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 
 import pytest
 
 from cloudless.coordinator.state.cluster_state_replica import Replica, ReplicaSettings, WatchReset
 from cloudless.core import keys
-from cloudless.core.model import LeaderRecord, NodeSpec
+from cloudless.core.model import LeaderRecord
 from cloudless.core.state import Applied
 from cloudless.errors import Stale, Unavailable
 from cloudless.ports import Delete, Put, Txn
 from cloudless.rpc.codec import encode_record
 from tests.harness.faulty_store import REFUSED, Fault, FaultyStore, always, script
 from tests.harness.memory_store import MemoryStore
-from tests.harness.virtual_time import VirtualClock, eventually, running, virtually
-
-CLOCK = VirtualClock()
-
-
-async def put(store: MemoryStore, *names: str, label: str = "") -> int:
-    """Write the specs of some nodes in one transaction; return its revision."""
-    value = encode_record(NodeSpec(labels={"l": label}))
-    puts = tuple(Put(keys.node_spec(name), value) for name in names)
-    return (await store.txn(Txn(then=puts), timeout_s=1)).revision
-
-
-async def write(store: MemoryStore, *ops: Put | Delete) -> int:
-    return (await store.txn(Txn(then=ops), timeout_s=1)).revision
-
-
-@asynccontextmanager
-async def following(store: FaultyStore, settings: ReplicaSettings | None = None) -> AsyncIterator[Replica]:
-    replica = Replica(store, CLOCK, settings)
-    async with running(replica.run()):
-        await asyncio.wait_for(replica.loaded.wait(), 30)
-        yield replica
-
-
-def build_store(cluster_id: int = 1) -> tuple[MemoryStore, FaultyStore]:
-    memory = MemoryStore(CLOCK.monotonic_s, cluster_id=cluster_id)
-    return memory, FaultyStore(memory)
+from tests.harness.virtual_time import eventually, running, virtually
+from tests.unit.coordinator.state.replica_fixtures import CLOCK, build_store, following, put, write
 
 
 async def digest_of(memory: MemoryStore, revision: int = 0) -> int:

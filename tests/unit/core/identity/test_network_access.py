@@ -9,7 +9,7 @@ import pytest
 from cloudless.core import keys
 from cloudless.core.identity.privileges import authorize_workload_change
 from cloudless.core.model import ServiceSpec
-from tests.unit.core.identity.test_privileges import BOUND, CONTAINER, UNBOUND, build_cluster, may, record
+from tests.unit.core.identity.privileges_fixtures import BOUND, CONTAINER, UNBOUND, build_cluster, may, record
 
 JOINED = replace(CONTAINER, service=ServiceSpec(shared_networks=("data",)))
 FOREIGN = replace(CONTAINER, service=ServiceSpec(shared_networks=("team-b/default",)))

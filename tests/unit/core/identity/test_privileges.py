@@ -11,14 +11,10 @@ from cloudless.core.identity.authorization import Allowed, Caller, Forbidden
 from cloudless.core.identity.privileges import authorize_exec, authorize_workload_change
 from cloudless.core.manifest.defaults import complete_spec
 from cloudless.core.model import (
-    ClusterRecord,
     ContainerSettings,
     Device,
-    ExecutorKind,
-    NamespaceRecord,
     Port,
     Rlimit,
-    Role,
     SecurityContext,
     ServicePort,
     ServiceSpec,
@@ -32,9 +28,9 @@ from cloudless.core.tasks.task_template import build_task_spec
 from cloudless.errors import InvalidSpec
 from tests.architecture.tree import ROOT
 from tests.harness.builders import TestCluster
+from tests.unit.core.identity.privileges_fixtures import BOUND, CONTAINER, UNBOUND, build_cluster, may, record
 
 PROCESS = WorkloadSpec(command=("run",), security_context=SecurityContext(run_as_non_root=True))
-CONTAINER = WorkloadSpec(executor=ExecutorKind.DOCKER, image="web")
 ORDINARY_RLIMITS = tuple(Rlimit(name=name, soft=0, hard=hard) for name, hard in (("nice", 20), ("nofile", 10**6)))
 PUBLISHED = ServiceSpec(ports=(ServicePort(name="http", published=8000),))
 HOST_PATH = (Volume(name="v", mount_path="/v", host_path="/etc"),)
@@ -150,26 +146,6 @@ LINES: dict[str, tuple[WorkloadSpec, ...]] = {
         secured(CONTAINER, rlimits=(Rlimit(name="nice", soft=0, hard=21),)),
     ),
 }
-BOUND = Caller("bob", Role.OPERATOR, ("team-a",))
-UNBOUND = (Caller("ann", Role.ADMIN), Caller("ann", Role.OPERATOR))
-
-
-def build_cluster(level: str = "0.2", *, privileged: bool = False) -> TestCluster:
-    cluster = TestCluster()
-    cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
-    if privileged:
-        cluster.put(keys.namespace("team-a"), NamespaceRecord(name="team-a", privileged=True))
-    return cluster
-
-
-def record(spec: WorkloadSpec, created_level: str = "0.2") -> WorkloadRecord:
-    return WorkloadRecord(namespace="team-a", name="web", uid="u", spec=spec, created_level=created_level)
-
-
-def may(cluster: TestCluster, caller: Caller, after: WorkloadSpec, before: WorkloadRecord | None = None) -> str:
-    created = before.created_level if before else "0.2"
-    verdict = authorize_workload_change(cluster.machine, caller, before, record(after, created))
-    return "Allowed" if isinstance(verdict, Allowed) else "Denied"
 
 
 def rows() -> dict[str, list[str]]:

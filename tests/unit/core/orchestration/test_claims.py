@@ -6,46 +6,14 @@ from itertools import permutations
 import pytest
 
 from cloudless.core import keys
-from cloudless.core.model import ClusterRecord, Placement, Resources, TaskState, Volume
-from cloudless.core.orchestration import change_spec, plan_workloads
+from cloudless.core.model import ClusterRecord, Resources, TaskState
+from cloudless.core.orchestration import change_spec
 from cloudless.core.orchestration.volumes.move_requests import find_colocated_volumes, plan_volume_move
 from cloudless.core.tasks.node_features import MOVE_VOLUMES
 from cloudless.core.volumes.status import list_volumes
 from cloudless.errors import Conflict
-from tests.harness.builders import build_workload
-from tests.unit.core.orchestration.rollouts import CAPACITY
-from tests.unit.core.orchestration.test_volumes import DATA, DataStage
-
-
-def claim(name, **more):
-    return replace(Volume(name=name, mount_path=f"/{name}", persistent=True, claim=name), **more)
-
-
-class Project(DataStage):
-    """Plans all workloads in one round, as a leader does; what another change has overtaken is planned again."""
-
-    def __init__(self):
-        super().__init__()
-        for number in range(3):
-            self.cluster.add_node(f"n{number}", capacity=CAPACITY, agent_id=f"a{number}", labels={"is": f"n{number}"})
-
-    def add(self, name, *volumes, replicas=1, on="", **spec):
-        placement = Placement(node_selector={"is": on} if on else {})
-        spec = {"command": ("run", "v1"), "volumes": volumes, "placement": placement, **spec}
-        self.cluster.add_workload(build_workload(name, replicas=replicas, **spec))
-
-    def plan(self):
-        machine = self.cluster.machine
-        for _ in range(20):
-            result = plan_workloads(machine, list(machine.workloads), self.now_ms, self.term, self.away_s)
-            if not result.plan.changes:
-                return "\n".join(line for one in result.workloads for line in one.waiting)
-            self.cluster.commit(result.plan.changes)
-        raise AssertionError("does not come to rest")
-
-    def nodes(self):
-        return {task.desired.workload: task.desired.node_id for task in self.active()}
-
+from tests.unit.core.orchestration.claims_fixtures import Project, claim
+from tests.unit.core.orchestration.volumes_fixtures import DATA
 
 GROUP = {"app": (claim("a"), claim("b")), "db": (claim("a"),), "worker": (claim("b"),)}
 

@@ -7,7 +7,7 @@ import pytest
 from cloudless.core import keys
 from cloudless.core.model import HeldVolume
 from cloudless.core.orchestration.volumes.data_grace import DATA_GRACE_S
-from tests.unit.core.orchestration.test_image_volumes import NAME, deploy, place_of
+from tests.unit.core.orchestration.image_volumes_fixtures import NAME, deploy, place_of
 
 
 def start_outage(*, created_level="0.12", has_data=True, **service):

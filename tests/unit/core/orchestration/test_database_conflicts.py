@@ -5,8 +5,8 @@ import pytest
 from cloudless.core.model import RolloutPhase, RolloutStrategy, TaskState
 from cloudless.core.orchestration import explain_workload, summarize_workload
 from cloudless.core.volumes.write_conflicts import Holder, describe_block
-from tests.unit.core.orchestration.test_claims import Project, claim
-from tests.unit.core.orchestration.test_volumes import DataStage
+from tests.unit.core.orchestration.claims_fixtures import Project, claim
+from tests.unit.core.orchestration.volumes_fixtures import DataStage
 
 
 def block(project, workload, slot, holder):

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from cloudless.core import keys
-from cloudless.core.model import ClusterRecord, Rollout, RolloutStrategy, TaskState, Volume
+from cloudless.core.model import ClusterRecord, Rollout, RolloutStrategy, TaskState
 from cloudless.core.orchestration.task_reaper import plan_reap
 from cloudless.core.orchestration.volumes.move_requests import plan_volume_move
 from cloudless.core.volumes.drive_fencing import MARGIN_S
@@ -16,24 +16,11 @@ from cloudless.core.volumes.lifecycle_operations import delete, release
 from cloudless.core.volumes.network_drive_volumes import list_drive_volumes
 from cloudless.core.volumes.status import list_volumes
 from cloudless.errors import Conflict
-from tests.harness.builders import build_workload
-from tests.unit.core.orchestration.rollouts import CAPACITY
-from tests.unit.core.orchestration.test_volumes import DataStage, text_of
+from tests.unit.core.orchestration.drives_fixtures import DATA, GRACE_S, build_stage
+from tests.unit.core.orchestration.volumes_fixtures import text_of
 
-DATA = Volume(name="data", mount_path="/data", host_path="/nas/db", network_drive="/nas")
 LIMIT_S = 30.0
-GRACE_S = 10.0
 SURELY_S = (LIMIT_S + GRACE_S) * 1.01 + MARGIN_S
-
-
-def build_stage(volume=DATA, nodes=3, replicas=1, rollout=None, **spec):
-    stage = DataStage()
-    for number in range(nodes):
-        stage.cluster.add_node(f"n{number}", capacity=CAPACITY, capabilities=("mounts", "mount:/nas"))
-    spec = {"command": ("run", "v1"), "volumes": (volume,), "stop_grace_s": GRACE_S, **spec}
-    stage.cluster.add_workload(build_workload(replicas=replicas, rollout=rollout or Rollout(), **spec))
-    stage.go_on()
-    return stage
 
 
 def silence(stage, node_id, seconds):

@@ -9,8 +9,8 @@ from cloudless.core.model import NodeCondition, NodeSpec, Reachability, TaskStat
 from cloudless.core.model.node import REBOOT_LABEL
 from cloudless.core.model.node_condition import SHUTTING_DOWN
 from cloudless.core.orchestration.nodes.reliability import find_incident
-from tests.unit.core.orchestration.test_condition_evictions import NEVER, ConditionStage
-from tests.unit.core.orchestration.test_image_volumes import deploy_with_data, place_of
+from tests.unit.core.orchestration.condition_evictions_fixtures import NEVER, ConditionStage
+from tests.unit.core.orchestration.image_volumes_fixtures import deploy_with_data, place_of
 
 
 def shut_down(stage, node, *, reboot):

@@ -21,7 +21,7 @@ from cloudless.core.orchestration.workload_planner import plan_workload
 from tests.harness.builders import DOCKER, build_workload
 from tests.unit.core.orchestration.rollouts import CAPACITY
 from tests.unit.core.orchestration.runs import RunStage
-from tests.unit.core.orchestration.test_volumes import DATA
+from tests.unit.core.orchestration.volumes_fixtures import DATA
 
 MIGRATE = PreDeployStep(args=("migrate",))
 V2 = ("run", "v2")

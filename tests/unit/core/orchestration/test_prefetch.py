@@ -8,61 +8,17 @@ from cloudless.core import keys
 from cloudless.core.artifacts.references import may_fetch
 from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.model import (
-    ClusterRecord,
-    ExecutorKind,
     ImagePullPolicy,
-    PrefetchStatus,
     RegistryLogin,
     Rollout,
-    RolloutStrategy,
     SecretVersion,
     TaskState,
     WorkloadMode,
 )
-from cloudless.core.monitoring.problems.problem_list import find_suspects, find_workload_problems
-from cloudless.core.orchestration import explain_workload
 from cloudless.core.registry_logins import find_logins_of_node
-from tests.unit.core.orchestration.test_placement_groups import STOP_FIRST, Groups
-from tests.unit.core.orchestration.test_volumes import DATA
-
-RECREATE = Rollout(strategy=RolloutStrategy.RECREATE)
-NEW_IMAGE = "ghcr.io/shop/web:2"
-ERROR = "cannot pull the image: manifest unknown"
-
-
-class Update(Groups):
-    """A container workload on three nodes. Its agents answer a prefetch request only when the test says so."""
-
-    def __init__(self, *volumes, level="0.8", rollout=STOP_FIRST, **spec):
-        super().__init__()
-        self.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
-        self.add("web", *volumes, group="", executor=ExecutorKind.DOCKER, image="web:1", rollout=rollout, **spec)
-        self.go_on()
-        self.old_ids = self.task_ids()
-
-    def begin(self, image=NEW_IMAGE, **fields):
-        self.update("web", image=image, **fields)
-        self.plan()
-        return self
-
-    def requested(self):
-        return [task for task in self.active() if task.desired.prefetch]
-
-    def answer(self, *tasks, **status):
-        for task in tasks or self.requested():
-            prefetch = PrefetchStatus(revision=task.desired.prefetch.revision, **status)
-            self.cluster.report(task.id, TaskState.RUNNING, prefetch=prefetch)
-        self.plan()
-
-    def explain(self):
-        return explain_workload(self.cluster.machine, "default", "web", self.now_ms)
-
-    def list_problems(self):
-        view = self.cluster.machine
-        return find_workload_problems(view, find_suspects(view), self.now_ms).problems
-
-    def images(self):
-        return {task.desired.slot: (task.desired.node_id, task.desired.spec.image) for task in self.active()}
+from tests.unit.core.orchestration.placement_groups_fixtures import STOP_FIRST
+from tests.unit.core.orchestration.prefetch_fixtures import ERROR, NEW_IMAGE, RECREATE, Update
+from tests.unit.core.orchestration.volumes_fixtures import DATA
 
 
 @pytest.mark.parametrize(

@@ -8,9 +8,9 @@ from cloudless.core import keys
 from cloudless.core.model import NodeCondition, PrefetchStatus, Rollout, Taint, TaintEffect, TaskState, WorkloadMode
 from cloudless.core.model.node_condition import DISK_PRESSURE, INODE_PRESSURE
 from cloudless.core.tasks.node_features import START
-from tests.unit.core.orchestration.test_claims import claim
-from tests.unit.core.orchestration.test_placement_groups import STOP_FIRST
-from tests.unit.core.orchestration.test_prefetch import ERROR, NEW_IMAGE, RECREATE, Update
+from tests.unit.core.orchestration.claims_fixtures import claim
+from tests.unit.core.orchestration.placement_groups_fixtures import STOP_FIRST
+from tests.unit.core.orchestration.prefetch_fixtures import ERROR, NEW_IMAGE, RECREATE, Update
 
 NO_SPACE = "write /var/lib/docker/tmp/GetImageBlob1: no space left on device"
 

@@ -9,8 +9,8 @@ from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.model import ClusterRecord, Resources, Rollout, RolloutStrategy, TaskState, Volume, WorkloadMode
 from cloudless.core.model.node_condition import DISK_PRESSURE, INODE_PRESSURE, MEMORY_PRESSURE
 from cloudless.core.orchestration import explain_workload
+from tests.unit.core.orchestration.condition_evictions_fixtures import NEVER, ConditionStage
 from tests.unit.core.orchestration.rollouts import REF
-from tests.unit.core.orchestration.test_condition_evictions import NEVER, ConditionStage
 
 RECREATE = {"rollout": Rollout(strategy=RolloutStrategy.RECREATE)}
 WITH_VOLUME = {"volumes": (Volume(name="data", mount_path="/data", persistent=True),)}

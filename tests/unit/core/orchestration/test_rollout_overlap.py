@@ -8,9 +8,9 @@ from cloudless.core import keys
 from cloudless.core.model import Port, Rollout, TaskState, Volume
 from cloudless.core.tasks.node_features import field_feature_of
 from cloudless.core.volumes.multi_writer_warnings import find_writer_warnings
-from tests.unit.core.orchestration.test_claims import claim
-from tests.unit.core.orchestration.test_placement_groups import Groups
-from tests.unit.core.orchestration.test_volumes import DATA
+from tests.unit.core.orchestration.claims_fixtures import claim
+from tests.unit.core.orchestration.placement_groups_fixtures import Groups
+from tests.unit.core.orchestration.volumes_fixtures import DATA
 
 OVERLAP = Rollout(overlap_volumes=True)
 HOST_PATH = Volume(name="uploads", mount_path="/uploads", host_path="/srv/uploads")

@@ -22,7 +22,7 @@ from cloudless.core.orchestration.task_statistics import count_cluster
 from cloudless.errors import Conflict
 from tests.harness.builders import build_workload
 from tests.unit.core.orchestration.runs import RunStage
-from tests.unit.core.orchestration.test_volumes import DATA
+from tests.unit.core.orchestration.volumes_fixtures import DATA
 
 HOUR_S = 3_600
 HOURLY = RunSchedule(cron="@hourly", timeout_s=0)

@@ -8,9 +8,9 @@ from cloudless.core import keys
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.core.model import ContainerSettings, SecurityContext, SidecarOf, TaskState, Volume
 from cloudless.core.orchestration.rebalance import may_move
-from tests.unit.core.orchestration.test_claims import claim
-from tests.unit.core.orchestration.test_placement_groups import STRATEGIES, Groups
-from tests.unit.core.orchestration.test_volumes import DATA
+from tests.unit.core.orchestration.claims_fixtures import claim
+from tests.unit.core.orchestration.placement_groups_fixtures import STRATEGIES, Groups
+from tests.unit.core.orchestration.volumes_fixtures import DATA
 
 BEHIND_VPN = ContainerSettings(sidecar_of=SidecarOf(workload="vpn", network=True))
 

@@ -25,29 +25,9 @@ from cloudless.core.scheduling import FreeCapacity, Placed, PlacementRequest, pl
 from cloudless.core.scheduling.node_affinity import matches_term
 from cloudless.core.scheduling.taints import tolerates
 from tests.harness.builders import SMALL, TestCluster, build_workload
+from tests.unit.core.scheduling.placement_terms_fixtures import build_request, cluster_of, nodes_for
 
 GPU = Taint(key="gpu", effect=TaintEffect.NO_SCHEDULE, value="yes")
-
-
-def build_request(
-    seed: str = "t", workload: str = "web", labels: dict[str, str] | None = None, **placement: Any
-) -> PlacementRequest:
-    where = Placement(**placement)
-    return PlacementRequest(
-        namespace="default", workload=workload, seed=seed, requests=SMALL, placement=where, labels=labels or {}
-    )
-
-
-def cluster_of(*zones: str, **nodes: Any) -> TestCluster:
-    """Return a cluster with nodes n1, n2, … in these zones."""
-    cluster = TestCluster()
-    for number, zone in enumerate(zones, 1):
-        cluster.add_node(f"n{number}", zone=zone, **nodes)
-    return cluster
-
-
-def nodes_for(cluster: TestCluster, *requests: PlacementRequest) -> list[str]:
-    return [o.node_id if isinstance(o, Placed) else o.diagnosis.text for o in place(requests, cluster.machine)]
 
 
 def run(cluster: TestCluster, name: str, replicas: int = 1, labels: dict[str, str] | None = None, **spec: Any) -> None:

@@ -5,7 +5,7 @@ from dataclasses import replace
 from cloudless.core.model import HOSTNAME_LABEL, NODE_LABEL, NodeInfo, NodeOperator, NodeSpec, NodeTerm
 from cloudless.core.scheduling import FreeCapacity
 from cloudless.core.state.cluster_view import Node
-from tests.unit.core.scheduling.test_placement_terms import build_request, cluster_of, nodes_for
+from tests.unit.core.scheduling.placement_terms_fixtures import build_request, cluster_of, nodes_for
 
 
 def having(operator, *values, key=NODE_LABEL):

@@ -9,7 +9,7 @@ import pytest
 from cloudless.core.model import RestartCondition, TaskState
 from cloudless.core.tasks.state_machine import observe, step
 from cloudless.core.tasks.state_machine_types import Adopted, Assigned, BackoffOver, Exited, ScheduleAt, Start, Stop
-from tests.unit.core.tasks.test_state_machine import NOW, build_task, ended, living
+from tests.unit.core.tasks.state_machine_fixtures import NOW, build_task, ended, living
 
 S = TaskState
 

@@ -11,7 +11,7 @@ from cloudless.core.volumes.status import list_volumes
 from cloudless.core.volumes.task_binding import describe_newer_copy
 from cloudless.errors import Conflict
 from tests.harness.builders import build_malformed
-from tests.unit.core.orchestration.test_volumes import TOGETHER, DataStage, text_of
+from tests.unit.core.orchestration.volumes_fixtures import TOGETHER, DataStage, text_of
 
 NAME = "web.data.0"
 PLACE = ("default", NAME)

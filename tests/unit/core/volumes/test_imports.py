@@ -6,7 +6,7 @@ from cloudless.core.tasks.node_features import MOVE_VOLUMES
 from cloudless.core.volumes.image_volumes import build_subdirectory_name
 from cloudless.core.volumes.imports import build_import_directory, list_candidates, require_new
 from cloudless.errors import Conflict
-from tests.unit.core.volumes.test_undelete import Case
+from tests.unit.core.volumes.undelete_fixtures import Case
 
 
 def find_nodes(name, **setup):

@@ -9,7 +9,7 @@ from cloudless.core.model import ClusterRecord, HeldVolume, Resources, Taint, Ta
 from cloudless.core.orchestration.volumes.move_requests import cancel_move, plan_volume_move
 from cloudless.core.volumes.status import list_volumes
 from cloudless.errors import CloudlessError, Conflict
-from tests.unit.core.orchestration.test_volumes import DATA, TOGETHER, DataStage
+from tests.unit.core.orchestration.volumes_fixtures import DATA, TOGETHER, DataStage
 
 NAME = "web.data.0"
 

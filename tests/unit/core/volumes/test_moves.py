@@ -13,7 +13,7 @@ from cloudless.core.volumes.lifecycle_operations import adopt, delete, release
 from cloudless.core.volumes.moves import abort_move, find_active_moves, plan_moves
 from cloudless.core.volumes.status import list_volumes
 from cloudless.errors import Conflict
-from tests.unit.core.orchestration.test_volumes import DataStage, text_of
+from tests.unit.core.orchestration.volumes_fixtures import DataStage, text_of
 
 NAME = "web.data.0"
 PLACE = ("default", NAME)

@@ -9,7 +9,7 @@ from cloudless.core.backups.restores.undo_requests import decide_undo
 from cloudless.core.backups.volume_clones import CloneOrder, plan_clones
 from cloudless.core.backups.volumes.snapshot_list import merge_listing
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot, SnapshotTags, format_tags
-from cloudless.core.model import ClusterRecord, ContainerSettings, ExecutorKind, TaskState, Volume
+from cloudless.core.model import ContainerSettings, TaskState, Volume
 from cloudless.core.network.map.service_map_entry_builder import derive_service, list_affected_keys
 from cloudless.core.tasks.hostnames import (
     INFERRED_HOSTNAME_ANNOTATION,
@@ -17,48 +17,8 @@ from cloudless.core.tasks.hostnames import (
     choose_container_hostname,
 )
 from cloudless.core.tasks.state_machine_types import LocalTask
-from tests.harness.builders import build_workload
-from tests.unit.core.backups.restores.restores import CAPACITY, DATA, NAME, TARGET, RestoreStage, snapshot
-
-
-class ContainerStage(RestoreStage):
-    """A container without an assigned host name is named after its task."""
-
-    @classmethod
-    def deploy(cls, level="0.13", annotations=(), volumes=(DATA,), replicas=1, **spec):
-        stage = cls()
-        stage.set_level(level)
-        stage.cluster.put(keys.backup_target(TARGET.name), TARGET)
-        for number in range(2):
-            stage.cluster.add_node(f"n{number}", capacity=CAPACITY, agent_id=f"a{number}", executors=("docker",))
-        workload = build_workload(replicas=replicas, executor=ExecutorKind.DOCKER, image="app", volumes=volumes, **spec)
-        stage.cluster.add_workload(replace(workload, annotations=dict(annotations)))
-        stage.go_on()
-        return stage
-
-    def set_level(self, level):
-        self.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
-
-    def obey(self):
-        super().obey()
-        for task in self.active():
-            if not task.observed.hostname:
-                name = task.desired.hostname or task.desired.spec.container.hostname or task.id
-                self.cluster.report(task.id, task.state, hostname=name)
-
-    def update(self, **spec):
-        before = self.active()
-        self.cluster.update_workload(command=("run", str(self.view.revision)), **spec)
-        self.go_on()
-        assert not {task.id for task in before} & {task.id for task in self.active()}
-
-    def back_up(self, hostnames):
-        volume = self.volume()
-        self.add_directory(volume.node_id, volume.id, volume.name, volume.created_at_ms)
-        self.set_backups(snapshot("first", hostnames=hostnames))
-
-    def names(self):
-        return [task.observed.hostname for task in sorted(self.active(), key=lambda task: task.desired.slot)]
+from tests.unit.core.backups.restores.restores import DATA, NAME
+from tests.unit.core.volumes.replica_hostnames_fixtures import ContainerStage
 
 
 def test_replicas_with_volumes_keep_distinct_names_through_a_release():

@@ -19,7 +19,7 @@ from cloudless.core.model import BackupSettings, BackupStatus, ClusterRecord, Co
 from cloudless.errors import BackupError, CorruptBackup, InvalidSpec
 from cloudless.rpc.v1.backup_pb2 import CopyBackupRequest
 from tests.harness.builders import TestCluster
-from tests.unit.coordinator.backups.state.test_backups import ONE, file_of
+from tests.unit.coordinator.backups.state.backups_fixtures import ONE, file_of
 from tests.unit.coordinator.leading import CLOCK
 
 

@@ -2,26 +2,21 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from cloudless.adapters.state_backups.file_format import write_backup
 from cloudless.adapters.state_backups.storage_targets import DirectoryTarget
 from cloudless.coordinator.backups.state.backups import BackupCreator, put_and_read_back
 from cloudless.core import keys
-from cloudless.core.backups.state import build_name
-from cloudless.core.model import BackupSettings, ClusterRecord
+from cloudless.core.model import ClusterRecord
 from cloudless.errors import CorruptBackup
-from tests.unit.adapters.state_backups.test_file_format import CONTENTS, SECRET, manifest_of, pieces_of
+from tests.unit.adapters.state_backups.file_format_fixtures import SECRET
+from tests.unit.coordinator.backups.state.backups_fixtures import ONE, file_of
 from tests.unit.coordinator.leading import CLOCK, Cluster, leading
 from tests.waiting import DEADLINE_S
-
-HOUR_MS = 3_600_000
-ONE = BackupSettings(keep_last=1, keep_daily=0, keep_weekly=0)
 
 
 class Careless(DirectoryTarget):
@@ -30,13 +25,6 @@ class Careless(DirectoryTarget):
     def put(self, path: Path) -> None:
         path.write_bytes(b"5343\r\n" + path.read_bytes() + b"\r\n0\r\n")
         super().put(path)
-
-
-def file_of(directory: Path, hour: int, cluster: str = "c1", secret: bytes | None = SECRET) -> Path:
-    directory.mkdir(exist_ok=True)
-    path = directory / build_name(cluster, 1_700_000_000_000 + hour * HOUR_MS, hour)
-    write_backup(path, replace(manifest_of(CONTENTS), cluster_id=cluster), pieces_of(CONTENTS), secret)
-    return path
 
 
 async def maker_in(cluster: Cluster, tmp_path: Path) -> BackupCreator:

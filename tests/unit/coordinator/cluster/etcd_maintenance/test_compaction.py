@@ -24,7 +24,7 @@ from cloudless.rpc.v1 import common_pb2
 from cloudless.rpc.v1 import maintenance_pb2 as pb
 from tests.harness.memory_store import MemoryStore
 from tests.harness.virtual_time import running, virtually
-from tests.unit.coordinator.api.test_state_access import build_access
+from tests.unit.coordinator.api.state_access_fixtures import build_access
 from tests.unit.coordinator.leading import CLOCK, leading
 
 MIB = 1 << 20

@@ -19,7 +19,7 @@ from cloudless.rpc.v1 import cluster_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from tests.harness.faulty_store import REQUEST_LOST, Fault, always, script
 from tests.harness.virtual_time import eventually, virtually
-from tests.unit.coordinator.api.test_state_access import build_access
+from tests.unit.coordinator.api.state_access_fixtures import build_access
 from tests.unit.coordinator.leading import Cluster, leading
 
 SLOW = Fault(request_delay_s=0.05)

@@ -11,7 +11,7 @@ from cloudless.core.monitoring.notifications.destinations import status_of
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.monitoring.notifications.cluster import notifying
-from tests.unit.core.monitoring.notifications.test_planner import CRASH, FAILING, Destination, labels, problem
+from tests.unit.core.monitoring.notifications.planner_fixtures import CRASH, FAILING, Destination, labels, problem
 
 
 @pytest.mark.parametrize(

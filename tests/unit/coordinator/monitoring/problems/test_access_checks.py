@@ -22,7 +22,7 @@ from cloudless.core.model import NodeNetwork, RouteTls
 from cloudless.core.model.network.encryption import NodeTunnel
 from cloudless.core.monitoring.problem_groups.grouping import ProblemGroup
 from cloudless.core.monitoring.problems.routes.access_problems import ACCESS_KINDS
-from tests.unit.core.monitoring.problems.test_route_problems import HOST, build_site
+from tests.unit.core.monitoring.problems.route_problems_fixtures import HOST, build_site
 
 PROXY = "192.0.2.3"
 AGENT_PORT = 7000

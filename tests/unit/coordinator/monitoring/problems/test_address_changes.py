@@ -13,7 +13,7 @@ from cloudless.core.monitoring.doctor.finding_catalog import create_finding
 from cloudless.core.monitoring.doctor.problem_rules import merge_problems
 from cloudless.core.monitoring.problems.coordinator_checks import Measurements, check_coordinator
 from cloudless.settings import read_agent_settings, read_coordinator_settings
-from tests.unit.coordinator.monitoring.problems.test_self_checks import Clock
+from tests.unit.coordinator.monitoring.problems.self_checks_fixtures import Clock
 from tests.unit.core.monitoring.problems.shop import NOW_MS, Shop
 
 OLD, NEW, OTHER = "192.0.2.1", "192.0.2.11", "192.0.2.2"

@@ -10,8 +10,8 @@ from cloudless.core.model import Limits, StartAfter
 from cloudless.core.monitoring.problems.workloads.logged_errors import classify_output
 from cloudless.errors import AgentUnreachable
 from cloudless.rpc.v1.usage_pb2 import NodeUsage
+from tests.unit.core.monitoring.problems.route_problems_fixtures import HOST, build_site, find, report
 from tests.unit.core.monitoring.problems.shop import NOW_MS
-from tests.unit.core.monitoring.problems.test_route_problems import HOST, build_site, find, report
 
 CLOCK = SimpleNamespace(monotonic_s=lambda: 0, wall_ms=lambda: NOW_MS)
 

@@ -18,7 +18,7 @@ from cloudless.core.monitoring.problems.catalog import OBJECTS_MAX
 from cloudless.core.monitoring.problems.problem_list import select_for_namespace, select_for_workload
 from cloudless.rpc.v1 import node_pb2
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.api.test_scheduler import CONTEXT, build_access
+from tests.unit.coordinator.api.scheduler_fixtures import CONTEXT, build_access
 from tests.unit.coordinator.leading import CLOCK, leading
 from tests.unit.core.monitoring.problems.shop import Shop
 

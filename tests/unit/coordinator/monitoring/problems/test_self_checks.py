@@ -1,6 +1,6 @@
 """The problems that coordinators and agents detect about themselves."""
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -18,22 +18,11 @@ from cloudless.core.monitoring.problems.coordinator_checks import Measurements, 
 from cloudless.core.monitoring.problems.coordinator_problems import Observations, list_self_reported
 from cloudless.rpc.v1 import peer_pb2
 from cloudless.rpc.v1.peer_pb2 import PeerBeat
+from tests.unit.coordinator.monitoring.problems.self_checks_fixtures import Clock
 from tests.unit.core.monitoring.problems.shop import NOW_MS, Shop
 
 GIB = 1 << 30
 HOUR_MS = 3_600_000
-
-
-@dataclass
-class Clock:
-    now_s: int = 0
-    offset_s: int = 0
-
-    def monotonic_s(self):
-        return self.now_s
-
-    def wall_ms(self):
-        return NOW_MS + 1000 * (self.now_s + self.offset_s)
 
 
 @pytest.fixture

@@ -17,10 +17,10 @@ from cloudless.core.monitoring.problem_groups.silences import read_silences
 from cloudless.errors import Conflict, Denied, InvalidSpec, NotFound
 from cloudless.rpc.v1.cluster_pb2 import GetStatusRequest
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.api.test_cluster import MEMBERS, PEERS, QUOTA
-from tests.unit.coordinator.api.test_notifications import serving_api
+from tests.unit.coordinator.api.cluster_fixtures import MEMBERS, PEERS, QUOTA
+from tests.unit.coordinator.api.notifications_fixtures import serving_api
 from tests.unit.coordinator.leading import CLOCK
-from tests.unit.core.monitoring.notifications.test_planner import CRASH, FAILING, OFFLINE
+from tests.unit.core.monitoring.notifications.planner_fixtures import CRASH, FAILING, OFFLINE
 
 
 @asynccontextmanager

@@ -12,7 +12,7 @@ from cloudless.errors import NoSpace
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.network.certificates.authority import Authority
 from tests.unit.coordinator.network.certificates.rig import later, rigged
-from tests.unit.coordinator.network.certificates.test_service import own
+from tests.unit.coordinator.network.certificates.service_fixtures import own
 
 
 def fill_nine_tenths(rig):

@@ -38,7 +38,7 @@ from tests.harness.builders import build_node, build_workload
 from tests.harness.virtual_time import running, virtually
 from tests.unit.coordinator.identity.serving import CLUSTER_ID, context
 from tests.unit.coordinator.network.certificates.rig import later, rigged
-from tests.unit.coordinator.network.certificates.test_service import own
+from tests.unit.coordinator.network.certificates.service_fixtures import own
 
 HOST = "console.team.localhost"
 WILDCARD = "*.team.localhost"

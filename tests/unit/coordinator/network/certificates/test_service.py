@@ -6,25 +6,17 @@ import bcrypt
 import pytest
 from loguru import logger
 
-from cloudless.adapters.pki.server_certificates import build_root, new_key_pem, sign_host
+from cloudless.adapters.pki.server_certificates import new_key_pem
 from cloudless.coordinator.api.secrets.service import SecretHandlers
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, RouteTls
-from cloudless.core.network.certificates.issuance import DAY_MS
 from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.secret_pb2 import SetSecretRequest
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.identity.serving import CLUSTER_ID, context
 from tests.unit.coordinator.network.certificates.rig import rigged
-
-KEY = new_key_pem()
-ROOT = build_root(KEY, 0)
-
-
-def own(rig, host="*.shop.test", age_days=0, name="shop"):
-    chain = sign_host(host, KEY, ROOT, KEY, rig.clock.wall_ms() - age_days * DAY_MS)
-    return {"name": name, "chain": chain.pem, "private_key": KEY.decode()}
+from tests.unit.coordinator.network.certificates.service_fixtures import KEY, own
 
 
 @virtually

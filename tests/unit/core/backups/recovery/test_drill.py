@@ -11,8 +11,8 @@ from cloudless.core.network.certificates.certificate_catalog import INTERNAL
 from cloudless.core.network.certificates.status import find_order_blocker
 from cloudless.core.network.certificates.tls_hosts import TlsHost
 from cloudless.errors import Conflict
-from tests.unit.core.backups.recovery.test_recovered_state import count_new_tasks, recover
-from tests.unit.core.orchestration.test_image_volumes import deploy
+from tests.unit.core.backups.recovery.recovered_state_fixtures import count_new_tasks, recover
+from tests.unit.core.orchestration.image_volumes_fixtures import deploy
 
 
 def start_drill(drill=True, **service):

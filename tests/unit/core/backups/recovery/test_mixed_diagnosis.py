@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cloudless.core.monitoring.doctor import MemberFacts, diagnose
-from tests.unit.core.monitoring.doctor.test_diagnosis import STORE, cluster, coordinator
+from tests.unit.core.monitoring.doctor.diagnosis_fixtures import STORE, cluster, coordinator
 
 
 @pytest.mark.parametrize("id_in_status", [77, 0])

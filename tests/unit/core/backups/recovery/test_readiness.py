@@ -8,8 +8,8 @@ from cloudless.core import keys, model
 from cloudless.core.backups.recovery.readiness import assess_targets
 from cloudless.core.backups.recovery.state_backups import hash_volumes, is_backup_due
 from cloudless.core.reason_codes import ReasonCode
-from tests.unit.core.backups.recovery.test_recovered_state import add_backups, build_snapshot
-from tests.unit.core.orchestration.test_volumes import DataStage
+from tests.unit.core.backups.recovery.recovered_state_fixtures import add_backups, build_snapshot
+from tests.unit.core.orchestration.volumes_fixtures import DataStage
 
 GOOD = (build_snapshot(100), build_snapshot(200))
 VERIFIED = (build_snapshot(200, verified_at_ms=400),)

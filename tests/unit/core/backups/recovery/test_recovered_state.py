@@ -14,58 +14,26 @@ from cloudless.core.backups.recovery.volume_sources import (
     plan_volume_recovery,
     select_backup,
 )
-from cloudless.core.backups.volumes.catalog import repository_key
 from cloudless.core.monitoring.problems.recovery_problems import find_recovery_problems
 from cloudless.core.plan import Change, PutRecord
-from cloudless.core.state import StoredEntry
 from cloudless.core.volumes.displacement_events import add_displacement_events
 from cloudless.errors import Conflict
 from tests.harness.builders import build_workload
-from tests.unit.core.orchestration import test_drives
-from tests.unit.core.orchestration.rollouts import CAPACITY
+from tests.unit.core.backups.recovery.recovered_state_fixtures import (
+    add_backups,
+    build_snapshot,
+    count_new_tasks,
+    recover,
+    set_flags,
+)
+from tests.unit.core.orchestration import drives_fixtures
+from tests.unit.core.orchestration.image_volumes_fixtures import deploy_with_data
 from tests.unit.core.orchestration.runs import RunStage
-from tests.unit.core.orchestration.test_image_volumes import deploy_with_data
-from tests.unit.core.orchestration.test_volumes import DataStage, text_of
-
-
-def recover(stage, node_id="n0", **flags):
-    """Rewrite the state as a recovery does, and add one new host."""
-    cluster = stage.cluster
-    cluster.put(keys.CLUSTER, model.ClusterRecord(id="c", feature_level="0.9"))
-    rewrite = StateRewrite(target="offsite", saved_at_ms=1, node_ids=(node_id,), free_ports=False)
-    records = {event.key: event.record for event in cluster.history if isinstance(event, StoredEntry)}
-    for key in list(cluster.created):
-        if (record := rewrite_record(rewrite, keys.parse(key), records[key])) is None:
-            cluster.delete(key)
-        else:
-            cluster.put(key, record)
-    cluster.add_node(node_id, capacity=CAPACITY, agent_id="new-disk")
-    set_flags(stage, **flags)
-    return stage
-
-
-def set_flags(stage, **flags):
-    stage.cluster.put(keys.CLUSTER, replace(stage.cluster.machine.cluster, **flags))
-
-
-def count_new_tasks(stage, node_id="n0"):
-    stage.plan()
-    return len(stage.cluster.machine.tasks_on(node_id))
+from tests.unit.core.orchestration.volumes_fixtures import DataStage, text_of
 
 
 def list_problems(stage):
     return [problem.kind for problem in find_recovery_problems(stage.cluster.machine, stage.now_ms, restricted=False)]
-
-
-def add_backups(stage, *snapshots, **fields):
-    stage.cluster.put(keys.backup_target("offsite"), model.BackupTargetRecord(name="offsite", url="/backups"))
-    defaults = {"id": "r1", "target": "offsite", "volume": "web.data.0", "volume_id": stage.volume().id}
-    repository = model.BackupRepository(namespace="default", snapshots=snapshots, **defaults | fields)
-    stage.cluster.put(repository_key(repository), repository)
-
-
-def build_snapshot(time_ms, **fields):
-    return model.VolumeSnapshot(id=f"s{time_ms}", captured_at_ms=time_ms, **fields)
 
 
 @pytest.mark.parametrize("node_id", ["n0", "another-name"])
@@ -120,7 +88,7 @@ def test_a_volume_without_a_backup_is_reported_and_not_replaced(deploy):
 
 
 def test_a_drill_does_not_write_to_a_network_drive():
-    stage = recover(test_drives.build_stage(), recovering=False)
+    stage = recover(drives_fixtures.build_stage(), recovering=False)
     stage.hold("n0", capabilities=("mounts", "mount:/nas"))
     assert count_new_tasks(stage) == 0
     assert "cluster resume" in text_of(stage.plan())

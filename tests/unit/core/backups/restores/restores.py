@@ -10,7 +10,7 @@ from cloudless.core.model import BackupRepository, BackupTargetRecord, ClusterRe
 from cloudless.core.volumes.status import list_volumes
 from tests.harness.builders import build_workload
 from tests.unit.core.orchestration.rollouts import CAPACITY
-from tests.unit.core.orchestration.test_volumes import DATA, DataStage
+from tests.unit.core.orchestration.volumes_fixtures import DATA, DataStage
 
 NAME = "web.data.0"
 TARGET = BackupTargetRecord(name="offsite", url="/backups")

@@ -15,7 +15,8 @@ from cloudless.rpc.v1.objects_pb2 import VolumeSnapshot
 from cloudless.rpc.v1.volume_backup_pb2 import BackupRepositoryInfo
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from tests.unit.core.backups.restores.restores import RestoreStage, snapshot
-from tests.unit.core.backups.restores.test_restores import DATA, LOG, REF
+from tests.unit.core.backups.restores.restores_fixtures import LOG, REF
+from tests.unit.core.orchestration.volumes_fixtures import DATA
 
 UNCONFIRMED = snapshot("new", 2_000, method="live", adopted=True, verified_at_ms=3_000)
 

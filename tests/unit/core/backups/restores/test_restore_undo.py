@@ -13,8 +13,8 @@ from cloudless.core.model import ClusterRecord, RestorePhase, VolumeProtection
 from cloudless.core.volumes.lifecycle_operations import delete
 from cloudless.errors import Conflict
 from tests.unit.core.backups.restores.restores import RestoreStage, snapshot
-from tests.unit.core.backups.restores.test_restores import LOG, REF, cancel
-from tests.unit.core.orchestration.test_volumes import DATA
+from tests.unit.core.backups.restores.restores_fixtures import LOG, REF, cancel
+from tests.unit.core.orchestration.volumes_fixtures import DATA
 
 
 def restore(**options):

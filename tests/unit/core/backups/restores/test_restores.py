@@ -1,12 +1,10 @@
 """A restore never discards the previous data, and never lets a task start with empty or incomplete data."""
 
-from dataclasses import replace
-
 import pytest
 
 from cloudless.core import keys
 from cloudless.core.backups.restores.backup_selection import select_newest
-from cloudless.core.backups.restores.requests import cancel_restore, plan_restore
+from cloudless.core.backups.restores.requests import plan_restore
 from cloudless.core.backups.volumes.catalog import list_repositories, list_volumes_with_data, repository_key
 from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.model import ExecutorKind, Placement, RestorePhase
@@ -16,20 +14,14 @@ from cloudless.core.volumes.imports import build_import_directory, require_new
 from cloudless.core.volumes.lifecycle_operations import adopt, delete, release
 from cloudless.errors import AlreadyExists, Conflict
 from tests.unit.core.backups.restores.restores import NAME, RestoreStage, snapshot
+from tests.unit.core.backups.restores.restores_fixtures import LOG, REF, cancel
 from tests.unit.core.orchestration.rollouts import CAPACITY
-from tests.unit.core.orchestration.test_volumes import DATA, text_of
-
-REF = ("default", NAME)
-LOG = replace(DATA, name="log", mount_path="/log")
+from tests.unit.core.orchestration.volumes_fixtures import DATA, text_of
 
 
 @pytest.fixture
 def stage():
     return RestoreStage.backed_up()
-
-
-def cancel(stage, name=NAME):
-    stage.store(*filter(None, [cancel_restore(stage.view, "default", name)]))
 
 
 def test_the_task_stops_only_for_the_switch_and_the_previous_data_can_be_adopted(stage):

@@ -5,7 +5,7 @@ from dataclasses import replace
 from cloudless.core.monitoring.cluster_problem import CRITICAL, IN_PROGRESS, WARNING
 from cloudless.core.monitoring.notifications.planner import NotificationPlanner
 from cloudless.core.monitoring.problems.host_failures import link_disk_failures
-from tests.unit.core.monitoring.notifications.test_planner import OFFLINE, Destination, problem
+from tests.unit.core.monitoring.notifications.planner_fixtures import OFFLINE, Destination, problem
 
 DISK = problem("disk-failed", "h1", workloads=["shop/db"])
 HOST = link_disk_failures(

@@ -12,37 +12,22 @@ from cloudless.core.monitoring.notifications.data_loss_events import (
     queue_events,
 )
 from cloudless.core.monitoring.notifications.markup import disable_markup
-from cloudless.core.monitoring.notifications.messages import format_report
 from cloudless.core.monitoring.notifications.node_outages import FAILED_ATTEMPTS
-from cloudless.core.monitoring.notifications.planner import NAMESPACED_PROBLEMS_MAX, NotificationPlanner
+from cloudless.core.monitoring.notifications.planner import NAMESPACED_PROBLEMS_MAX
 from cloudless.core.monitoring.notifications.status_merge import merge_status
-from cloudless.core.monitoring.problems.catalog import KINDS, build_problem
+from cloudless.core.monitoring.problems.catalog import KINDS
+from tests.unit.core.monitoring.notifications.planner_fixtures import (
+    CRASH,
+    FAILING,
+    LAG,
+    OFFLINE,
+    SITE,
+    Destination,
+    labels,
+    problem,
+)
 
-
-def problem(kind, subject, severity=ERROR, **fields):
-    return build_problem(kind, subject, f"{kind} {subject}", "Repair it.", severity=severity, **fields)
-
-
-OFFLINE = problem("node-offline", "h1", workloads=["shop/db"])
-CRASH = problem("workload-crash-looping", "shop/web")
-LAG = problem("volume-standby-lagging", "shop/data")
 FAILED_RUN = problem("run-failed", "shop/report")
-
-
-class Destination:
-    def __init__(self):
-        self.planner, self.status, self.now_s, self.messages = NotificationPlanner(), NotificationStatus(), 0, []
-
-    def run(self, duration_s, *problems, step_s=5, is_leader=True):
-        """Return the titles that are sent while the problems exist."""
-        count = len(self.messages)
-        for _ in range(duration_s // step_s):
-            self.now_s += step_s
-            self.planner.update(self.status, problems, self.now_s)
-            report, self.status = self.planner.plan(self.now_s * 1000, is_leader=is_leader)
-            if not report.is_empty:
-                self.messages.append(format_report(report, "Sent by h2."))
-        return [message.title.removeprefix("cloudless: ") for message in self.messages[count:]]
 
 
 @pytest.fixture
@@ -209,13 +194,7 @@ def test_ordinary_commands_and_names_are_unchanged():
     assert disable_markup(text) == text
 
 
-SITE = {"workloads": ["shop/web"], "routes": ["https://shop.example.com"]}
-FAILING = problem("route-failing", "shop/shop.example.com", CRITICAL, **SITE)
 ROLLBACK = problem("release-failed", "shop/3", WARNING, workloads=["shop/web"])
-
-
-def labels(ops):
-    return [message.title.split(": ")[1] for message in ops.messages]
 
 
 def test_a_site_that_passes_through_several_kinds_is_one_message_and_one_all_clear(ops):

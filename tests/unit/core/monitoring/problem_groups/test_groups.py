@@ -7,10 +7,11 @@ import pytest
 from cloudless.core import keys
 from cloudless.core.model import AutopilotStatus, Route, RouteTls, Silence, SilenceList
 from cloudless.core.monitoring.cluster_problem import CRITICAL, ERROR, WARNING
-from cloudless.core.monitoring.problem_groups.arrangement import arrange_problems, truncate_problems
+from cloudless.core.monitoring.problem_groups.arrangement import truncate_problems
 from cloudless.core.monitoring.problem_groups.silences import SILENCES_PER_NAMESPACE_MAX, add_silence, build_silence
 from cloudless.errors import Conflict
-from tests.unit.core.monitoring.notifications.test_planner import CRASH, FAILING, LAG, OFFLINE, problem
+from tests.unit.core.monitoring.notifications.planner_fixtures import CRASH, FAILING, LAG, OFFLINE, problem
+from tests.unit.core.monitoring.problem_groups.groups_fixtures import arrange, list_unsilenced
 from tests.unit.core.monitoring.problems.shop import NOW_MS, Shop
 
 DATABASE = problem("workload-waiting", "shop/db", CRITICAL, causes=[OFFLINE.id])
@@ -21,17 +22,9 @@ def shop():
     return Shop()
 
 
-def arrange(shop, *problems):
-    return arrange_problems(shop.view, problems, shop.now_ms)
-
-
 def silence(shop, *problems):
     created = replace(build_silence(problems[0], arrange(shop, *problems)), until_ms=NOW_MS + 1)
     shop.cluster.put(keys.SILENCES, SilenceList(silences=(created,)))
-
-
-def list_unsilenced(shop, *problems):
-    return [listed.id for listed in arrange(shop, *problems) if not listed.silenced_until_ms]
 
 
 def test_a_dead_host_is_one_entry_that_names_the_site_and_comes_first(shop):

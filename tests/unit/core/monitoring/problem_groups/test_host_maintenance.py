@@ -10,8 +10,8 @@ from cloudless.core.model import SilenceList, VolumeMove
 from cloudless.core.model.node import REBOOT_LABEL
 from cloudless.core.monitoring.problem_groups.host_maintenance import build_host_maintenance_silence
 from cloudless.core.volumes.volume_lookup import find_volume
-from tests.unit.core.monitoring.notifications.test_planner import FAILING, LAG, Destination, problem
-from tests.unit.core.monitoring.problem_groups.test_groups import arrange, list_unsilenced
+from tests.unit.core.monitoring.notifications.planner_fixtures import FAILING, LAG, Destination, problem
+from tests.unit.core.monitoring.problem_groups.groups_fixtures import arrange, list_unsilenced
 from tests.unit.core.monitoring.problems.shop import NOW_MS, Shop
 
 UNTIL_MS = NOW_MS + 900_000

@@ -13,7 +13,7 @@ from cloudless.core.model.storage.volume import VolumeMove
 from cloudless.core.monitoring.problems.coordinator_problems import find_authority_problems
 from cloudless.core.tasks.node_features import FIELDS_OF_0_3
 from cloudless.core.volumes.volume_lookup import find_volume
-from tests.unit.core.monitoring.notifications.test_planner import Destination
+from tests.unit.core.monitoring.notifications.planner_fixtures import Destination
 from tests.unit.core.monitoring.problems.shop import NOW_MS, Shop
 
 MINUTE_MS = 60_000

@@ -16,7 +16,6 @@ from cloudless.core.model import (
     NodeNetwork,
     OwnCertificate,
     Port,
-    Route,
     RouteTls,
     SecretVersion,
     ServicePort,
@@ -26,45 +25,17 @@ from cloudless.core.model import (
 )
 from cloudless.core.model.network.dns_zone import DnsName, DnsZone, DnsZoneSettings, DnsZoneStatus
 from cloudless.core.model.network.encryption import NetworkEncryption, NodeTunnel
-from cloudless.core.model.network.service_fault import ServiceFault
-from cloudless.core.monitoring.problems.routes.route_problems import find_route_problems
 from cloudless.core.network.certificates.certificate_catalog import INTERNAL, key_of
 from cloudless.core.network.certificates.issuance import DAY_MS
 from cloudless.core.network.certificates.status import OrderBlocker
 from cloudless.core.network.external_access.node_network_status import redact_faults
-from tests.unit.core.monitoring.problems.shop import HOSTS, NOW_MS, Shop
-
-HOST = "shop.test"
-LISTENING = NodeNetwork(http_port=80, https_port=443)
-
-
-def build_site(tls=RouteTls.NONE, **spec):
-    shop = Shop()
-    for host in HOSTS:
-        shop.update_node(host, network=LISTENING)
-    service = ServiceSpec(
-        routes=(Route(hosts=(HOST,), port="http", tls=tls),), ports=(ServicePort(name="debug", published=9229),)
-    )
-    shop.add("web", on="h3", service=service, ports=(Port(name="http"), Port(name="debug")), **spec)
-    shop.report("web", TaskState.RUNNING, host="192.0.2.3", ports={"http": 20000, "debug": 20001})
-    return shop
-
-
-def report(shop, node_id, reason, name="web", **fields):
-    fault = ServiceFault(workload=f"shop/{name}", reason=reason, since_ms=NOW_MS, tasks=(shop.task(name).id,), **fields)
-    shop.update_node(node_id, network=replace(LISTENING, service_faults=(fault,)))
+from tests.unit.core.monitoring.problems.route_problems_fixtures import HOST, LISTENING, build_site, find, report
+from tests.unit.core.monitoring.problems.shop import NOW_MS
 
 
 def scale_to_zero(shop, name):
     record = shop.view.workloads["shop", name].record
     shop.cluster.put(keys.workload("shop", name), replace(record, spec=replace(record.spec, replicas=0)))
-
-
-def find(shop, namespace="shop"):
-    others = [problem for problem in shop.problems().values() if not problem.routes]
-    problems = find_route_problems(shop.view, others, shop.now_ms, namespace.__eq__)
-    assert len(problems) <= 1
-    return next(iter(problems), None)
 
 
 def test_a_failing_route_is_visible_only_in_its_namespace_and_until_it_is_stopped():

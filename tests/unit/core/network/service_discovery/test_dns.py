@@ -29,55 +29,21 @@ from hypothesis import strategies as st
 from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.adapters.dns.rate_limiter import DnsLimits
 from cloudless.adapters.dns.server import DnsServer
-from cloudless.adapters.dns.wire_format import DATAGRAM_BYTES_PLAIN, ZoneSettings, respond
-from cloudless.core.network.service_discovery import Question, Reply, Requester, Zone, answer
+from cloudless.adapters.dns.wire_format import DATAGRAM_BYTES_PLAIN, respond
+from cloudless.core.network.service_discovery import Question, Reply
 from cloudless.errors import PortInUse, Unavailable
-from tests.harness.builders import TestCluster
 from tests.harness.virtual_time import skip_time
 from tests.unit.core.network.service_discovery.cluster import add_task, build_cluster
+from tests.unit.core.network.service_discovery.dns_fixtures import TERMS, WEB, Responder, answer_of
 from tests.waiting import DEADLINE_S, NEVER_S
 
-TERMS = ZoneSettings("cloudless", 5)
-WEB = "web.default.svc.cloudless."
 HTTP = f"_http._tcp.{WEB}"
-CLUSTER = build_cluster()
-
-
-def answer_of(raw: bytes, *, datagram: bool = True, cluster: TestCluster = CLUSTER) -> bytes | None:
-    def decide(question: Question) -> Reply:
-        return answer(cluster.machine, Zone("cloudless"), question, Requester())
-
-    return respond(raw, decide, TERMS, datagram=datagram)
 
 
 def ask(query: dns.message.Message, **how: object) -> dns.message.Message:
     found = answer_of(query.to_wire(), **how)  # type: ignore[arg-type]
     assert found is not None
     return dns.message.from_wire(found)
-
-
-class Responder:
-    """A listening server on a free port."""
-
-    def __init__(self, limits: DnsLimits | None = None, cluster: TestCluster = CLUSTER) -> None:
-        self.cluster = cluster
-        self.server = DnsServer("127.0.0.1:0", self._respond, SystemClock(), limits)
-        self.port = 0
-
-    def _respond(self, raw: bytes, client: str, datagram: bool) -> bytes | None:
-        return answer_of(raw, datagram=datagram, cluster=self.cluster)
-
-    async def udp(self, query: dns.message.Message, timeout_s: float = DEADLINE_S) -> dns.message.Message:
-        return await dns.asyncquery.udp(query, "127.0.0.1", timeout_s, self.port, ignore_unexpected=True)
-
-    async def tcp(self, query: dns.message.Message) -> dns.message.Message:
-        return await dns.asyncquery.tcp(query, "127.0.0.1", DEADLINE_S, self.port)
-
-    def resolver(self) -> dns.asyncresolver.Resolver:
-        resolver = dns.asyncresolver.Resolver(configure=False)
-        resolver.nameservers = [dns.nameserver.Do53Nameserver("127.0.0.1", self.port)]
-        resolver.lifetime = resolver.timeout = DEADLINE_S
-        return resolver
 
 
 @pytest.fixture
