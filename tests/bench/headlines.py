@@ -25,6 +25,7 @@ _INCIDENTS = {
 }
 _HEADLINES = (
     ("deploy", "A one-line code change is built and running in {change_medium_cloudless}."),
+    ("deploy", "The command returns after {command_medium_cloudless}."),
     ("memory", "An idle agent uses {agent_idle_tls} of memory, not counting Docker, a coordinator or etcd."),
 )
 

@@ -85,18 +85,18 @@ def cluster(tmp_path_factory, binary, _docker_daemon):
     yield from run_cluster(tmp_path_factory.mktemp("compose"), binary, _docker_daemon, {})
 
 
-def run_cluster(root, binary, docker_daemon, first_agent_settings):
+def run_cluster(root, binary, docker_daemon, first_agent_settings, agents=("agent-1", "agent-2")):
     made = LocalCluster(root, binary.path, trust=Trusted(root))
     try:
         made.add_coordinators(["coordinator-1"])
         made.found_together()
-        for name in ("agent-1", "agent-2"):
+        for name in agents:
             made.add_agent(name)
             made.processes[name].settings |= {"DOCKER_ENABLED": "true", "DOCKER_HOST": docker_daemon.host}
-        made.processes["agent-1"].settings |= first_agent_settings
+        made.processes[agents[0]].settings |= first_agent_settings
         made.start("coordinator-1")
         made.trust.begin(made.coordinators)
-        made.start("agent-1", "agent-2")
+        made.start(*agents)
         made.wait_ready()
         made.until(
             lambda: all("docker" in one.info.executors for one in made.call(LIST_NODES, ListNodesRequest()).nodes),

@@ -21,7 +21,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class PoolSnapshot(_message.Message):
-    """See `Snapshot` in `coordinator/standbys/storage_interface.py`."""
+    """See `PoolSnapshot` in `coordinator/standbys/storage_interface.py`."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

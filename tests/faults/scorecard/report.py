@@ -72,10 +72,10 @@ not 200, if its connection fails, or after {TIMEOUT_S:g} s without a response.
 | Notified | The time from the start of the incident until a webhook receives the notification. "none" means that none \
 had arrived {NOTIFICATION_WAIT_S} s after the incident ended, or {QUIET_PERIOD_S} s if none was due. |
 
-Besides meeting its outage goal, a row must lose no write. Only `power-cut` may lose writes, within the worst case
-that `volume protect` prints. After a bad release, both services must run the previous
-version, and `up` must name the cause and exit with an error unless it was killed. `compose history` must show the
-failed release and a healthy rollback, and the webhook must be notified, unless `up` refused the image without
+Besides meeting its outage goal, a row must lose no write. Only a failover after a power cut or a failed disk or agent
+may lose writes, within the worst case that `volume protect` prints. After a bad release, both services must run the
+previous version, and `up` must name the cause and exit with an error unless it was killed. `compose history` must show
+the failed release and a healthy rollback, and the webhook must be notified, unless `up` refused the image without
 creating a release.
 
 Each row is a single measurement. The [stored results](../results/README.md) have the details.

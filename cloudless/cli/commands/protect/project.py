@@ -27,7 +27,9 @@ _SETUP_OPTIONS = ("backup_to", "notify", "key_file", "exclude", "standbys", "dry
 )
 @click.option("--notify", default="", metavar="URL", help="Apprise URL for problems, such as ntfys://HOST/TOPIC.")
 @click.option(
+    "--save-key",
     "--key-file",
+    "key_file",
     type=click.Path(path_type=Path, dir_okay=False),
     metavar="FILE",
     help="Write the recovery key to this new file instead of printing it.",

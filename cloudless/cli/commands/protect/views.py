@@ -104,7 +104,7 @@ def _describe_key(plan: ProjectPlan, key_file: Path | None) -> Iterator[str]:
         yield f"Write it to {key_file}."
         yield from warn_about_key_location(key_file)
     else:
-        yield "Print it once. To write it to a file, add --key-file FILE."
+        yield "Print it once. To write it to a file, add --save-key FILE."
 
 
 def _describe_notifications(plan: ProjectPlan) -> Iterator[str]:

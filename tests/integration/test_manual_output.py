@@ -1,0 +1,58 @@
+"""The output that the manual shows is what the commands print, apart from numbers and IDs.
+
+The project is the Compose file of the backup guide, with BusyBox in place of the application and PostgreSQL.
+"""
+
+import re
+
+import pytest
+
+from tests.docker_engine import IMAGE
+from tests.integration import compose_commands_fixtures as commands
+from tests.manual.pages import DOCS, MANUAL_PAGES
+
+pytestmark = commands.pytestmark
+shell = commands.shell
+
+SAMPLE = re.compile(r'```text title="cloudless ([^"]+)"\n(.*?)```', re.DOTALL)
+DOCKERFILE = f"FROM {IMAGE}\nSTOPSIGNAL SIGKILL\nCMD httpd -f -p 8000\n"
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory, binary, _docker_daemon):
+    yield from commands.run_cluster(tmp_path_factory.mktemp("manual"), binary, _docker_daemon, {}, agents=("h1",))
+
+
+def normalize(text):
+    text = re.sub(r"\b(web|db)-[a-z0-9]{8}\b|\b[0-9a-f]{8,}\b|\S*\d\S*( [kMG]?i?B\b)?", "#", text)
+    return [" ".join(line.split()) for line in text.splitlines() if line.strip() not in ("", "…")]
+
+
+def test_shop_commands_print_what_the_manual_shows(shell, tmp_path, request):
+    outputs = {}
+
+    def run(command, *options):
+        result = shell.cloudless(*command.split(), *options)
+        outputs[command] = result.stderr + result.stdout
+        print(f"$ cloudless {command}\n{outputs[command]}")
+        assert result.returncode == 0
+
+    shell.write("compose.yaml", re.search(r"```yaml.*?\n(.*?)```", (DOCS / "guides/backups.md").read_text(), re.S)[1])
+    shell.write(".env", "POSTGRES_PASSWORD=example\n")
+    shell.write("Dockerfile", DOCKERFILE)
+    shell.docker("build", "--tag", "postgres:17", str(shell.folder))
+    request.addfinalizer(lambda: shell.docker("rmi", "--force", "postgres:17"))
+    run("up")
+    shell.write("Dockerfile", DOCKERFILE + "ENV VERSION=2\n")
+    for command in ("plan", "up", "ps", "compose history", "rollback"):
+        run(command)
+    (tmp_path / "backups").mkdir()
+    run("protect", "-y", "--backup-to", tmp_path / "backups", "--save-key", tmp_path / "recovery.key")
+    for command in ("volume list", "backup list"):
+        run(command)
+
+    samples = [sample for page in MANUAL_PAGES for sample in SAMPLE.findall(page.read_text())]
+    assert samples
+    for command, sample in samples:
+        printed = normalize(outputs[command])
+        assert [line for line in normalize(sample) if line not in printed] == [], command
