@@ -1,9 +1,5 @@
 """Apply the retention policy to decide which backups to delete.
 
-The policy keeps a number of the most recent backups, plus the newest backup of each of a number of days and weeks (in
-UTC). Only days and weeks that have a backup count, so a cluster that was off for a month does not lose any backups. The
-newest backup is always kept.
-
 The policy is also applied separately to the verified backups, so that a possibly damaged backup never displaces a
 verified backup.
 """
@@ -12,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
 
+from cloudless.core.backups.retention import select_retained
 from cloudless.core.backups.state.file_names import BackupName
 
 
@@ -48,17 +44,5 @@ def _list_expired(group: list[BackupName], keep: RetentionPolicy, verified: Coll
 
 
 def _select_retained(newest_first: Sequence[BackupName], keep: RetentionPolicy) -> set[str]:
-    newest = {backup.name for backup in newest_first[: max(1, keep.last)]}
-    daily = _newest_per_period(newest_first, "%Y-%j", keep.daily)
-    return newest | daily | _newest_per_period(newest_first, "%G-%V", keep.weekly)
-
-
-def _newest_per_period(newest_first: Sequence[BackupName], period: str, count: int) -> set[str]:
-    """Group backups by time period, such as day or week, and return the newest backup in each group. Only the latest
-    `count` groups are used.
-    """
-    newest: dict[str, str] = {}
-    for backup in newest_first:
-        timestamp = datetime.fromtimestamp(backup.created_at_ms / 1000, UTC)
-        newest.setdefault(timestamp.strftime(period), backup.name)
-    return set(list(newest.values())[:count])
+    times = [(backup.name, backup.created_at_ms) for backup in newest_first]
+    return select_retained(times, last=keep.last, daily=keep.daily, weekly=keep.weekly)

@@ -1,16 +1,15 @@
 """Select the backups of a volume that have expired.
 
-A policy keeps the most recent backups, and the newest backup of each of a number of days, weeks and months (in UTC).
-Only periods with a backup count, so an outage expires nothing. Doubtful backups never displace good ones: the policy
-is applied a second time without the backups that failed their check or that the leader did not create. This also
-defeats forged snapshots in an append-only target. A damaged backup never expires: only a user can delete it.
+Doubtful backups never displace good ones: the policy is applied a second time without the backups that failed their
+check or that the leader did not create. This also defeats forged snapshots in an append-only target. A damaged backup
+never expires: only a user can delete it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import UTC, datetime
 
+from cloudless.core.backups.retention import select_retained
 from cloudless.core.model import BackupPolicy, BackupRepository, VolumeSnapshot
 
 
@@ -37,11 +36,9 @@ def select_expired(repository: BackupRepository, policy: BackupPolicy, now_ms: i
 
 
 def _select_retained(newest_first: Sequence[VolumeSnapshot], policy: BackupPolicy) -> set[str]:
-    verified = [snapshot for snapshot in newest_first if snapshot.verified_at_ms]
-    retained = {snapshot.id for snapshot in (*newest_first[: max(1, policy.keep_last)], *verified[:1])}
-    for period, count in (("%Y-%j", policy.keep_daily), ("%G-%V", policy.keep_weekly), ("%Y-%m", policy.keep_monthly)):
-        newest: dict[str, str] = {}
-        for snapshot in newest_first:
-            newest.setdefault(datetime.fromtimestamp(snapshot.captured_at_ms / 1000, UTC).strftime(period), snapshot.id)
-        retained.update(list(newest.values())[:count])
-    return retained
+    times = [(snapshot.id, snapshot.captured_at_ms) for snapshot in newest_first]
+    retained = select_retained(
+        times, last=policy.keep_last, daily=policy.keep_daily, weekly=policy.keep_weekly, monthly=policy.keep_monthly
+    )
+    verified = [snapshot.id for snapshot in newest_first if snapshot.verified_at_ms]
+    return retained.union(verified[:1])
