@@ -293,9 +293,11 @@ class CertificateRenewer:
         return credentials.read_root_pins() != set(self._ca_pins) or credentials.read_issuer_pin() != self._ca_pins[0]
 
     async def _renew(self, now_ms: int) -> Credentials:
+        # If a disk was full during a CA rotation, only the unstored credentials trust the new CA.
+        newest = self._directory.unstored or self.credentials
         if self.needs_reenrollment():
-            return await reenroll(self._directory, self.credentials, self._find_addresses(), self._call_service)
-        return await refresh(self._directory, self.credentials, self._find_addresses(), self._call_service, now_ms)
+            return await reenroll(self._directory, newest, self._find_addresses(), self._call_service)
+        return await refresh(self._directory, newest, self._find_addresses(), self._call_service, now_ms)
 
     async def step(self) -> float:
         """Renew the certificate if it is due, and return the seconds until the next check."""

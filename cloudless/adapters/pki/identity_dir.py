@@ -14,8 +14,10 @@ from __future__ import annotations
 from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding
 
 from cloudless.adapters.host.durable_files import remove_durably, write_durably
+from cloudless.adapters.pki.certificate import find_issuer, read_certificates
 from cloudless.adapters.pki.credentials import Credentials, build_credentials
 from cloudless.adapters.pki.csr import key_to_pem, new_key, read_key
 from cloudless.adapters.pki.private_files import make_private_directory, read_private
@@ -23,13 +25,14 @@ from cloudless.errors import BadCredentials
 
 
 class IdentityDir:
-    """A directory that stores one identity. The directory is created on demand."""
+    """A directory that stores one identity. It is created on demand. `unstored` is set after a failed write."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
         self.identity_file = path / "identity.pem"
         self.roots_file = path / "roots.pem"
         self._next_key_file = path / "next.key"
+        self.unstored: Credentials | None = None
 
     def load(self) -> Credentials | None:
         """Load the stored credentials, or return None if the process has not enrolled yet. Raises BadCredentials."""
@@ -60,11 +63,19 @@ class IdentityDir:
         return key
 
     def store(self, credentials: Credentials) -> None:
-        """Write credentials to disk. The roots are written first, so that a certificate never exists without its CA."""
+        """Write credentials to disk. After an interruption at any step, the stored certificate still has its CA."""
+        self.unstored = credentials
         make_private_directory(self.path)
-        write_durably(self.roots_file, credentials.roots_pem)
+        old_roots = self._read_needed_roots(credentials.roots_pem)
+        if old_roots:
+            write_durably(self.roots_file, _ensure_newline(credentials.roots_pem) + old_roots)
+        else:
+            write_durably(self.roots_file, credentials.roots_pem)
         write_durably(self.identity_file, _ensure_newline(credentials.key_pem) + credentials.chain_pem)
+        if old_roots:
+            write_durably(self.roots_file, credentials.roots_pem)
         remove_durably(self._next_key_file)
+        self.unstored = None
 
     def clear(self) -> None:
         """Delete the stored credentials, the trusted CA certificates, and any private key from an unfinished
@@ -73,6 +84,20 @@ class IdentityDir:
         for file in (self.identity_file, self._next_key_file, self.roots_file):
             if self.path.is_dir():
                 remove_durably(file)
+
+    def _read_needed_roots(self, new_roots_pem: bytes) -> bytes:
+        """Return the CA of the stored certificate if the new roots lack it."""
+        try:
+            stored = self.load()
+        except BadCredentials:
+            return b""
+        if stored is None:
+            return b""
+        leaf = read_certificates(stored.chain_pem)[0]
+        issuer = find_issuer(leaf, read_certificates(stored.roots_pem))
+        if issuer is None or find_issuer(leaf, read_certificates(new_roots_pem)) is not None:
+            return b""
+        return issuer.public_bytes(Encoding.PEM)
 
 
 def _ensure_newline(pem: bytes) -> bytes:

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from cloudless.adapters.pki import enrollment
+from cloudless.adapters.pki import enrollment, identity_dir
 from cloudless.adapters.pki.certificate import hash_key
 from cloudless.adapters.pki.certificate_authority import Authority
 from cloudless.adapters.pki.cluster_key_store import KeyMaterial, generate_key_material
@@ -268,3 +268,34 @@ async def test_a_change_of_the_cas_causes_a_limited_number_of_renewals(tmp_path,
         renewer.follow_authorities(pins.replace("own", credentials.read_issuer_pin()).split())
         await renewer.step()
     assert [method for _, method, _ in coordinators.calls[1:]] == methods * CA_CHANGE_ATTEMPTS_MAX
+
+
+@pytest.mark.parametrize("successful_writes", [0, 1, 2])
+async def test_a_full_disk_during_a_ca_change_loses_neither_the_identity_nor_the_new_ca(
+    tmp_path, scripted, wall, monkeypatch, successful_writes
+):
+    coordinators = scripted(c1=OURS)
+    directory = IdentityDir(tmp_path / "id")
+    old = await join(directory, coordinators)
+    rotated = coordinators.by_address["c1"] = generate_key_material("ours", NOW_MS)
+    trusted, written = [], []
+    write_durably = identity_dir.write_durably
+
+    def write_until_full(path, content):
+        if len(written) == successful_writes:
+            raise OSError("No space left on device")
+        written.append(path)
+        write_durably(path, content)
+
+    async def ask(address, method, request, answer, roots_pem, own):
+        trusted.append(roots_pem)
+        return await coordinators.ask(address, method, request, answer, roots_pem, own)
+
+    renewer = CertificateRenewer(directory, old, lambda: ["c1"], ask, wall, lambda _: None)
+    renewer.follow_authorities([rotated.get_issuing(CLUSTER).pin])
+    with monkeypatch.context() as full_disk:
+        full_disk.setattr(identity_dir, "write_durably", write_until_full)
+        await renewer.step()
+    assert directory.load().identity == old.identity
+    await renewer.step()
+    assert trusted[-1] == directory.load().roots_pem == rotated.roots_pem(CLUSTER).encode()
