@@ -29,7 +29,8 @@ from cloudless.errors import Conflict
 
 def list_registry_images(view: View) -> list[str]:
     """Return the sorted names of the referenced images that nodes pull from a registry. Raises Conflict."""
-    _require_readable_references(view)
+    if has_unreadable_specs(view):
+        raise _build_unreadable_error()
     users = [user for _, user in _list_images(view) if not user.image_digest]
     return sorted({*(user.image for user in users), *map(build_reference, users)})
 
@@ -41,7 +42,8 @@ def list_unreferenced_images(view: View, namespace: str, pushed_before_ms: int) 
     also counts as a reference, because the next apply pins it. So do the backup of a database and a volume directory
     that the image has written. Raises Conflict.
     """
-    _require_readable_references(view)
+    if has_unreadable_references(view):
+        raise _build_unreadable_error()
     referenced = {(owner, get_image_tag(user.image)) for owner, user in _list_images(view)}
     referenced.update((owner, tag) for owner, tag, _ in list_database_images(view))
     directory_ids = list_directory_ids(view)
@@ -75,10 +77,8 @@ def _list_images(view: View) -> Iterator[tuple[str, ImageUser]]:
             yield from ((namespace, step) for step in spec.pre_deploy if step.image)
 
 
-def _require_readable_references(view: View) -> None:
-    if has_unreadable_specs(view):
-        raise Conflict(
-            "cannot determine which images are in use, because a workload, revision, release or task record cannot "
-            "be decoded",
-            hint="run `cloudless cluster status` to see the record",
-        )
+def _build_unreadable_error() -> Conflict:
+    return Conflict(
+        "cannot determine which images are in use, because a record that may name one cannot be decoded",
+        hint="run `cloudless cluster status` to see the record",
+    )

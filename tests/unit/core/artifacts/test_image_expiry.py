@@ -7,6 +7,7 @@ import pytest
 
 from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import VERSIONS_MAX, StoredArtifact, add_version, list_artifacts
+from cloudless.core.artifacts.image_references import list_unreferenced_images
 from cloudless.core.artifacts.references import pin_newest, require_pushed
 from cloudless.core.artifacts.replication import plan_replication
 from cloudless.core.backups.volumes.commands import advise_original_image
@@ -21,6 +22,7 @@ from cloudless.core.model import (
     VolumeRecord,
     VolumeSnapshot,
 )
+from cloudless.errors import Conflict
 from tests.harness.builders import DOCKER, TestCluster, build_malformed, build_node, build_running_task, build_workload
 
 DAY_MS = 86_400_000
@@ -93,6 +95,8 @@ def test_nothing_expires_while_a_possible_reference_is_unreadable(key):
     cluster.put(keys.artifact("default", "image", image.name), image)
     list_kept(cluster)
     assert [stored.record for stored in list_artifacts(cluster.machine)] == [image]
+    with pytest.raises(Conflict):
+        list_unreferenced_images(cluster.machine, "", DAY_MS)
 
 
 def test_the_old_version_that_wrote_a_database_backup_is_kept_and_can_be_deployed_as_advised():
