@@ -31,6 +31,7 @@ ROWS = (
     *(Row(f"{name}-{count}", examples, count) for count in (3, 1) for name, examples in _GROUPS.items()),
     Row("upgrade", ("rabbitmq",), 3, ("up", "upgrade", "protect", "power-cut"), installed_release="0.12.0"),
     Row("lost-key", ("node-red",), 1, ("up", "protect", "login", "upgrade", "new-key", "total-loss"), "0.12.0"),
+    Row("old-backups", ("node-red",), 1, ("up", "protect", "total-loss"), "0.12.0"),
     Row("leaked-key", ("django",), 3, ("up", "protect", "login", "leaked-key", "total-loss")),
     *(Row(f"{name}-git", examples, 1, ("up", "checkouts")) for name, examples in _GROUPS.items()),
     *(Row(f"{name}-random", examples, 3, ("up", "protect", "random")) for name, examples in _GROUPS.items()),

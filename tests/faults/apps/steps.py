@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
+from cloudless.core.versions import has_reached
 from tests.faults.apps.application import Application, retry
 from tests.faults.apps.checkouts import release_from_each_checkout
 from tests.faults.apps.mistakes import follow_advice, make_mistakes, release_errors
@@ -138,8 +139,10 @@ class Steps:
 
     def total_loss(self) -> None:
         self._for_each(_back_up)
-        usage = self._run("node", "top", "--disk")
-        assert all(kind in usage for kind in ("volume", "docker-images", "backups")), "the disk usage is incomplete"
+        if has_reached(self._cluster.find_json("status")["featureLevel"], "0.13"):
+            usage = self._run("node", "top", "--disk")
+            assert all(kind in usage for kind in ("volume", "docker-images", "backups")), "the disk usage is incomplete"
+        self._cluster.use_current_cli()
         self._cluster.replace_all_machines()
         self._testbed.configure_engines(self._testbed.images.registry)
         self._cluster.set_cli_variable("SFTP_KEY_FILE", self._sftp_key)
