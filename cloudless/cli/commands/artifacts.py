@@ -97,7 +97,7 @@ def list_images() -> None:
 @accepts_yes
 def delete_images(names: tuple[str, ...]) -> None:
     """Delete images from the cluster, including all their versions. An image cannot be deleted while a workload uses
-    it.
+    it. Unlike `image prune`, this also deletes an image that a rollback or a database's backup needs.
     """
     _delete("image", ((name, current().namespace or "default", name) for name in names))
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import click
@@ -53,8 +52,9 @@ def status() -> None:
     metavar="DURATION",
     help="Lifetime of the certificates that the new CAs issue. Default: unchanged.",
 )
+@request_id_option
 @yes_option
-def rotate(purposes: tuple[str, ...], hurry: bool, leaf_lifetime: int | None, yes: bool) -> None:
+def rotate(purposes: tuple[str, ...], hurry: bool, leaf_lifetime: int | None, request_id: str, yes: bool) -> None:
     """Rotate the certificate authorities without downtime.
 
     PURPOSES selects the CAs to rotate. By default, all three are rotated. The new CA is distributed first and then
@@ -73,10 +73,14 @@ def rotate(purposes: tuple[str, ...], hurry: bool, leaf_lifetime: int | None, ye
     if hurry:
         _renew_own_certificate()
     with current().client() as client:
-        _show_authorities(rotate_authorities(client, purposes, hurry=hurry, leaf_lifetime_s=leaf_lifetime or 0))
+        _show_authorities(
+            rotate_authorities(client, purposes, hurry=hurry, leaf_lifetime_s=leaf_lifetime or 0, request_id=request_id)
+        )
     if hurry:
-        with suppress(CloudlessError):  # The step has succeeded, and repeating the command would take the next one.
+        try:
             _renew_own_certificate()
+        except (CloudlessError, OSError) as error:  # Repeating the command would take the next step.
+            click.echo(f"warning: the step is complete, but your own certificate was not renewed: {error}", err=True)
 
 
 def _renew_own_certificate() -> None:

@@ -88,7 +88,7 @@ def _list_volumes(client: Client, namespace: str) -> Iterable[str]:
 
 
 def _list_backups(client: Client, namespace: str) -> Iterable[str]:
-    # The operations in `cluster.backups` load the cryptography library, which is too slow for completion.
+    # The operations in `backups.state` load the cryptography library, which is too slow for completion.
     from cloudless.client.transport.rpc_catalog import LIST_BACKUPS
     from cloudless.rpc.v1.backup_pb2 import ListBackupsRequest
 

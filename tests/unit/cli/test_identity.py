@@ -263,7 +263,9 @@ def test_in_a_hurry_one_is_asked_first(coordinator: FakeCoordinator) -> None:
     assert coordinator.requests[0].hurry
 
 
-@pytest.mark.parametrize(("renewals", "steps"), [([Conflict("no")], 0), ([None, Conflict("no")], 1)])
+@pytest.mark.parametrize(
+    ("renewals", "steps"), [([Conflict("no")], 0), ([None, Conflict("no")], 1), ([None, OSError()], 1)]
+)
 def test_a_hurried_rotation_fails_only_if_it_took_no_step(coordinator, monkeypatch, renewals, steps):
     monkeypatch.setattr("cloudless.cli.commands.ca._renew_own_certificate", Mock(side_effect=renewals))
     coordinator.answer(rpc_catalog.ROTATE_CA, pb.RotateCaResponse())

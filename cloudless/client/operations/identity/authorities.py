@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from cloudless.client.transport.rpc_catalog import GET_CA, ROTATE_CA
 from cloudless.client.transport.sync_client import Client
+from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.identity_pb2 import Authority, GetCaRequest, RotateCaRequest
 from cloudless.rpc.v1.objects_pb2 import AuthorityPurpose
 
@@ -15,7 +16,7 @@ def list_authorities(client: Client) -> list[Authority]:
 
 
 def rotate_authorities(
-    client: Client, purposes: Iterable[str] = (), *, hurry: bool = False, leaf_lifetime_s: int = 0
+    client: Client, purposes: Iterable[str] = (), *, hurry: bool = False, leaf_lifetime_s: int = 0, request_id: str = ""
 ) -> list[Authority]:
     """Start rotating CAs, and return all CAs. With `hurry`, advance a rotation to its next step immediately.
 
@@ -23,5 +24,7 @@ def rotate_authorities(
     is 0, the certificate lifetime stays the same.
     """
     values = [AuthorityPurpose.Value(f"AUTHORITY_PURPOSE_{name.upper().replace('-', '_')}") for name in purposes]
-    request = RotateCaRequest(purposes=values, hurry=hurry, leaf_lifetime_s=leaf_lifetime_s)
+    request = RotateCaRequest(
+        options=WriteOptions(request_id=request_id), purposes=values, hurry=hurry, leaf_lifetime_s=leaf_lifetime_s
+    )
     return list(client.call(ROTATE_CA, request).authorities)

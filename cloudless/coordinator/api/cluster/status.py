@@ -1,7 +1,7 @@
 """ClusterService handlers that report the cluster status, return checksums of the cluster state and transfer
 leadership.
 
-The membership handlers are in `api.members`.
+The membership handlers are in `api.cluster.members`.
 """
 
 from __future__ import annotations

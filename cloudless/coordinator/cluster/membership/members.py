@@ -1,7 +1,7 @@
 """Cache the etcd member list and perform requested membership changes.
 
 `Members` polls the local etcd member for the list and its status. Automatic membership changes by the leader are in
-`autopilot`, and the queue of joining coordinators is in `api.coordinator_join`.
+`autopilot`, and the queue of joining coordinators is in `api.cluster.coordinator_join`.
 """
 
 from __future__ import annotations
