@@ -25,7 +25,7 @@ PREFIX = Kind.AUDIT_ENTRY.declaration.prefix
 
 
 def is_audited(event: EventRecord) -> bool:
-    return bool(event.actor) or event.kind == "AccessRefused" or event.kind in NOTIFIED_EVENTS
+    return bool(event.actor) or event.kind in ("AccessRefused", "Enrolled") or event.kind in NOTIFIED_EVENTS
 
 
 def build_key(event: EventRecord) -> str:

@@ -130,3 +130,12 @@ async def test_nothing_is_stored_before_the_upgrade_is_finished(tmp_path):
         await trail.record("a shell")
         await trail.lead()
         assert not (await trail.cluster.store.read_page(PREFIX)).kvs
+
+
+@virtually
+async def test_an_enrollment_is_audited_although_its_caller_has_no_identity_yet(tmp_path):
+    async with open_trail(tmp_path) as trail:
+        await trail.record("with token t", actor="", kind="Enrolled", subject="person/developer")
+        await trail.lead()
+        await trail.expire_events()
+        assert await trail.list_messages() == ["with token t"]
