@@ -8,7 +8,7 @@ from typing import NamedTuple
 from cloudless.core.backups.recovery.state_backups import list_retained_versions
 from cloudless.core.backups.volumes import catalog, placement
 from cloudless.core.model import BackupRepository
-from cloudless.core.monitoring.disk_usage.measurements import Measurement, Usage
+from cloudless.core.monitoring.disk_usage.measurements import Measurement, Usage, merge_measurements
 from cloudless.core.state.cluster_view import Node, View
 from cloudless.core.volumes.volume_lookup import find_volume
 
@@ -36,7 +36,7 @@ class UsageItem(NamedTuple):
 
 def list_node_items(view: View, node: Node, measurements: Iterable[Measurement]) -> list[UsageItem]:
     items = []
-    for measured in measurements:
+    for measured in merge_measurements(measurements):
         kind, name, remedy = measured.kind, measured.subject, _REMEDIES.get(measured.kind, "")
         if kind == Usage.VOLUME:
             kind, name, remedy = _describe_directory(view, node, measured.subject)

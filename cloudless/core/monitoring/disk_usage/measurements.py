@@ -34,6 +34,18 @@ class Measurement(NamedTuple):
     size_bytes: int
 
 
+def merge_measurements(measurements: Iterable[Measurement]) -> list[Measurement]:
+    """Add up the sizes of each subject, such as the containers of a workload. An unknown size stays separate."""
+    sizes_bytes: Counter[tuple[str, str]] = Counter()
+    unknown = set()
+    for measurement in measurements:
+        if measurement.size_bytes == UNKNOWN_SIZE:
+            unknown.add(measurement)
+        else:
+            sizes_bytes[measurement.kind, measurement.subject] += measurement.size_bytes
+    return [Measurement(*key, size_bytes) for key, size_bytes in sizes_bytes.items()] + sorted(unknown)
+
+
 def describe_largest(measurements: Iterable[Measurement]) -> str:
     """Name the kind that uses the most space. All users can read the result, so it names no project."""
     sizes_bytes: Counter[str] = Counter()
