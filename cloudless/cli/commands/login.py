@@ -235,6 +235,7 @@ def list_contexts() -> None:
     """List the contexts (saved cluster logins) on this machine. The current context is marked with `*`."""
     from cloudless.cli.output.formats import Column, Listing, show_list
     from cloudless.client.identity.contexts import ContextFile
+    from cloudless.client.identity.coordinator_cache import list_known_addresses
 
     config, options = ContextFile().load(), click.get_current_context().ensure_object(Options)
 
@@ -259,7 +260,7 @@ def list_contexts() -> None:
             Column("PERSON", lambda c: c.person or "-"),
             Column("CLUSTER", lambda c: c.cluster_id or "-"),
             Column("NAMESPACE", lambda c: c.namespace or "-"),
-            Column("COORDINATORS", lambda c: ",".join(c.coordinators)),
+            Column("COORDINATORS", lambda c: ",".join(list_known_addresses(ContextFile(), c))),
         ],
     )
     show_list(options, listing, [config.contexts[name] for name in sorted(config.contexts)], empty="no contexts")

@@ -110,12 +110,16 @@ def remove(names: tuple[str, ...], reason: str, dry_run: bool, yes: bool) -> Non
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.identity_views import describe_user_removal
     from cloudless.client.operations.identity.ci_credentials import warn_about_credentials_of
+    from cloudless.client.operations.identity.identities import get_own_identity
     from cloudless.client.operations.identity.users import get_users, remove_user
+    from cloudless.client.progress import warn
 
     with current().client() as client:
         users = get_users(client, [name.removeprefix("user/") for name in names])
         for entry in users:
             click.echo(describe_user_removal(entry), err=True)
+        if get_own_identity(client).name in {entry.name for entry in users}:
+            warn("this removes your own user, so this machine loses its access")
         warn_about_credentials_of(client, [entry.name for entry in users])
         if not yes and not dry_run:
             _confirm_removal()

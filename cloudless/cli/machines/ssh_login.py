@@ -10,6 +10,7 @@ import re
 import shlex
 import shutil
 import socket
+from dataclasses import replace
 
 from cloudless.cli.install.readiness import to_local_address
 from cloudless.cli.install.service_paths import COORDINATOR
@@ -21,6 +22,7 @@ from cloudless.cli.machines.ssh import Ssh, create_socket_dir, require_ssh
 from cloudless.cli.machines.ssh_targets import list_known_targets
 from cloudless.cli.options.ssh_access import SshAccess
 from cloudless.client.identity.contexts import Context, ContextFile
+from cloudless.client.identity.coordinator_cache import list_known_addresses
 from cloudless.client.identity.login import get_local_user_name, sign_in
 from cloudless.core.cluster.seeds.addresses import join_address, split_address
 from cloudless.core.cluster.seeds.common_ports import COMMON_API_PORT, UNCOMMON_API_PORT
@@ -33,8 +35,9 @@ def sign_in_over_ssh(file: ContextFile, context: Context, person: str, access: S
     require_ssh(shutil.which)
     person = person or context.person or _build_user_name()
     errors: dict[str, CloudlessError] = {}
+    known = replace(context, coordinators=list_known_addresses(file, context))
     with create_socket_dir() as directory:
-        for target in list_known_targets(context, access):
+        for target in list_known_targets(known, access):
             machine = Machine(Ssh(target.target, target.options, directory))
             try:
                 _connect(machine, context)

@@ -115,3 +115,8 @@ class KnownCoordinators:
         with contextlib.suppress(OSError):
             self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             write_durably(self._path, json.dumps(plain, indent=1) + "\n")
+
+
+def list_known_addresses(file: ContextFile, context: Context) -> tuple[str, ...]:
+    """Return the cached addresses, followed by those that the user entered, whose servers may no longer exist."""
+    return KnownCoordinators(file, context).directory.addresses(context.coordinators)

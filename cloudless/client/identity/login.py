@@ -57,8 +57,10 @@ def sign_in(
     """
     directory = IdentityDir(file.identity_path(context.name))
     advertised: dict[str, str] = {}
+    cached = KnownCoordinators(file, context).directory.addresses(())
+    known = find_addresses((*cached, *context.coordinators), os.environ) if cached else ()
     credentials = _enroll_at_any(
-        directory, token, person, _list_enrollment_addresses(context), ask, named=named, learn=advertised.update
+        directory, token, person, _list_enrollment_addresses(context, known), ask, named=named, learn=advertised.update
     )
     if credentials.identity.kind is not IdentityKind.PERSON:
         directory.clear()

@@ -34,6 +34,7 @@ from cloudless.errors import CloudlessError, CommitUncertain, Unavailable, UserE
 
 _LOCAL_HINT = (
     "check that the cluster is running, and specify its coordinators with --coordinator or CLOUDLESS_COORDINATORS. "
+    "`cloudless login -c HOST` signs you in to an existing cluster, "
     "`cloudless cluster create HOST…` creates a cluster on your servers, and `cloudless dev up` starts a local cluster"
 )
 _REMOTE_HINT = (

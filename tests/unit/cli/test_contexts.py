@@ -24,8 +24,10 @@ from cloudless.adapters.pki.csr import read_csr
 from cloudless.cli.main import cli
 from cloudless.cli.options.client_options import Options
 from cloudless.client.identity.contexts import Context, ContextConfig, ContextFile, config_dir
+from cloudless.client.identity.coordinator_cache import KnownCoordinators
 from cloudless.client.identity.login import find_credentials, sign_in
 from cloudless.client.transport import rpc_catalog
+from cloudless.core.cluster.seeds.grpc_address_metadata import encode_addresses
 from cloudless.core.identity.identity_uri import Identity, IdentityKind
 from cloudless.core.identity.join_tokens import Token
 from cloudless.core.model import AuthorityPurpose
@@ -303,3 +305,12 @@ def test_without_a_terminal_the_token_is_read_quietly(tmp_path: Path) -> None:
     )
     assert "cl1." in said.stderr
     assert "echo" not in said.stderr, "as getpass warns"
+
+
+def test_a_context_signs_in_again_at_the_servers_to_which_its_cluster_has_moved(file):
+    saved = sign_in(file, PROD, TOKEN.text, "ann", Issuer())
+    KnownCoordinators(file, saved).record_response("", "", encode_addresses({"h4": "10.0.1.1:7380"}))
+    assert "10.0.1.1:7380" in run("context", "list").stdout
+    issuer = Issuer()
+    sign_in(file, saved, TOKEN.text, "ann", issuer)
+    assert issuer.asked == [("10.0.1.1:8070", "Enrol")]

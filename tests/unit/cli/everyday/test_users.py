@@ -35,6 +35,7 @@ class Team:
         variables = {"CLOUDLESS_CONFIG": str(self._directory / laptop)}
         result = await asyncio.to_thread(CliRunner().invoke, cli, command.split(), env=variables, input=stdin)
         assert result.exit_code == code, (result.output, result.exception)
+        self.stderr = result.stderr
         return result.stdout.strip()
 
     async def accept(self, token, laptop, code=0):
@@ -102,7 +103,9 @@ async def test_nothing_is_removed_without_consent_or_with_a_wrong_name(team, mon
     await team.run("user remove dev", code=2)
     await team.run("user remove dev typo -y", code=4)
     await team.run("user remove root -y", code=DENIED)
+    assert "your own user" in team.stderr
     assert await team.run("user remove dev --dry-run -y") == "user/dev would be removed"
+    assert "your own user" not in team.stderr
     monkeypatch.setattr(confirmation, "is_interactive", lambda: True)
     await team.run("user remove dev", stdin="n\n", code=130)
     assert list(await team.list_users()) == ["dev", "root"]
