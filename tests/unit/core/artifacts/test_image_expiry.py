@@ -16,6 +16,7 @@ from cloudless.core.model import (
     ArtifactRecord,
     ArtifactVersion,
     BackupRepository,
+    ClusterRecord,
     HeldVolume,
     Volume,
     VolumeProfile,
@@ -129,3 +130,10 @@ def test_a_push_at_the_version_limit_drops_the_version_of_a_backup_last(backups,
     image = ArtifactRecord(namespace="default", kind=ArtifactKind.IMAGE, name="db:latest", versions=versions)
     change = add_version(StoredArtifact(image, 1), ArtifactVersion(digest="new"), (), preferred=digests[:backups])
     assert set(digests) - {version.digest for version in change.puts[0].record.versions} == {dropped}
+
+
+def test_nothing_expires_before_a_restored_cluster_is_resumed():
+    cluster = TestCluster()
+    cluster.put(keys.CLUSTER, ClusterRecord(id="c", automation_paused=True))
+    push(cluster, "web:old")
+    assert list_kept(cluster) == ["web:old"]

@@ -263,3 +263,35 @@ def test_newcomers_are_coordinators_of_this_cluster_that_were_not_revoked() -> N
     assert isinstance(authenticate(C1, "d", None, "k", allow_unenrolled=True), Forbidden)
     revoked = IdentityRecord(name="c1", role=Role.COORDINATOR, revoked_at_ms=1, key_hashes=("k",))
     assert isinstance(authenticate(C1, "c", revoked, "k", allow_unenrolled=True), Forbidden)
+
+
+@pytest.mark.parametrize(
+    ("changes", "reason"),
+    [
+        ({"key_hashes": ("other",)}, "does not exist"),
+        ({"revoked_at_ms": 1, "revoked_reason": "leaked"}, "was revoked: leaked"),
+        ({"expires_at_ms": NOW_MS}, "has expired"),
+        ({"role": Role.ADMIN}, "is invalid"),
+        ({"namespaces": ()}, "is invalid"),
+    ],
+)
+def test_each_defect_of_a_ci_credential_denies_access(changes, reason):
+    identity = Identity("ours", IdentityKind.CI, "deploy")
+    valid = {"name": "deploy", "role": Role.OPERATOR, "namespaces": ("shop",), "key_hashes": ("key",)}
+    caller = authenticate(identity, "ours", IdentityRecord(**valid), "key", now_ms=NOW_MS)
+    assert caller == Caller("deploy", Role.OPERATOR, ("shop",), is_ci=True)
+    denial = authenticate(identity, "ours", IdentityRecord(**valid | changes), "key", now_ms=NOW_MS)
+    assert reason in denial.reason
+    assert not denial.known
+
+
+def test_a_replaced_key_is_unauthenticated():
+    record = IdentityRecord(name="a1", role=Role.AGENT, key_hashes=("new",))
+    assert not authenticate(Identity("ours", IdentityKind.AGENT, "a1"), "ours", record, "old").known
+
+
+def test_before_the_state_is_loaded_an_agent_keeps_its_early_calls_and_ci_has_none():
+    for rule in RULES.values():
+        expected = AGENT if rule.early and Role.AGENT in rule.machines else None
+        assert authenticate_without_state(Identity("ours", IdentityKind.AGENT, "a1"), rule) == expected
+        assert authenticate_without_state(Identity("ours", IdentityKind.CI, "deploy"), rule) is None

@@ -1,5 +1,8 @@
 """The rules that select expired volume backups."""
 
+from dataclasses import replace
+
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -50,3 +53,10 @@ def test_list_is_bounded_without_pruning_and_keeps_the_verified_backup():
     repository = build_repository({day: {"verified_at_ms": int(day == 0)} for day in range(SNAPSHOTS_MAX)})
     updated = add_snapshot(repository, VolumeSnapshot(id="new", captured_at_ms=NOW_MS), BackupPolicy(), NOW_MS)
     assert (len(updated.snapshots), updated.snapshots[0].id, updated.snapshots[-1].id) == (SNAPSHOTS_MAX, "0", "new")
+
+
+@pytest.mark.parametrize(("damaged_at_ms", "expired"), [(10, set()), (9, {"1"})])
+def test_nothing_expires_after_damage_until_a_backup_is_verified_again(damaged_at_ms, expired):
+    repository = build_repository({day: {"verified_at_ms": 10} for day in (1, 2)})
+    damaged = replace(repository, damage="a pack is missing", damaged_at_ms=damaged_at_ms)
+    assert select_expired(damaged, BackupPolicy(keep_last=1, keep_daily=0), NOW_MS) == expired

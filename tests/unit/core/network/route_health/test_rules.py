@@ -70,7 +70,7 @@ def test_a_site_that_passed_a_probe_is_reported_before_a_visitor_fails():
     site.fail(*PAGES)
     site.detector.request_probe()
     site.run(60)
-    assert site.fault.status == 500
+    assert (site.fault.status, site.fault.partial) == (500, False)
 
 
 def test_a_route_passes_through_its_states():
@@ -176,3 +176,43 @@ def test_the_number_and_share_of_failed_visits_that_make_an_outage(responses, ev
     for number in range(1, (reported_after or 20) + 1):
         update(site, responses, every_s)
         assert bool(site.detector.outage) == (number == reported_after)
+
+
+@pytest.mark.parametrize(("probes", "is_reported"), [([], True), (["ok"], False), (["error", "ok"], True)])
+def test_a_few_failed_visits_of_the_home_page_count_unless_its_probes_keep_passing(probes, is_reported):
+    site = working_site() if probes else Site()
+    update(site, {}, 601)
+    for outcome in probes:
+        site.detector.record_probes(
+            {"t1": ERROR if outcome == "error" else ProbeResult("", 200)}, site.now_s, site.now_s
+        )
+    for _ in range(10):
+        update(site, {("/", 500): 1})
+    assert bool(site.detector.outage) == is_reported
+
+
+@pytest.mark.parametrize(("failed_probes", "is_reported"), [(1, True), (2, False)])
+def test_failed_visits_wait_for_the_result_of_repeatedly_failing_probes(failed_probes, is_reported):
+    site = Site()
+    for _ in range(failed_probes):
+        site.detector.record_probes({"t1": ERROR}, 0, 0)
+    for _ in range(10):
+        update(site, {("/", 500): 1})
+    assert bool(site.detector.outage) == is_reported
+
+
+def test_abandoned_visits_are_a_timeout_that_one_success_ends():
+    site = Site()
+    for _ in range(7):
+        update(site, {("/", 499): 1})
+    update(site, {}, 60)
+    assert (site.detector.outage.fault.reason, site.detector.outage.fault.status) == ("timeout", 0)
+    update(site, {("/", 200): 1})
+    assert site.detector.outage is None
+
+
+def test_missing_pages_beside_a_working_one_are_no_outage():
+    site = working_site()
+    site.fail("/", "/a", status=404)
+    site.run(300, PAGES)
+    assert site.reports == [None]
