@@ -132,6 +132,9 @@ class Components:
         self._build_stores()
         self._build_runner()
         self._build_pool()
+        self._standby_downloader = StandbyDownloader(
+            self.runner.executors, self.artifacts, self.logins, self.clock, self.disk_space.check, self._on_changed
+        )
         self.service_faults = ServiceFaultMonitor(settings, self.network, self.runner, self.clock, self._on_changed)
         self._build_usage_recorder()
 
@@ -263,7 +266,15 @@ class Components:
         self.backups = volume_backups.AgentBackups(data_dir, reserve_mb, store, runner, images, connect, grants)
         host, _ = split_address(self.settings.listen_address)
         snapshot_service = snapshots.AgentSnapshots(
-            node_id, get_agent_id, self.snapshots, self.pool.load(), store, runner, dialer, host
+            node_id,
+            get_agent_id,
+            self.snapshots,
+            self.pool.load(),
+            store,
+            runner,
+            dialer,
+            host,
+            self._standby_downloader.is_downloading,
         )
         self.authorizer.has_snapshot_offer = snapshot_service.sender.has_offer
         copies_max = self.limits.artifact_copies_max
@@ -310,9 +321,6 @@ class Components:
         self._gate = AssignmentGate(head, self.journal, self.settings.node_id)
         self._gate.on_feature_level = self._set_feature_level
         self._gate.delete_volumes = self._task_components.volume_deleter.request
-        self._standby_downloader = StandbyDownloader(
-            self.runner.executors, self.artifacts, self.logins, self.clock, self.disk_space.check, self._on_changed
-        )
         self.stack.callback(self._standby_downloader.update, ())
         self._gate.on_standby_downloads = self._standby_downloader.update
         self.authorizer.find_enrolled = lambda: self._gate.head.enrolled

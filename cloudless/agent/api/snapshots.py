@@ -54,6 +54,7 @@ class AgentSnapshots:
         runner: TaskRunner,
         dialer: Dialer,
         listen_host: str,
+        is_downloading: Callable[[], bool] = lambda: False,
     ) -> None:
         self._node_id = node_id
         self._get_agent_id = get_agent_id
@@ -62,6 +63,7 @@ class AgentSnapshots:
         self._volumes = volumes
         self._runner = runner
         self._dialer = dialer
+        self._is_downloading = is_downloading
         self._groups = GroupCapture(store, pooled, volumes, runner)
         self._operations: Operations[pb.PoolProgress] = Operations(ABANDONED_AFTER_S)
         self._transfers: dict[str, Operation[pb.PoolProgress]] = {}
@@ -92,7 +94,7 @@ class AgentSnapshots:
         messages = [
             _encode(snapshot, self._groups.find_age_ms(snapshot), snapshot in current) for snapshot in snapshots
         ]
-        return pb.ListPoolSnapshotsResponse(snapshots=messages)
+        return pb.ListPoolSnapshotsResponse(snapshots=messages, is_downloading=self._is_downloading())
 
     def DeletePoolSnapshots(self, request: pb.DeletePoolSnapshotsRequest, context: Any) -> Progress:
         names = [build_name(snapshot.volume_id, snapshot.id) for snapshot in request.snapshots]

@@ -10,9 +10,11 @@ from cloudless.coordinator.standbys.cycle import Cycle
 from cloudless.coordinator.standbys.retries import retry
 from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot
 from cloudless.core.model import HeldVolume
+from cloudless.core.model.node_condition import find_shutdown
 from cloudless.core.orchestration.volumes.move_requests import has_full_pool
 from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby
 from cloudless.core.standbys.incremental_moves import has_active_run
+from cloudless.core.standbys.runtime_moves import is_out_of_service
 from cloudless.core.standbys.snapshot_cleanup import index_by_volume
 from cloudless.core.standbys.snapshot_ids import build_snapshot_id
 from cloudless.core.volumes.moves import get_move
@@ -22,6 +24,7 @@ ROUNDS_MAX = 6
 SHORT_ROUND_S = 1.5
 """After a round this short, the remaining changes are few enough to copy while the tasks are stopped."""
 RUN_POLL_PERIOD_S = 5.0
+DOWNLOAD_WAIT_MAX_S = 600.0
 REPORT_TIMEOUT_S = 30.0
 
 
@@ -49,7 +52,8 @@ class MoveCopy:
             await retry(clock, self._copy_round)
             if clock.monotonic_s() - started_s <= SHORT_ROUND_S:
                 break
-        while has_active_run(self._context.view, self._group):
+        deadline_s = clock.monotonic_s() + DOWNLOAD_WAIT_MAX_S
+        while has_active_run(self._context.view, self._group) or await self._should_await_downloads(deadline_s):
             await clock.sleep(RUN_POLL_PERIOD_S)
             await retry(clock, self._copy_round)
 
@@ -58,6 +62,15 @@ class MoveCopy:
         await retry(self._context.clock, self._copy_final)
         await self._context.clock.sleep(REPORT_TIMEOUT_S)
         raise Unavailable(f"node {self._target.node_id} has not reported the new directory")
+
+    async def _should_await_downloads(self, deadline_s: float) -> bool:
+        """A task that stops before the target has its image would be down for the rest of the download."""
+        context = self._context
+        source = context.view.nodes.get(self._source.node_id)
+        is_urgent = source is None or find_shutdown(source.conditions) or is_out_of_service(context.view, self._group)
+        if is_urgent or context.clock.monotonic_s() >= deadline_s:
+            return False
+        return await retry(context.clock, partial(context.storage.is_downloading, self._target))
 
     async def _copy_round(self) -> None:
         context = self._context

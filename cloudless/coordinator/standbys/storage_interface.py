@@ -67,5 +67,8 @@ class StandbyStorage(Protocol):
     async def list_snapshots(self, disk: Disk, compared_ids: Sequence[str] = ()) -> Sequence[PoolSnapshot]:
         """Return all complete snapshots on a node. `is_current` is determined only for the volumes `compared_ids`."""
 
+    async def is_downloading(self, disk: Disk) -> bool:
+        """Return whether a node is still downloading the images and folders that it needs to take over volumes."""
+
     async def delete_snapshots(self, disk: Disk, snapshot_ids: Mapping[str, Sequence[str]]) -> None:
         """Delete the snapshots that are listed for each volume ID."""

@@ -201,16 +201,20 @@ class ListPoolSnapshotsResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     SNAPSHOTS_FIELD_NUMBER: _builtins.int
+    IS_DOWNLOADING_FIELD_NUMBER: _builtins.int
+    is_downloading: _builtins.bool
+    """The node is still downloading an image or folder that it needs to take over a volume. Since 0.13."""
     @_builtins.property
     def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[Global___PoolSnapshot]: ...
     def __init__(
         self,
         *,
         snapshots: _abc.Iterable[Global___PoolSnapshot] | None = ...,
+        is_downloading: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["snapshots", b"snapshots"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_downloading", b"is_downloading", "snapshots", b"snapshots"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -39,7 +39,9 @@ class Node:
 @virtually
 async def test_an_image_is_pulled_once_and_then_checked_while_it_is_listed():
     node = Node(IMAGE, StandbyDownload(namespace="shop", folder="conf", digest="d1"))
+    assert node.downloader.is_downloading()
     await asyncio.sleep(1)
+    assert not node.downloader.is_downloading()
     node.downloader.update([IMAGE])
     await asyncio.sleep(CHECK_PERIOD_S)
     node.downloader.update([])
@@ -54,6 +56,7 @@ async def test_a_failure_is_a_warning_until_a_retry_succeeds():
     await asyncio.sleep(1)
     (condition,) = node.downloader.list_conditions()
     assert condition.warning
+    assert not node.downloader.is_downloading()
     assert condition.message == "cannot download image db:1 for a standby in namespace shop: access denied"
     assert "shop" not in redact_download_failure(condition).message
     node.error = None

@@ -46,15 +46,21 @@ class StandbyDownloader:
         self._request_numbers = count(1)
         self._loops: dict[StandbyDownload, asyncio.Task[None]] = {}
         self._failures: dict[StandbyDownload, NodeCondition] = {}
+        self._completed: set[StandbyDownload] = set()
 
     def update(self, downloads: Collection[StandbyDownload]) -> None:
         """Start the listed downloads, and cancel all others."""
         for download in self._loops.keys() - set(downloads):
             self._loops.pop(download).cancel()
+            self._completed.discard(download)
             self._clear_failure(download)
         for download in downloads:
             if download not in self._loops:
                 self._loops[download] = asyncio.create_task(self._run(download), name="standby-download")
+
+    def is_downloading(self) -> bool:
+        """Return whether a download has neither completed nor been reported as failed."""
+        return bool(self._loops.keys() - self._completed - self._failures.keys())
 
     def list_conditions(self) -> tuple[NodeCondition, ...]:
         """Return the oldest failure, because a node reports only one condition of each kind."""
@@ -72,6 +78,7 @@ class StandbyDownloader:
                 await self._clock.sleep(compute_backoff(failures, RETRY_FIRST_S, CHECK_PERIOD_S))
                 continue
             self._clear_failure(download)
+            self._completed.add(download)
             failures = 0
             if download.image_pull_policy is ImagePullPolicy.ALWAYS:
                 next_fetch = replace(download, image_pull_policy=ImagePullPolicy.IF_NOT_PRESENT)

@@ -77,6 +77,11 @@ class AgentStandbyStorage:
             response = await agent.ListPoolSnapshots(request)
         return [_decode(message) for message in response.snapshots]
 
+    async def is_downloading(self, disk: Disk) -> bool:
+        async with self._connect(disk, QUERY_TIMEOUT_S) as agent:
+            response = await agent.ListPoolSnapshots(pb.ListPoolSnapshotsRequest(agent_id=disk.agent_id))
+        return bool(response.is_downloading)
+
     async def delete_snapshots(self, disk: Disk, snapshot_ids: Mapping[str, Sequence[str]]) -> None:
         snapshots = [pb.PoolSnapshot(volume_id=volume, id=id) for volume, ids in snapshot_ids.items() for id in ids]
         request = pb.DeletePoolSnapshotsRequest(agent_id=disk.agent_id, snapshots=snapshots)

@@ -153,6 +153,9 @@ class SimStandbyStorage:
 
         return list(await self._call(disk, list_snapshots))
 
+    async def is_downloading(self, disk: Disk) -> bool:
+        return False
+
     async def delete_snapshots(self, disk: Disk, snapshot_ids: Mapping[str, Sequence[str]]) -> None:
         keys = sorted((volume_id, id) for volume_id, ids in snapshot_ids.items() for id in ids)
 

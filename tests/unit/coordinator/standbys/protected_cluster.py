@@ -40,6 +40,7 @@ class Pools:
         self.snapshots = {node_id: {} for node_id in ZONES}
         self.origins = {}
         self.idle_ids = set()
+        self.downloading = set()
         self.captures_s = []
         self.offline, self.failing = set(), set()
         self.delay_s = 0.2
@@ -92,6 +93,9 @@ class Pools:
             replace(found, age_ms=CLOCK.wall_ms() - found.captured_at_ms, is_current=found.volume_id in idle_ids)
             for found in snapshots
         ]
+
+    async def is_downloading(self, disk):
+        return disk.node_id in self.downloading
 
     async def delete_snapshots(self, disk, snapshot_ids):
         self._check(disk)

@@ -124,3 +124,20 @@ async def test_a_move_waits_for_a_pre_deploy_step():
         await CLOCK.sleep(60)
         assert not cluster.volume.move.final_snapshot_id
         assert CLOCK.wall_ms() - cluster.standby.captured_at_ms < 10_000
+
+
+@virtually
+@pytest.mark.parametrize(("target", "end"), [("n2", "download"), ("n2", "timeout"), ("n3", "shutdown")])
+async def test_the_task_keeps_running_while_the_target_downloads_its_image(target, end):
+    async with protected_cluster() as cluster:
+        tasks = cluster.cluster.wanted()
+        cluster.pools.downloading.add(target)
+        await move(cluster, target)
+        await CLOCK.sleep(590 if end == "timeout" else 90)
+        assert cluster.cluster.wanted() == tasks
+        assert CLOCK.wall_ms() - cluster.standby.captured_at_ms < 20_000
+        if end == "download":
+            cluster.pools.downloading.clear()
+        elif end == "shutdown":
+            cluster.shutting_down.add("n1")
+        await cluster.wait_for_task(target)
