@@ -10,20 +10,23 @@ from cloudless.core.model import (
     RestoreSource,
     RetiredStandby,
     SwitchKind,
+    TaskState,
     VolumeMove,
+    VolumeRecord,
     VolumeRestore,
     VolumeSwitch,
 )
 from cloudless.core.standbys.failover import find_automatic_obstacle, find_suspension, start_failover
-from cloudless.core.standbys.snapshot_cleanup import select_abandoned
+from cloudless.core.standbys.snapshot_cleanup import select_abandoned, select_obsolete
 from cloudless.errors import Conflict
-from tests.harness.builders import NODE_CAPACITY
+from tests.harness.builders import NODE_CAPACITY, TestCluster, build_malformed
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.standbys.failover_fixtures import plan
 from tests.unit.coordinator.standbys.protected_cluster import AUTO, DATA, LOG, MANUAL, NAME, protected_cluster
 
 VOLUME_KEY = keys.volume("default", NAME)
+MOVE = VolumeMove(order="o", node_id="n2", agent_id="disk-n2", id="new")
 SOURCE = RestoreSource(repository_id="r", snapshot_id="s", volume=NAME)
 STANDBY_KEY = keys.volume_standby("default", NAME)
 
@@ -38,7 +41,7 @@ async def store(cluster, key, record):
 @pytest.mark.parametrize(
     "operation",
     [
-        {"move": VolumeMove(order="o", node_id="n2", agent_id="disk-n2", id="new")},
+        {"move": MOVE},
         {"restore": VolumeRestore(order="o", id="new", source=SOURCE)},
         {"switch": VolumeSwitch(order="o", kind=SwitchKind.REVERT)},
     ],
@@ -132,3 +135,46 @@ async def test_a_failed_cycle_deletes_only_snapshots_that_nothing_can_use(node_i
         snapshots.append(PoolSnapshot(volume_id="other", id="0-cycle"))
         selected = select_abandoned(cluster.view, cluster.group, node_id, snapshots, "3-cycle", rejected=rejected)
         assert [snapshot.id for snapshot in selected] == deleted
+
+
+@pytest.mark.parametrize("doubt", ["none", "unreadable record", "restored state", "move"])
+def test_the_snapshot_of_an_unprotected_volume_is_deleted_only_if_it_is_certainly_unused(doubt):
+    cluster = TestCluster()
+    cluster.add_node("n1", stale=doubt == "restored state")
+    if doubt == "unreadable record":
+        cluster._fold(100, [build_malformed(VOLUME_KEY, 100)])
+    if doubt == "move":
+        cluster.put(VOLUME_KEY, VolumeRecord(namespace="default", name=NAME, id="data", node_id="n1", move=MOVE))
+    snapshots = [PoolSnapshot(volume_id="data", id="1-move")]
+    assert select_obsolete(cluster.machine, "n1", snapshots, "1-move") == (snapshots if doubt == "none" else [])
+
+
+@virtually
+async def test_a_newer_standby_does_not_make_the_snapshots_of_a_running_move_obsolete():
+    async with protected_cluster() as cluster:
+        await store(cluster, VOLUME_KEY, replace(cluster.volume, move=MOVE))
+        cycle, move = (PoolSnapshot(volume_id=cluster.volume.id, id=f"0-{purpose}") for purpose in ("cycle", "move"))
+        assert select_obsolete(cluster.view, "n1", [cycle, move], "1") == [cycle]
+
+
+@virtually
+async def test_a_user_can_fail_over_from_an_online_node_that_has_lost_the_directory():
+    async with protected_cluster() as cluster:
+        await cluster.stop_leader()
+        cluster.pools.directories["n1"].clear()
+        await CLOCK.sleep(1)
+        assert plan(cluster).standby.node_id == "n3"
+
+
+@virtually
+@pytest.mark.parametrize("starts", [True, False])
+async def test_the_next_standby_waits_briefly_for_the_task_that_has_failed_over(starts):
+    async with protected_cluster() as cluster:
+        await cluster.set_online("n1", False)
+        cluster.wanted_state = TaskState.STARTING
+        await cluster.wait_for_task("n3", within_s=60)
+        await CLOCK.sleep(10)
+        assert "n2" not in cluster.pools.full_copy_targets
+        if starts:
+            cluster.wanted_state = TaskState.RUNNING
+        await cluster.wait_for_standby("n2", within_s=7 if starts else 20)
