@@ -259,7 +259,7 @@ def _warn_about_credentials(settings: CoordinatorSettings | AgentSettings) -> No
     )
     click.echo(warning, err=True)
     if context := find_cluster_context(settings):
-        revoke_command = f"cloudless identity revoke person {context.person}"
+        revoke_command = f"cloudless user remove {context.person}"
         click.echo(
             f"user {context.person} is still signed in on this host; to revoke the user's access, run this command "
             f"on another machine: {revoke_command}",

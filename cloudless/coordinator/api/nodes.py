@@ -133,9 +133,9 @@ class NodeHandlers:
                 (keys.node_info(node.id), node.info_revision),
                 (keys.node_status(node.id), node.status_revision),
             )
-            message = (
-                f"the node was removed from the cluster with {len(view.tasks_on(node.id))} task(s) still assigned to it"
-            )
+            message = "the node was removed from the cluster"
+            if task_count := sum(not view.tasks[task_id].ended for task_id in view.tasks_on(node.id)):
+                message += f" with {task_count} task(s) still assigned to it"
             if node.info is not None and node.info.volumes:
                 message += f"; {len(node.info.volumes)} persistent volumes remain on the node's disk"
             change = Change(

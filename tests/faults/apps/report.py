@@ -57,7 +57,8 @@ A file that an application has not flushed can be empty after the power cut. Syn
 such an upload, so the client skips that record.
 
 The row `upgrade` deploys RabbitMQ without `hostname` on cloudless 0.12. The upgrade and the next `up` must not restart
-it, and its queue must then survive `protect` and `power-cut`.
+it, and its queue must then survive `protect` and `power-cut`. `lost-key` also starts on 0.12, and `old-backups`
+recovers from that release's backups and key.
 """
 
 

@@ -112,6 +112,7 @@ def _describe_cluster(plan: Plan) -> Iterator[str]:
     if plan.service_range:
         yield f"Service addresses use {plan.service_range}, because the default range overlaps a route of a host."
     if any(COORDINATOR in host.new_roles for host in plan.hosts) and len(plan.coordinators) >= 3:
-        yield f"With {len(plan.coordinators)} coordinators, the cluster keeps working if one host fails."
+        failure = "one host fails" if len(plan.coordinators) < 5 else "two hosts fail"
+        yield f"With {len(plan.coordinators)} coordinators, the cluster keeps working if {failure}."
     elif plan.creates_cluster and len(plan.hosts) < 3:
         yield "Automatic failover needs three hosts. You can add them later with `cloudless node add --prepare`."

@@ -12,7 +12,8 @@ from cloudless.errors import NotFound
 
 REVOKED_CREDENTIALS_WARNING = (
     "users, CI credentials, secrets and cluster keys return to the restored state, so credentials that were revoked "
-    "or replaced since then work again; repeat those changes as soon as the cluster runs"
+    "or replaced since then work again; as soon as the cluster runs, check `cloudless user list` and "
+    "`cloudless credential list`, and repeat those changes"
 )
 _LEAKED_STATE_WARNING = (
     "this state predates a leak, so its credentials would give the intruder your new recovery key; allow only your own "
