@@ -141,7 +141,7 @@ def map_uses(view: View) -> Uses:
             uses.setdefault((namespace, pin.kind, pin.name), []).append(Use(pin.digest, workload, live))
     for namespace, tag, digest in list_database_images(view):
         uses.setdefault((namespace, ArtifactKind.IMAGE, tag), []).append(Use(digest, "", live=False, by_backup=True))
-    unreadable = list_unreadable_kinds(view) & {*_KINDS_WITH_SPECS, Kind.BACKUP_REPOSITORY}
+    unreadable = list_unreadable_kinds(view) & (_KINDS_WITH_SPECS | {Kind.BACKUP_REPOSITORY})
     by_backup = unreadable == {Kind.BACKUP_REPOSITORY}
     for stored in list_artifacts(view) if unreadable else ():  # these records may refer to any version
         possible = (Use(version.digest, "", live=False, by_backup=by_backup) for version in stored.record.versions)
