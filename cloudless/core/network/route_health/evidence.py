@@ -119,7 +119,7 @@ class Tasks:
 
 
 class Evidence:
-    """`home` contains the spellings of the home page. `responses` are those of the latest update."""
+    """`home` contains the spellings of the home page. `responses` covers only the latest update."""
 
     def __init__(self, workload: str, route: str, home: frozenset[str]) -> None:
         self.home = home
