@@ -5,5 +5,5 @@ from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.standbys.protected_cluster import NAME
 
 
-def plan(cluster, *, confirmed=False):
-    return plan_failover(cluster.view, "default", NAME, "order", CLOCK.wall_ms(), confirmed=confirmed)
+def plan(cluster, **options):
+    return plan_failover(cluster.view, "default", NAME, "order", CLOCK.wall_ms(), **options)
