@@ -30,6 +30,7 @@ NOT_RUN = {
     r"cloudless (cluster create|upgrade|node (reboot|retire))": "needs hosts with SSH: the site scorecard",
     r" (login|logout|whoami|context|token|credential|identity|user|ca) ?": "needs authenticated users: test_tls",
     r"--data-dir|--preflight|cluster debug|upgrade": "inspects a host",
+    r"node cordon h1 h2 h3": "would leave no node for the tasks of the other commands",
     r"cluster free-ports": "restarts the coordinators on other ports: test_free_ports",
     r"cloudless console": "opens a browser",
     r"cloudless etcd ": "inspects this host and may download etcd: tests/unit/etcd",
