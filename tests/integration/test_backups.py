@@ -143,14 +143,14 @@ def test_the_leader_creates_scheduled_backups_and_reports_them(cluster: LocalClu
     schedule(cluster, target="")
 
 
-def test_what_makes_no_sense_is_refused_by_name(cluster: LocalCluster) -> None:
+def test_what_makes_no_sense_is_refused_by_name(cluster: LocalCluster, tmp_path: Path) -> None:
     with pytest.raises(InvalidSpec, match=r"settings\.interval_s"):
         cluster.call(SET_BACKUP_SCHEDULE, SetBackupScheduleRequest(settings=BackupSettings(enabled=True, keep_last=1)))
     unknown = run_cli(cluster, "cluster", "recover", "--yes", of=ONE)  # it runs, and nothing here tells its address
     assert (unknown.code, "is not responding" in unknown.text) == (REFUSED, True), unknown.text
     healthy = run_cli(cluster, "cluster", "recover", "--yes", "--ask", cluster.processes[ONE].address(), of=ONE)
     assert (healthy.code, "has a leader" in healthy.text) == (REFUSED, True), healthy.text
-    missing = run_cli(cluster, "cluster", "snapshot", "fetch", "../../etc/passwd", "/tmp/x")
+    missing = run_cli(cluster, "cluster", "snapshot", "fetch", "../../etc/passwd", str(tmp_path / "backup"))
     assert missing.code == outcome_of(NotFound).exit_code
 
 
