@@ -20,9 +20,12 @@ from cloudless.adapters.process import ProcessExecutor
 from cloudless.adapters.seeds.dns_lookup import NetworkLookup
 from cloudless.adapters.seeds.seed_resolver import SeedResolver
 from cloudless.adapters.watchdog import FenceWatchdog, Watchdog
-from cloudless.agent.api import artifacts, node_storage, snapshots, usage_history, volume_backups, volumes
+from cloudless.agent.api import artifacts, node_storage, snapshots, usage_history, volume_backups, volumes, wal
 from cloudless.agent.api.authorizer import CoordinatorAuthorizer
 from cloudless.agent.api.server import Service
+from cloudless.agent.backups.postgresql.programs import ProgramRunner
+from cloudless.agent.backups.postgresql.source import WalSources
+from cloudless.agent.backups.postgresql.streams import ReceivedStreams
 from cloudless.agent.backups.storage_relay import RenewableGrants, open_repository
 from cloudless.agent.config import AgentLimits, build_node_info, read_boot_id
 from cloudless.agent.coordinators.artifacts import ArtifactFetcher, ArtifactReporter
@@ -264,6 +267,9 @@ class Components:
         get_agent_id, dialer, grants = lambda: self.agent_id, Dialer(self.credentials), RenewableGrants()
         connect = partial(open_repository, dialer=dialer, grants=grants)
         self.backups = volume_backups.AgentBackups(data_dir, reserve_mb, store, runner, images, connect, grants)
+        wal_sources = WalSources(store, runner)
+        self.authorizer.is_wal_receiver = wal_sources.has_receiver
+        self.wal_streams = ReceivedStreams(data_dir, reserve_mb, ProgramRunner(runner), connect)
         host, _ = split_address(self.settings.listen_address)
         snapshot_service = snapshots.AgentSnapshots(
             node_id,
@@ -275,6 +281,7 @@ class Components:
             dialer,
             host,
             self._standby_downloader.is_downloading,
+            self.wal_streams,
         )
         self.authorizer.has_snapshot_offer = snapshot_service.sender.has_offer
         copies_max = self.limits.artifact_copies_max
@@ -284,6 +291,7 @@ class Components:
             (volume_backups.SERVICE, self.backups),
             (node_storage.SERVICE, node_storage.AgentStorage(node_id, data_dir, reserve_mb, get_agent_id)),
             (snapshots.SERVICE, snapshot_service),
+            (wal.SERVICE, wal.AgentWal(node_id, wal_sources, self.wal_streams, runner, dialer)),
             (usage_history.SERVICE, usage_history.AgentUsage(self.usage.history, self.disk_surveyor)),
         ]
 

@@ -68,6 +68,7 @@ def list_loops(agent: Components) -> list[Coroutine[Any, Any, None]]:
         agent.service_faults.run(),
         agent.trash.run(),
         agent.pool.run(),
+        agent.wal_streams.run(),
         agent.previews.run(),
         SpaceGuard(agent.snapshots, agent.volumes, agent.runner).run(agent.clock, agent.pool.used),
         agent.image_upkeep.run(),

@@ -20,6 +20,8 @@ from cloudless.coordinator.backups.recovery.key_replacer import KeyReplacer
 from cloudless.coordinator.backups.volumes.agent_calls import BackupAgents
 from cloudless.coordinator.backups.volumes.job_context import BackupDependencies
 from cloudless.coordinator.backups.volumes.reconciler import VolumeBackupReconciler
+from cloudless.coordinator.backups.wal.context import WalDependencies
+from cloudless.coordinator.backups.wal.reconciler import WalReconciler
 from cloudless.coordinator.cluster.etcd_maintenance.leaderless_compaction import maintain_without_leader
 from cloudless.coordinator.cluster.membership.feature_level import watch_feature_level
 from cloudless.coordinator.cluster.membership.local_member import keep_member_running, log_responsiveness
@@ -32,6 +34,7 @@ from cloudless.coordinator.controllers.cluster_initializer import ClusterRecordC
 from cloudless.coordinator.controllers.compose_projects import ComposeProjectController
 from cloudless.coordinator.controllers.console_hosts import ConsoleHostController
 from cloudless.coordinator.controllers.controller import Controller, run_controllers
+from cloudless.coordinator.controllers.data_upgrader import DataUpgrader
 from cloudless.coordinator.controllers.etcd_maintenance import EtcdMaintenanceController
 from cloudless.coordinator.controllers.event_recorder import EventRecorder
 from cloudless.coordinator.controllers.garbage_collector import GarbageCollector
@@ -182,6 +185,7 @@ def _list_controllers(components: Components) -> tuple[Controller, ...]:
         timeout_s=components.settings.node_timeout_s,
         period_s=components.settings.heartbeat_period_s,
     )
+    downloads = RestoreDownloads(replica.machine, components.backup_repositories, components.credentials.dialler)
     recorder = EventRecorder(own_id, replica, events, clock, ids)
     return (
         cluster_record,
@@ -203,7 +207,9 @@ def _list_controllers(components: Components) -> tuple[Controller, ...]:
         DnsZoneController(replica, components.issuer, clock),
         ConsoleHostController(replica, components.members, components.credentials.dialler),
         VolumeBackupController(replica, partial(_build_backup_reconciler, components)),
-        _build_volume_restorer(components),
+        VolumeRestorer(replica, downloads, clock),
+        DataUpgrader(replica, downloads.convert, clock),
+        VolumeBackupController(replica, partial(_build_wal_reconciler, components)),
         VolumeBackupController(replica, lambda: components.state_backups),
         VolumeBackupController(
             replica, partial(KeyReplacer, replica, components.backup_repositories, components.state_backups.save, clock)
@@ -235,11 +241,15 @@ def _build_route_certificate_controller(components: Components) -> Controller:
     return RouteCertificateController(dependencies, components.backoff, components.map_progress.wait_applied)
 
 
-def _build_volume_restorer(components: Components) -> Controller:
-    downloads = RestoreDownloads(
-        components.replica.machine, components.backup_repositories, components.credentials.dialler
+def _build_wal_reconciler(components: Components) -> Controller:
+    dependencies = WalDependencies(
+        replica=components.replica,
+        repositories=components.backup_repositories,
+        connect=partial(connect_to_node_agent, components.replica.machine, dialler=components.credentials.dialler),
+        clock=components.clock,
+        ids=components.ids,
     )
-    return VolumeRestorer(components.replica, downloads, components.clock)
+    return WalReconciler(dependencies)
 
 
 def _build_backup_reconciler(components: Components) -> Controller:

@@ -65,9 +65,8 @@ class CopyWorker:
                 self._usage.add(top, lambda: self._advance(0))
         can_clone = self._reflinks and self._usage.devices == {self._snapshot.parent.stat().st_dev}
         self._space.require(0 if can_clone else self._usage.disk_bytes, self._usage.inodes)
-        started_at_ms = time.time_ns() // 1_000_000
         if can_clone and self._copy_from_snapshot():
-            return {"method": "snapshot", "captured_at_ms": started_at_ms}
+            return {"method": "snapshot", "captured_at_ms": time.time_ns() // 1_000_000}
         memory_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
         if self._usage.inodes * INDEX_ENTRY_BYTES <= memory_bytes * INDEX_MEMORY_SHARE:
             self._clock_steps = ClockSteps()

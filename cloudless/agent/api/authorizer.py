@@ -1,8 +1,8 @@
 """Authorize calls to the agent's API. Only enrolled coordinators are allowed.
 
 The agent receives the list of enrolled coordinators from the coordinators themselves. See
-`core.identity.trusted_coordinators`. The one exception is another agent that downloads a snapshot at the request of a
-coordinator.
+`core.identity.trusted_coordinators`. The one exception is another agent that downloads a snapshot or a write-ahead log
+at the request of a coordinator.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from cloudless.core.identity.trusted_coordinators import EnrolledCoordinators, a
 from cloudless.errors import Denied, Unauthenticated, Unavailable
 
 SEND_SNAPSHOT = "cloudless.rpc.v1.AgentSnapshotService/SendSnapshot"
+RELAY_WAL = "cloudless.rpc.v1.AgentWalService/RelayWal"
 
 
 class CoordinatorAuthorizer:
@@ -30,12 +31,15 @@ class CoordinatorAuthorizer:
     def __init__(self, find_enrolled: Callable[[], EnrolledCoordinators | None] = lambda: None) -> None:
         self.find_enrolled = find_enrolled
         self.has_snapshot_offer: Callable[[str], bool] = lambda node_id: False
+        self.is_wal_receiver: Callable[[str], bool] = lambda node_id: False
 
     def enter(self, method: str, context: Any) -> None:
         certificates = context.auth_context().get("x509_pem_cert") or (b"",)
         peer = read_peer(bytes(certificates[0]))
         is_agent = peer.identity.kind is IdentityKind.AGENT
         if method == SEND_SNAPSHOT and is_agent and self.has_snapshot_offer(peer.identity.name):
+            return
+        if method == RELAY_WAL and is_agent and self.is_wal_receiver(peer.identity.name):
             return
         enrolled = self.find_enrolled()
         if enrolled is None:

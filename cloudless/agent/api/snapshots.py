@@ -13,6 +13,8 @@ from typing import Any
 from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.grpc.operations import Operation, Operations
+from cloudless.agent.backups.postgresql.streams import ReceivedStreams
+from cloudless.agent.standbys.pool.clone_replay import Replay, read_replay_result
 from cloudless.agent.standbys.pool.pooled_volumes import ORIGIN, OTHER_ORIGIN, PooledVolumes
 from cloudless.agent.standbys.snapshots.capture import GroupCapture
 from cloudless.agent.standbys.snapshots.change_detection import select_current
@@ -55,6 +57,7 @@ class AgentSnapshots:
         dialer: Dialer,
         listen_host: str,
         is_downloading: Callable[[], bool] = lambda: False,
+        wal_streams: ReceivedStreams | None = None,
     ) -> None:
         self._node_id = node_id
         self._get_agent_id = get_agent_id
@@ -64,6 +67,7 @@ class AgentSnapshots:
         self._runner = runner
         self._dialer = dialer
         self._is_downloading = is_downloading
+        self._wal_streams = wal_streams
         self._groups = GroupCapture(store, pooled, volumes, runner)
         self._operations: Operations[pb.PoolProgress] = Operations(ABANDONED_AFTER_S)
         self._transfers: dict[str, Operation[pb.PoolProgress]] = {}
@@ -81,6 +85,9 @@ class AgentSnapshots:
         name = build_name(request.volume_id, request.snapshot_id)
         directory = codec.from_message(request.directory, HeldVolume)
         origin_file = OTHER_ORIGIN if request.is_other_volume else ORIGIN
+        if request.wal_stream_id and self._wal_streams is not None:
+            replay = partial(self._wal_streams.replay, request.wal_stream_id, request.wal_image)
+            return self._clone_with_replay(request.agent_id, name, directory, replay)
         return self._run(request.agent_id, lambda: self._clone(name, directory, origin_file))
 
     async def ListPoolSnapshots(
@@ -142,12 +149,20 @@ class AgentSnapshots:
             if is_relay:  # the data arrives through this call
                 transfer.cancel()
 
-    async def _clone(self, name: str, directory: HeldVolume, origin_file: str) -> None:
+    async def _clone_with_replay(self, agent_id: str, name: str, directory: HeldVolume, replay: Replay) -> Progress:
+        async with aclosing(self._run(agent_id, lambda: self._clone(name, directory, ORIGIN, replay))) as responses:
+            async for response in responses:
+                if response.done:
+                    result = await asyncio.to_thread(read_replay_result, self._store.pool.subvolumes_dir / directory.id)
+                    response.replayed_until_ms, response.replay_error = result
+                yield response
+
+    async def _clone(self, name: str, directory: HeldVolume, origin_file: str, replay: Replay | None = None) -> None:
         if self._volumes.has(directory.id):  # a repeated request no longer needs the snapshot
             await self._pooled.clone(self._store.get_path(name), directory, origin_file)
             return
         async with self._store.use(name) as path:
-            await self._pooled.clone(path, directory, origin_file)
+            await self._pooled.clone(path, directory, origin_file, replay)
 
     async def _run(self, agent_id: str, work: Callable[[], Awaitable[None]], *, detach: bool = False) -> Progress:
         """Send heartbeats while an operation runs. Without `detach`, cancel the operation if the stream closes."""

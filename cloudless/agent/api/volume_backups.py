@@ -24,6 +24,7 @@ from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.volumes.names import is_valid_name
 from cloudless.errors import FieldViolation, InvalidSpec, Unavailable
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
+from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1.volume_restore_pb2 import ExportVolumeResponse
 
 SERVICE = pb.DESCRIPTOR.services_by_name["AgentBackupService"]
@@ -78,11 +79,15 @@ class AgentBackups:
         self, request: pb.RestoreSnapshotRequest, context: Any
     ) -> AsyncGenerator[pb.RestoreSnapshotResponse, None]:
         self._require_ready()
-        volume = request.volume
-        if not all(map(NAME_PATTERN.fullmatch, (volume.id, volume.namespace))) or not is_valid_name(volume.name):
-            raise InvalidSpec([FieldViolation("volume", "must have a valid ID, namespace and name")])
-        key = ("restore", volume.id)
+        _validate_directory(request.volume)
+        key = ("restore", request.volume.id)
         return self._operations.stream(key, partial(self._downloader.restore, request), pb.RestoreSnapshotResponse)
+
+    def UpgradeData(self, request: pb.UpgradeDataRequest, context: Any) -> AsyncGenerator[pb.UpgradeDataResponse, None]:
+        self._require_ready()
+        _validate_directory(request.volume)
+        work = partial(self._downloader.upgrade, request, self._capture)
+        return self._operations.stream(("upgrade", request.source_id), work, pb.UpgradeDataResponse)
 
     def ArchiveVolume(
         self, request: pb.ArchiveVolumeRequest, context: Any
@@ -92,6 +97,11 @@ class AgentBackups:
     def _require_ready(self) -> None:
         if not self._runner.tasks_loaded:
             raise Unavailable("this node has not loaded its list of volumes yet")
+
+
+def _validate_directory(volume: objects_pb2.HeldVolume) -> None:
+    if not all(map(NAME_PATTERN.fullmatch, (volume.id, volume.namespace))) or not is_valid_name(volume.name):
+        raise InvalidSpec([FieldViolation("volume", "must have a valid ID, namespace and name")])
 
 
 def _validate_backup(request: pb.BackUpVolumesRequest) -> list[FieldViolation]:

@@ -19,6 +19,7 @@ from cloudless.adapters.process import ProcessExecutor
 from cloudless.adapters.volume_backups.staging_space import StagingSpace
 from cloudless.agent.backups.command_types import CommandRequest, CommandResult
 from cloudless.agent.backups.container_command import run_in_container
+from cloudless.agent.backups.postgresql.programs import ProgramRunner
 from cloudless.agent.backups.process_command import run_in_sandbox
 from cloudless.agent.backups.space_monitor import abort_if_disk_fills
 from cloudless.agent.state.volumes import CLAIM_DATA, EMPTY_MODE
@@ -44,6 +45,7 @@ class CommandRunner:
         self._data_dir = data_dir.absolute()
         self._reserve_bytes = disk_reserve_mb << 20
         self._runner = runner
+        self.programs = ProgramRunner(runner)
 
     async def run(self, request: CommandRequest) -> CommandResult:
         """Run the command, and stop all its processes before returning. Raises CloudlessError if it cannot be run."""

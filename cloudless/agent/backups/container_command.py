@@ -9,6 +9,7 @@ import asyncio
 import os
 import shutil
 import tempfile
+from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -32,13 +33,25 @@ REMOVE_TIMEOUT_S = 60.0
 
 
 async def run_in_container(executor: DockerExecutor, request: CommandRequest, start: StartRequest) -> CommandResult:
+    return await run_container(
+        executor, start, _ContainerMounts(executor, request, start).build_request, request.timeout_s
+    )
+
+
+async def run_container(
+    executor: DockerExecutor,
+    start: StartRequest,
+    add_mounts: Callable[[], Awaitable[StartRequest]],
+    timeout_s: float | None,
+) -> CommandResult:
+    """`add_mounts` completes the request once the node has the image."""
     await executor.prepare(start)
     try:
-        start = await _ContainerMounts(executor, request, start).build_request()
+        start = await add_mounts()
         await _start(executor, start)
         exit_code, output = None, OutputTail()
         with suppress(TimeoutError):
-            async with asyncio.timeout(request.timeout_s):
+            async with asyncio.timeout(timeout_s):
                 instance = await executor.wait(start.task_id, start.attempt)
             exit_code = 128 + instance.signal if instance.signal else instance.exit_code
         async with aclosing(executor.read_logs(start.task_id, LogQuery(tail_lines=OUTPUT_LINES_MAX))) as chunks:

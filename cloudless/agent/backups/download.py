@@ -7,6 +7,7 @@ when it starts.
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Awaitable, Iterator
 from contextlib import aclosing, asynccontextmanager, contextmanager
 from dataclasses import dataclass
@@ -19,18 +20,22 @@ from cloudless.adapters.host.durable_files import sync_filesystem
 from cloudless.adapters.restic.repository import Repository
 from cloudless.adapters.volume_backups.staging_space import StagingSpace
 from cloudless.adapters.volume_backups.tree_sync import remove_tree
+from cloudless.agent.backups.capture import VolumeCapture
 from cloudless.agent.backups.command_runner import CommandRunner
 from cloudless.agent.backups.operations import Connect, Progress
+from cloudless.agent.backups.postgresql.replay import download_log, replay_log
+from cloudless.agent.backups.postgresql.upgrade import convert_data
 from cloudless.agent.backups.restored_tree import create_empty, move_tree, require_layout
 from cloudless.agent.backups.snapshot_commands import Dump, SnapshotCommands
 from cloudless.agent.backups.snapshot_reader import SnapshotReader
+from cloudless.agent.backups.space_monitor import abort_if_disk_fills
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.core.backups.volumes.presets import PRESETS, is_dump
 from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from cloudless.core.backups.volumes.snapshot_tags import DUMP_FILE, SnapshotTags
 from cloudless.core.model import HeldVolume
 from cloudless.core.volumes.names import is_claim
-from cloudless.errors import BackupError, InsufficientDiskSpace
+from cloudless.errors import BackupError, CorruptBackup, InsufficientDiskSpace, NotFound, RepositoryMissing
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
 
@@ -83,6 +88,25 @@ class SnapshotDownloader:
             await _finish(self._install(volume, restored, staging.with_name(f"{staging.name}.complete")))
             return pb.RestoredSnapshot(file_count=tags.file_count, size_bytes=tags.size_bytes)
 
+    async def upgrade(
+        self, request: pb.UpgradeDataRequest, capture: VolumeCapture, progress: Progress
+    ) -> pb.UpgradeDataResponse.Result:
+        volume, programs = codec.from_message(request.volume, HeldVolume), self._commands.programs
+        if self._volumes.has(volume.id):
+            return pb.UpgradeDataResponse.Result()
+        await programs.fetch(request.new_image)
+        started_s = time.monotonic()
+        async with self._open_staging(volume.id) as staging:
+            with self._volumes.reserve():
+                async with capture.copy([request.source_id], request.freeze_timeout_s) as captured:
+                    copy, space = captured.volumes[request.source_id].path, StagingSpace(staging, self._reserve_bytes)
+                    converted = _Restored(
+                        await convert_data(programs, request, copy, space, progress), is_claim(volume.name)
+                    )
+            if not request.is_rehearsal:
+                await _finish(self._install(volume, converted, staging.with_name(f"{staging.name}.complete")))
+        return pb.UpgradeDataResponse.Result(duration_s=time.monotonic() - started_s)
+
     @asynccontextmanager
     async def _open_staging(self, name: str) -> AsyncIterator[Path]:
         staging = await asyncio.to_thread(self._volumes.start_copy, name)
@@ -110,7 +134,11 @@ class SnapshotDownloader:
         is_test: bool,
     ) -> _Restored:
         if not _can_load(source, tags):
-            return await _download(reader, tags)
+            restored = await _download(reader, tags)
+            if source.HasField("wal"):
+                progress.update("replaying")
+                await self._replay(source.wal, restored.tree, reader.space)
+            return restored
         if is_test:  # The size is only an estimate, which must not prevent a real restore.
             await asyncio.to_thread(reader.space.require, min(tags.disk_bytes, LOADED_SIZE_FACTOR * tags.size_bytes))
         loaded = _Restored(reader.space.path / "loaded", is_claim(source.volume_name))
@@ -118,6 +146,16 @@ class SnapshotDownloader:
         progress.update("loading", progress.done_bytes, tags.size_bytes)
         await SnapshotCommands(self._commands, source, tags).load(dump, loaded.tree, check=is_test)
         return loaded
+
+    async def _replay(self, wal: pb.ArchivedWal, tree: Path, space: StagingSpace) -> None:
+        connection = self._connect(codec.from_message(wal.repository, RepositoryAccess))
+        async with abort_if_disk_fills(space), connection as access:
+            try:
+                segments = await download_log(Repository(access, work_dir=space.path), wal, space.path)
+            except (CorruptBackup, NotFound, RepositoryMissing) as error:  # These types refer to the base backup.
+                message = f"cannot read the write-ahead log: {error.message}"
+                raise BackupError(message, hint="to restore a backup without its log, select it with --id") from error
+            await replay_log(self._commands.programs, wal.image, tree, segments, wal.until_ms)
 
     async def _check(
         self, request: pb.VerifySnapshotRequest, reader: SnapshotReader, tags: SnapshotTags, progress: Progress

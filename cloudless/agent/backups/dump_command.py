@@ -29,7 +29,9 @@ from cloudless.ports import ExecRequest, Execution
 WRITE_BYTES = 256 << 10
 
 
-def select_task(runner: TaskRunner, volume: HeldVolume, workload: str) -> ProbeTarget:
+def select_task(
+    runner: TaskRunner, volume: HeldVolume, workload: str, action: str = "run the dump command"
+) -> ProbeTarget:
     """Select a running task that mounts the volume. Prefer replicas to runs, then writers, ready and older tasks."""
 
     def rank(task: LocalTask) -> tuple[bool, bool, bool, int]:
@@ -44,7 +46,7 @@ def select_task(runner: TaskRunner, volume: HeldVolume, workload: str) -> ProbeT
     target = runner.starter.find_probe_target(task) if task is not None else None
     if target is None:
         raise BackupError(
-            f"cannot run the dump command, because no running task mounts volume {volume.name}",
+            f"cannot {action}, because no running task mounts volume {volume.name}",
             hint=f"start workload {workload}" if workload else "start the workload",
         )
     return target

@@ -30,10 +30,10 @@ class BackupSnapshots:
         return self._snapshots[volume_id] / CONTENT
 
     async def create(self) -> None:
-        self.captured_at_ms = time.time_ns() // 1_000_000
         for volume_id, snapshot in self._snapshots.items():
             source = self._data_dir / SUBVOLUMES / volume_id
             await asyncio.wrap_future(self._thread.submit(create_snapshot, source, snapshot, read_only=False))
+        self.captured_at_ms = time.time_ns() // 1_000_000  # A backup must contain nothing from after its time.
 
     async def measure(self, volume_id: str) -> TreeUsage:
         return await asyncio.to_thread(measure_tree, self.path_of(volume_id))

@@ -17,9 +17,9 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from cloudless.client.compose.deployment import Deployment
-from cloudless.client.compose.feature_level import has_feature_level
 from cloudless.client.compose.local_docker import docker_cli, docker_project
 from cloudless.client.compose.local_docker.docker_project import Container
+from cloudless.client.operations.feature_level import has_feature_level
 from cloudless.core import feature_gates
 from cloudless.core.manifest.document import parse_manifest
 from cloudless.core.model import WorkloadMode, WorkloadSpec

@@ -138,4 +138,6 @@ def confirm_deletion(response: ListVolumeBackupsResponse, name: str, id_prefix: 
 def _describe_source(volume: PersistentVolume) -> str:
     source, node_id = volume.restore.source, volume.restore.node_id
     backup = describe_backup(source.snapshot_id, source.captured_at_ms, source.size_bytes)
+    if source.wal_stream_id:
+        backup = f"backup {source.snapshot_id[:8]} and its log up to {format_backup_time(source.captured_at_ms)}"
     return f"{backup} on node {node_id}" if node_id else backup

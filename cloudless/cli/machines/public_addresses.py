@@ -12,7 +12,7 @@ from ipaddress import ip_address
 from cloudless.cli.machines.preparation.addresses import find_ssh_host
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.options.client_options import Options
-from cloudless.client.compose.feature_level import has_feature_level
+from cloudless.client.operations.feature_level import has_feature_level
 from cloudless.client.operations.network.route_probe import resolve_host
 from cloudless.client.operations.nodes import label_node, list_nodes
 from cloudless.core import feature_gates

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -38,6 +39,11 @@ def parse_command(_: click.Context, option: click.Parameter, text: str | None) -
     if option.name == "dump_command" and _PIPE.search(text) and "pipefail" not in text:
         click.echo("warning: a pipeline can hide a failed dump; remove the pipe, or use `set -o pipefail`", err=True)
     return {"args": ["sh", "-c", text] if text.strip() else []}
+
+
+def parse_at_ms(text: str | None) -> int:
+    """Return the time that --at selects, or 0 without that option."""
+    return 0 if text is None else parse_time_ms(text, time.time_ns() // 1_000_000)
 
 
 def parse_time_ms(text: str, now_ms: int) -> int:

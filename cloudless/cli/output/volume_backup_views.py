@@ -38,11 +38,28 @@ def warn_about_errors(response: pb.ListVolumeBackupsResponse) -> None:
         verified = [snapshot for snapshot in repository.snapshots if snapshot.verified_at_ms]
         if verified and verified[-1].verified_by_reading:
             warn(f"the last verification of {subject} was limited: {READ_ONLY_VERIFICATION}")
+        if error := _get_wal_error(info):
+            warn(f"the write-ahead log of {subject} is not being archived: {error}")
         for noun, operation in _get_operations(info).items():
             if operation.error:
                 warn(f"the last {noun} of {subject} failed: {operation.error}")
     for warning in sorted({info.target_warning for info in response.repositories} - {""}):
         warn(warning)
+
+
+def describe_periods(response: pb.ListVolumeBackupsResponse) -> list[str]:
+    lines = [
+        f"  {qualified(info.repository.namespace, info.repository.volume)}  "
+        f"{format_backup_time(period.from_ms)} to {format_backup_time(period.until_ms)}"
+        for info in response.repositories
+        for period in info.restorable_periods
+    ]
+    return ["", "`backup restore --at` can restore any second in these periods:", *sorted(lines)] if lines else []
+
+
+def _get_wal_error(info: pb.BackupRepositoryInfo) -> str:
+    wal = info.repository.wal
+    return (wal.obstacle or wal.upload_error or wal.receive_error) if info.state == "ACTIVE" else ""
 
 
 def format_scope(namespace: str, volume: str) -> str:
@@ -103,12 +120,12 @@ def _format_verify_interval(policy: BackupPolicy) -> str:
 
 
 def _format_schedule(policy: BackupPolicy) -> str:
-    return f"{policy.schedule} ({policy.time_zone or 'UTC'})"
+    return f"{'hourly where possible, else ' * policy.hourly}{policy.schedule} ({policy.time_zone or 'UTC'})"
 
 
 def _format_retention(policy: BackupPolicy) -> str:
     periods = f"{policy.keep_daily} daily, {policy.keep_weekly} weekly, {policy.keep_monthly} monthly"
-    return f"{policy.keep_last} newest, {periods}"
+    return f"{policy.keep_last} newest, {'24 hourly, ' * policy.hourly}{periods}"
 
 
 def _format_command(args: Sequence[str]) -> str:
@@ -136,6 +153,7 @@ def _format_activity(info: pb.BackupRepositoryInfo) -> str:
             percent = f" {100 * operation.done_bytes // operation.total_bytes}%" if operation.total_bytes else ""
             return f"{noun}: {operation.phase}{percent}{' (last attempt failed)' if operation.error else ''}"
     notes = [f"{noun} failed" for noun, operation in operations if operation.error]
+    notes += ["log not archived"] if _get_wal_error(info) else []
     notes += ["damaged"] if _is_damaged(repository) else []
     notes += [f"{noun} queued" for noun, operation in operations if operation.requested > operation.completed]
     return ", ".join(notes) or (

@@ -7,7 +7,6 @@ from dataclasses import dataclass, field, replace
 
 from cloudless.client.compose import conversion_inputs
 from cloudless.client.compose.deployed_project import list_taken_volumes, list_volumes, read_deployed_project
-from cloudless.client.compose.feature_level import fetch_feature_level
 from cloudless.client.compose.hooks import Hooks
 from cloudless.client.compose.identity.git_checkout import add_commit
 from cloudless.client.compose.identity.project_metadata import update_record
@@ -39,6 +38,7 @@ from cloudless.client.compose.safeguards.risk_review import RiskReview
 from cloudless.client.compose.service_lifecycle import describe_offline_nodes
 from cloudless.client.compose.stopwatch import Stopwatch
 from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
+from cloudless.client.operations.feature_level import fetch_feature_level
 from cloudless.client.transport.pagination import pages
 from cloudless.client.transport.rpc_catalog import LIST_NODES
 from cloudless.client.transport.sync_client import Client
@@ -122,6 +122,9 @@ class Deployment:
         self.release = 0
         self.uploads: list[PushedArtifact] = []
         self.is_submitted = False
+        self.upgrades_data = False
+        self.upgrade_orders: dict[str, str] = {}
+        """The volumes whose converted data the apply switches to."""
         self._choice = choice
         self.update_secrets = choice.update_secrets
         resolve_preview(client, choice)

@@ -12,7 +12,7 @@ from contextvars import copy_context
 from typing import NamedTuple
 
 from cloudless.client.compose.deployed_project import list_tasks
-from cloudless.client.compose.feature_level import has_feature_level
+from cloudless.client.operations.feature_level import has_feature_level
 from cloudless.client.operations.tasks.logs import LineSplitter, LogLine, read_logs
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.progress import report

@@ -10,12 +10,12 @@ from collections.abc import Collection, Iterator
 from contextlib import ExitStack
 
 from cloudless.client.compose.deployed_project import list_tasks
-from cloudless.client.compose.feature_level import has_feature_level
 from cloudless.client.compose.hooks import Hooks
 from cloudless.client.compose.manifest_apply import apply_manifests
 from cloudless.client.compose.manifest_text import dump_manifests
 from cloudless.client.compose.project_resources import list_local_images, read_inventory
 from cloudless.client.compose.service_tasks.temporary_workloads import remove_on_exit, with_unique_name
+from cloudless.client.operations.feature_level import has_feature_level
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.progress import report, warn

@@ -29,6 +29,7 @@ from cloudless.client.compose.placement.mount_choice import offer_bind_mounts
 from cloudless.client.compose.placement.service_nodes import predict_image_nodes
 from cloudless.client.compose.project_apply import apply_then_restart, apply_with_startup
 from cloudless.client.compose.project_resources import Values, push_folders, read_values
+from cloudless.client.compose.releases.data_upgrades import upgrade_data
 from cloudless.client.compose.releases.history import list_releases, suggest_rollback
 from cloudless.client.compose.releases.images import select_images
 from cloudless.client.compose.releases.production_links import warn_about_production_links
@@ -79,6 +80,7 @@ class UpOptions:
     renew_volumes: bool = False
     assume_yes: bool = False
     rollback_on_failure: bool = False
+    upgrade_data: bool = False
 
 
 def deploy_project(
@@ -99,6 +101,7 @@ def deploy_project(
 
 def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverHook) -> dict[str, ApplyResult]:
     client, namespace = deployment.client, deployment.namespace
+    deployment.upgrades_data = options.upgrade_data
     if not options.assume_yes:
         offer_bind_mounts(deployment)
     report_conversion_notes(deployment.conversion)
@@ -145,6 +148,7 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
             writable = [folder for name, folder in folders.items() if name in claims]
             deployment.uploads += push_folders(client, namespace, writable, deployment.inventory)
         with (
+            upgrade_data(deployment, assume_yes=options.assume_yes) if options.upgrade_data else nullcontext(),
             deployment.stopwatch.measure("rollout"),
             renew_volumes(deployment, renewed, options.timeout_s),
         ):

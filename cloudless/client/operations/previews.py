@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 
+from cloudless.client.operations.backups.volumes.clones import require_time_support
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.progress import warn
 from cloudless.client.transport import rpc_catalog as rpc
@@ -35,8 +36,11 @@ def create_login(client: Client, project: str) -> str:
     return login
 
 
-def prepare_preview(client: Client, project: str, name: str, *, with_data: bool, dry_run: bool) -> PreviewRecord:
-    request = pb.PreparePreviewRequest(project=project, name=name, with_data=with_data, dry_run=dry_run)
+def prepare_preview(
+    client: Client, project: str, name: str, *, with_data: bool, dry_run: bool, at_ms: int = 0
+) -> PreviewRecord:
+    require_time_support(client, at_ms)
+    request = pb.PreparePreviewRequest(project=project, name=name, with_data=with_data, dry_run=dry_run, at_ms=at_ms)
     with require_version("0.12", "use previews"):
         return from_message(client.call(rpc.PREPARE_PREVIEW, request).preview, PreviewRecord)
 

@@ -40,6 +40,7 @@ from cloudless.coordinator.api.cluster.status import ClusterHandlers
 from cloudless.coordinator.api.cluster.upgrade import UpgradeHandlers
 from cloudless.coordinator.api.compose_deploy.handler import ComposeDeployHandler
 from cloudless.coordinator.api.compose_deploy.removal import ComposeRemovalHandler
+from cloudless.coordinator.api.compose_plan.data_upgrades import DataUpgradeHandlers
 from cloudless.coordinator.api.compose_plan.database_changes import DatabaseCheckHandler
 from cloudless.coordinator.api.compose_plan.handler import ComposePlanHandler
 from cloudless.coordinator.api.handler_context import HandlerContext
@@ -213,6 +214,7 @@ class HandlerTable:
                 ComposeDeployHandler(context, workloads),
                 ComposeRemovalHandler(context),
                 DatabaseCheckHandler(context),
+                DataUpgradeHandlers(context),
             ),
             "configs": (ConfigHandlers(access),),
             "edits": (EditHandlers(context),),

@@ -23,7 +23,7 @@ from cloudless.core.previews.status import describe_state, find_capture_time_ms,
 from cloudless.core.state import preview_catalog as catalog
 from cloudless.core.state.cluster_view import View, list_records, record_unchanged
 from cloudless.core.text.field_reader import quote
-from cloudless.errors import Denied
+from cloudless.errors import Conflict, Denied
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1 import preview_pb2 as pb
@@ -69,7 +69,13 @@ class PreviewHandlers:
                 free_bytes=free_bytes,
                 now_ms=now_ms,
                 is_preview=True,
+                at_ms=request.at_ms,
             )
+            if request.at_ms and not order.names:
+                raise Conflict(
+                    f"--at has no effect, because preview {request.name} has no volume left to copy",
+                    hint=f"omit --at, or run `cloudless down --preview {request.name}` first",
+                )
             change = merge_changes(renewal, plan_clones(view, order), *self._copy_secrets(view, preview))
             return WriteDecision(self._add_event(change, "PreviewPrepared", project), {"preview": _to_answer(preview)})
 

@@ -2,20 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
 from typing import Any
 
+from cloudless.coordinator.api.backups.volumes.volume_profiles import fetch_profiles
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.monitoring.what_if import PLANS_PER_REPORT
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
 from cloudless.coordinator.identity.caller import allowed_namespaces, current_actor
 from cloudless.core import feature_gates, keys
+from cloudless.core.backups.methods.method_selection import list_volumes_in_scope
 from cloudless.core.backups.volumes import catalog
+from cloudless.core.backups.volumes.hourly import apply_hourly, has_btrfs_snapshots
 from cloudless.core.backups.volumes.requests import require_not_paused
 from cloudless.core.identity.privileges import get_namespace_settings
+from cloudless.core.model import BackupPolicy
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.protection import standby_plan
+from cloudless.core.protection.databases import apply_wal_settings, plan_databases
 from cloudless.core.protection.host_loss import assess_hosts
 from cloudless.core.protection.outcomes import HOST, UNKNOWN, FailureOutcome, build_outcome
 from cloudless.core.protection.summary import summarize_protection
@@ -23,11 +28,14 @@ from cloudless.core.protection.total_loss import find_project_target
 from cloudless.core.standbys.groups import list_namespace_groups
 from cloudless.core.standbys.protection_requests import compute_max_loss_s, estimate_downtime_s
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import record_unchanged, require_level
+from cloudless.core.state.cluster_view import feature_level_of, record_unchanged, require_level
 from cloudless.core.text.schedules import describe_cron
+from cloudless.core.versions import has_reached
 from cloudless.errors import TooLarge, Unavailable
 from cloudless.rpc.v1 import project_protection_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
+
+PROFILE_TIMEOUT_S = 5.0
 
 
 class ProjectProtectionHandlers:
@@ -36,11 +44,14 @@ class ProjectProtectionHandlers:
         self._members = context.members
         self._planner = context.planner
         self._dns_check = context.dns_check
+        self._dialer = context.dialer
 
     async def ProtectProject(self, request: pb.ProtectProjectRequest, context: Any) -> pb.ProtectProjectResponse:
         if request.dry_run:
             decision = self._decide(await self._access.read_view(ReadOptions(), context), request)
-            return pb.ProtectProjectResponse(header=self._access.header(), **decision.answer)
+            response = pb.ProtectProjectResponse(header=self._access.header(), **decision.answer)
+            await self._add_databases(request.namespace or "default", response, _list_replicated(decision.answer))
+            return response
         content = serialize_request(request)
         written = await self._access.write(request.options, content, lambda view: self._decide(view, request), context)
         return pb.ProtectProjectResponse(header=self._access.header(written.revision), **written.answer)
@@ -52,6 +63,19 @@ class ProjectProtectionHandlers:
         hosts = [] if request.skip_hosts else await self._assess_hosts(view, namespace)
         summary = summarize_protection(view, namespace, hosts, voter_count, self._access.clock.wall_ms())
         return pb.CheckProtectionResponse(header=self._access.header(), **asdict(summary))
+
+    async def _add_databases(
+        self, namespace: str, response: pb.ProtectProjectResponse, replicated: Sequence[str]
+    ) -> None:
+        view = self._access.view
+        settings = get_namespace_settings(view, namespace)
+        response.is_first_run, response.wal_window_s = not settings.protected_at_ms, settings.wal_window_s
+        response.supports_wal = has_reached(feature_level_of(view), feature_gates.WAL_STREAMING)
+        profiles = await fetch_profiles(
+            view, self._dialer, list_volumes_in_scope(view, namespace, ""), PROFILE_TIMEOUT_S
+        )
+        for database in plan_databases(view, namespace, profiles, replicated, self._access.clock.wall_ms()):
+            response.databases.add(**asdict(database))
 
     async def _assess_hosts(self, view: View, namespace: str) -> list[FailureOutcome]:
         members, shows_reasons = self._members.views(), not allowed_namespaces()
@@ -77,6 +101,8 @@ class ProjectProtectionHandlers:
         existing = get_namespace_settings(view, namespace)
         if request.HasField("standbys_declined"):
             existing = replace(existing, standbys_declined=request.standbys_declined)
+        if request.HasField("wal_window_s"):
+            existing = apply_wal_settings(view, existing, request.wal_window_s, request.wal_volumes)
         if request.no_standbys or existing.standbys_declined:
             obstacle = "new standbys are turned off until you pass --standbys, and any existing standbys are kept"
         excluded = standby_plan.merge_exclusions(view, namespace, existing.excluded_volumes, request.exclude)
@@ -86,7 +112,7 @@ class ProjectProtectionHandlers:
         puts = (PutRecord(key, record), self._access.event("ProjectProtected", f"namespace/{namespace}", reason))
         change = Change(puts=puts, preconditions=(record_unchanged(view, key),), reason=reason)
         standbys = {"obstacle": obstacle} if obstacle else _describe_standbys(view, namespace, excluded)
-        return WriteDecision(change, _describe_backups(view, namespace) | standbys)
+        return WriteDecision(change, _describe_backups(view, namespace, _list_replicated(standbys)) | standbys)
 
     def _count_voters(self) -> int:
         if not (count := sum(not member.learner for member in self._members.views())):
@@ -94,16 +120,33 @@ class ProjectProtectionHandlers:
         return count
 
 
-def _describe_backups(view: View, namespace: str) -> dict[str, Any]:
+def _list_replicated(answer: Mapping[str, Any]) -> list[str]:
+    """Return the volumes that have a standby after the plan."""
+    planned = (standby for standby in answer.get("standbys", ()) if standby["action"] != standby_plan.SKIP)
+    return [name for standby in planned for name in standby["volumes"]]
+
+
+def _describe_backups(view: View, namespace: str, replicated: Sequence[str]) -> dict[str, Any]:
     target, key = find_project_target(view, namespace), catalog.find_recovery_key(view)
     names = sorted(name for group in list_namespace_groups(view, namespace) for name in group.names)
     names = [name for name in names if not standby_plan.has_disabled_backups(view, namespace, name)]
-    policies = ((name, catalog.resolve_policy(view, namespace, name)) for name in names)
+    is_new = catalog.resolve_policy(view, namespace, "") == BackupPolicy()
+    hourly = is_new and has_reached(feature_level_of(view), feature_gates.HOURLY_BACKUPS)
+    schedules = {}
+    for volume in list_volumes_in_scope(view, namespace, ""):
+        policy = catalog.resolve_policy(view, namespace, volume.name)
+        policy = replace(policy, hourly=True) if hourly and not policy.volume else policy
+        repositories = catalog.list_repositories(view, namespace, volume.name)
+        policy = apply_hourly(
+            policy, has_snapshots=volume.name in replicated or has_btrfs_snapshots(view, volume, repositories)
+        )
+        schedules[volume.name] = describe_cron(policy.schedule, policy.time_zone)
     return {
         "target": target.name if target is not None else "",
         "recovery_key_saved": key is not None and key.confirmed,
         "backup_volumes": names,
-        "backup_schedules": {name: describe_cron(policy.schedule, policy.time_zone) for name, policy in policies},
+        "backup_schedules": {name: schedule for name, schedule in schedules.items() if name in names},
+        "hourly": hourly,
     }
 
 

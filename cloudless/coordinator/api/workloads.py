@@ -22,6 +22,7 @@ from cloudless.coordinator.api.releases.deployments import (
     add_releases,
     add_startup,
     check_preconditions,
+    plan_data_switches,
     read_source,
 )
 from cloudless.coordinator.api.state_access import (
@@ -40,6 +41,7 @@ from cloudless.coordinator.api.workload_cache import WorkloadMessageCache, to_wo
 from cloudless.coordinator.identity.caller import current_actor, is_viewer, may_see
 from cloudless.coordinator.monitoring.problems.messages import to_messages
 from cloudless.coordinator.monitoring.problems.monitor import ProblemMonitor
+from cloudless.coordinator.state.release_transactions import merge
 from cloudless.coordinator.workers.manifest_cache import Manifests, ReadManifests, parse_inline, read_once
 from cloudless.coordinator.workers.planner_thread import MakePlan, check_task_limit, plan_inline
 from cloudless.core import keys
@@ -303,6 +305,8 @@ class WorkloadHandlers:
         projects = sorted({manifest.namespace for manifest in manifests if PROJECT_LABEL in manifest.labels})
         for namespace in projects:
             check_preconditions(view, namespace, request)
+            for switch in plan_data_switches(view, namespace, updates, request, self._access.clock.wall_ms()):
+                change = merge(change, switch)
         if projects and stores_releases(view) and not request.dry_run:
             applied = {manifest.name for manifest in manifests}
             change, release = add_releases(

@@ -10,7 +10,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from cloudless.core.backups.wal.failover import ReplayResult
 from cloudless.core.model import HeldVolume
+from cloudless.core.model.storage.wal_archive import WalStream
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +65,11 @@ class StandbyStorage(Protocol):
 
     async def clone(self, disk: Disk, volume_id: str, snapshot_id: str, directory: HeldVolume) -> None:
         """Create a new, writable volume directory from a snapshot. The node then reports the directory."""
+
+    async def clone_and_replay(
+        self, disk: Disk, volume_id: str, snapshot_id: str, directory: HeldVolume, stream: WalStream
+    ) -> ReplayResult:
+        """Like `clone`, but also replay the log that the node has received, if that is possible."""
 
     async def list_snapshots(self, disk: Disk, compared_ids: Sequence[str] = ()) -> Sequence[PoolSnapshot]:
         """Return all complete snapshots on a node. `is_current` is determined only for the volumes `compared_ids`."""

@@ -10,6 +10,7 @@ from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.retries import retry
 from cloudless.coordinator.standbys.storage_interface import Disk
 from cloudless.coordinator.state.job_runner import Job, describe_failure
+from cloudless.core.backups.wal.failover import ReplayResult, find_failover_stream
 from cloudless.core.model import HeldVolume, SwitchKind, SwitchPhase, VolumeRecord
 from cloudless.core.plan import Change
 from cloudless.core.standbys.groups import VolumeGroup
@@ -26,18 +27,23 @@ class SwitchRunner:
         self._context = context
         self._observe = observe
         self._jobs: dict[tuple[str, str, SwitchPhase], Job] = {}
+        self._replays: dict[str, ReplayResult] = {}
 
     def reconcile(self, switches: Sequence[VolumeGroup]) -> list[Change | None]:
         """Start and cancel the calls to agents, and return the changes to commit."""
         active = {_build_key(group): group for group in switches}
         for key in [key for key in self._jobs if key not in active]:
             self._jobs.pop(key).cancel()
+        if not switches:
+            self._replays.clear()
         return [self._advance(group) for group in switches]
 
     def _advance(self, group: VolumeGroup) -> Change | None:
         context, job = self._context, self._jobs.get(_build_key(group))
         error = describe_failure(job) if job is not None else ""
-        facts = replace(self._observe(group), prepared=job is not None and job.done() and not error)
+        facts = replace(
+            self._observe(group), prepared=job is not None and job.done() and not error, replays=self._replays
+        )
         step = plan_switch_step(context.view, group, facts)
         if step.needs_agent and error:
             return abort_switch(context.view, group, error)
@@ -67,7 +73,15 @@ class SwitchRunner:
             database=record.database,
             pooled=True,
         )
-        await storage.clone(disk, find_source_id(record, switch.snapshot_id), switch.snapshot_id, directory)
+        source_id = find_source_id(record, switch.snapshot_id)
+        if switch.wal_stream_id and (stream := find_failover_stream(self._context.view, record, switch.node_id)):
+            result = await storage.clone_and_replay(disk, source_id, switch.snapshot_id, directory, stream)
+        else:
+            await storage.clone(disk, source_id, switch.snapshot_id, directory)
+            result = ReplayResult(error="streaming has ended")
+        if switch.wal_stream_id:
+            self._replays[switch.id] = result
+            self._context.jobs.wake()
 
 
 def _build_key(group: VolumeGroup) -> tuple[str, str, SwitchPhase]:

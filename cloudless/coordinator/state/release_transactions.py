@@ -72,6 +72,8 @@ def build_rollback(
         for name in list_services(view, namespace)
     )
     change = merge(change, Change(preconditions=tuple(unchanged)))
+    for switch in plan.data_switches:
+        change = merge(change, switch)
     if plan.history is not None:
         change = add_history(build_event, view, change, plan.history)[0]
     for promotion in plan.promotions:

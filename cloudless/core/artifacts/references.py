@@ -14,6 +14,7 @@ from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, find_artifact, list_artifacts, require_readable
 from cloudless.core.artifacts.names import get_image_tag, shorten_digest
 from cloudless.core.artifacts.pinned_versions import list_pins, list_task_digests
+from cloudless.core.backups.volumes.base_backups import list_streams
 from cloudless.core.backups.volumes.catalog import list_repositories
 from cloudless.core.backups.volumes.presets import is_dump
 from cloudless.core.keys import Kind
@@ -152,6 +153,8 @@ def map_uses(view: View) -> Uses:
 def list_database_images(view: View) -> Iterator[tuple[str, str, str]]:
     """Yield the namespace, tag and digest of each image that has written a database's backup."""
     for repository in list_repositories(view):
+        for stream in list_streams(repository):
+            yield repository.namespace, get_image_tag(stream.image.reference), stream.image.digest
         may_be_database = repository.profile is None or bool(repository.profile.database)
         for snapshot in repository.snapshots:
             if may_be_database or is_dump(snapshot.method):

@@ -9,6 +9,7 @@ from cloudless.core import feature_gates, keys
 from cloudless.core.backups.recovery.volume_sources import select_backup
 from cloudless.core.backups.restores.destination import choose_destination, list_related_volumes
 from cloudless.core.backups.restores.disk_space import estimate_missing_bytes
+from cloudless.core.backups.restores.point_in_time import extend_with_log, select_point
 from cloudless.core.backups.restores.requests import plan_restore
 from cloudless.core.model import RestoreSource, VolumeRecord, VolumeStandby
 from cloudless.core.plan import Change, merge_changes
@@ -24,7 +25,10 @@ from cloudless.errors import AlreadyExists, Conflict, NotFound
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CloneOrder:
-    """`names` maps each source volume to its new volume. `free_bytes` is the disk space of the nodes."""
+    """`names` maps each source volume to its new volume. `free_bytes` is the disk space of the nodes.
+
+    With `at_ms`, the data is that of this time, and always comes from the backups.
+    """
 
     id: str
     source_namespace: str
@@ -33,6 +37,7 @@ class CloneOrder:
     free_bytes: Mapping[str, int]
     now_ms: int
     is_preview: bool = False
+    at_ms: int = 0
 
 
 def plan_clones(view: View, order: CloneOrder) -> Change:
@@ -66,8 +71,9 @@ def _get_source(view: View, order: CloneOrder, name: str) -> VolumeRecord:
 def _plan_group(view: View, order: CloneOrder, volumes: Sequence[VolumeRecord]) -> Change:
     standbys = [standby for volume in volumes if (standby := find_standby(view, volume)) and standby.snapshot_id]
     is_complete = len(standbys) == len(volumes) and len({(s.node_id, s.snapshot_id) for s in standbys}) == 1
-    if obstacle := _check_standbys(view, order, standbys) if is_complete else "it has no complete standby":
-        sources = {order.names[volume.name]: _select_backup(view, volume, obstacle) for volume in volumes}
+    obstacle = _check_standbys(view, order, standbys) if is_complete else "it has no complete standby"
+    if obstacle or order.at_ms:
+        sources = {order.names[volume.name]: _select_backup(view, order, volume, obstacle) for volume in volumes}
         node = choose_destination(view, order.namespace, sources, order.free_bytes)
         _require_space(view, order, sources, node.id)
         return plan_restore(view, order.namespace, sources, order.id, order.now_ms, node)
@@ -113,9 +119,17 @@ def _to_source(volume: VolumeRecord, standby: VolumeStandby) -> RestoreSource:
     )
 
 
-def _select_backup(view: View, volume: VolumeRecord, obstacle: str) -> RestoreSource:
+def _select_backup(view: View, order: CloneOrder, volume: VolumeRecord, obstacle: str) -> RestoreSource:
+    if order.at_ms:
+        source = select_point(view, volume.namespace, volume.name, order.at_ms, order.now_ms).source
+    else:
+        source = _select_newest(view, volume, obstacle)
+    return replace(source, namespace=volume.namespace, hostnames=source.hostnames or volume.hostnames)
+
+
+def _select_newest(view: View, volume: VolumeRecord, obstacle: str) -> RestoreSource:
     try:
-        source = select_backup(view, volume).source
+        return extend_with_log(select_backup(view, volume))
     except Conflict as error:
         name = qualified(volume.namespace, volume.name)
         raise Conflict(
@@ -123,4 +137,3 @@ def _select_backup(view: View, volume: VolumeRecord, obstacle: str) -> RestoreSo
             hint=f"run `cloudless protect {volume.namespace}`, "
             f"or `cloudless backup run {name} --wait` if backups are enabled",
         ) from error
-    return replace(source, namespace=volume.namespace, hostnames=source.hostnames or volume.hostnames)

@@ -102,6 +102,7 @@ from cloudless.core.model.service import (
 from cloudless.core.model.start_order import StartAfter, StartCondition
 from cloudless.core.model.storage.artifact import ArtifactHolder, ArtifactKind, ArtifactRecord, ArtifactVersion
 from cloudless.core.model.storage.backup import BackupSettings, BackupStatus, StateBackupStatus
+from cloudless.core.model.storage.data_upgrade import DatabaseVersion, DataUpgrade, OtherVersion
 from cloudless.core.model.storage.standby import (
     FailoverMode,
     RetiredStandby,
@@ -134,6 +135,7 @@ from cloudless.core.model.storage.volume_backup import (
     VolumeProfile,
     VolumeSnapshot,
 )
+from cloudless.core.model.storage.wal_archive import DatabaseImage, WalArchive, WalStream
 from cloudless.core.model.taint import Taint, TaintEffect, Toleration, TolerationOperator
 from cloudless.core.model.task import (
     BaselineRequest,
@@ -204,6 +206,9 @@ __all__ = [
     "ConsoleSession",
     "ContainerSettings",
     "CoordinatorRecord",
+    "DataUpgrade",
+    "DatabaseImage",
+    "DatabaseVersion",
     "Desired",
     "Device",
     "Dns",
@@ -243,6 +248,7 @@ __all__ = [
     "NotifiedProblem",
     "OidcAccount",
     "OidcProvider",
+    "OtherVersion",
     "OverlapPolicy",
     "OwnCertificate",
     "PageBaseline",
@@ -335,6 +341,8 @@ __all__ = [
     "VolumeSnapshot",
     "VolumeStandby",
     "VolumeSwitch",
+    "WalArchive",
+    "WalStream",
     "WorkloadMode",
     "WorkloadRecord",
     "WorkloadSpec",

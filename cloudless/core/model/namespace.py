@@ -30,3 +30,6 @@ class NamespaceRecord(Record):
     volume_protection: VolumeProtection | None = None
     excluded_volumes: tuple[str, ...] = ()
     standbys_declined: bool = False
+    wal_volumes: tuple[str, ...] = ()
+    """The PostgreSQL volumes whose write-ahead log is archived for `wal_window_s`."""
+    wal_window_s: float = 0.0

@@ -60,6 +60,7 @@ from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View, Workload, record_unchanged
 from cloudless.core.state.releases import is_rolled_back_with_release
 from cloudless.core.volumes.claims import has_move
+from cloudless.core.volumes.database_versions import find_converted_volume
 
 PROGRESS_WRITE_INTERVAL_MS = 2_000
 """The minimum interval between progress writes. Progress that is not written yet still prevents a timeout."""
@@ -453,7 +454,7 @@ def fail_rollout(
     target = _find_rollback_target(view, record, status)
     if target is None:
         is_in_release = is_rolled_back_with_release(view, record)
-        message = reason if is_in_release else f"{reason}; {_explain_no_rollback(record, status)}"
+        message = reason if is_in_release else f"{reason}; {_explain_no_rollback(view, record, status)}"
         failed = replace(
             status, phase=_Phase.FAILED, reason=message, since_ms=stamp.now_ms, progress_at_ms=stamp.now_ms
         )
@@ -509,15 +510,24 @@ def _find_rollback_target(view: View, record: WorkloadRecord, status: RolloutRec
     """Return the revision to roll back to, or None if a rollback is impossible or disabled."""
     if not record.spec.rollout.auto_rollback or record.rollback_of or status.stable_generation == status.generation:
         return None
-    return None if is_rolled_back_with_release(view, record) else find_revision(view, record, status.stable_generation)
+    if is_rolled_back_with_release(view, record) or _has_converted_data(view, record, status):
+        return None
+    return find_revision(view, record, status.stable_generation)
+
+
+def _has_converted_data(view: View, record: WorkloadRecord, status: RolloutRecord) -> bool:
+    stable = find_revision(view, record, status.stable_generation)
+    return stable is not None and find_converted_volume(view, record, stable.spec) is not None
 
 
 def _describe_rollback(action: str, generation: int, cause: str) -> str:
     return f"generation {generation} {action}: {cause}" if generation else ""
 
 
-def _explain_no_rollback(record: WorkloadRecord, status: RolloutRecord) -> str:
+def _explain_no_rollback(view: View, record: WorkloadRecord, status: RolloutRecord) -> str:
     stable = status.stable_generation
+    if _has_converted_data(view, record, status):
+        return "its data was converted to another major version, so only `cloudless rollback` switches back"
     if record.rollback_of:
         return "the failed rollout was itself a rollback, so it is not rolled back automatically"
     if not record.spec.rollout.auto_rollback:

@@ -17,6 +17,7 @@ from cloudless.core.network.encryption.tunnel_status import get_tunnel
 from cloudless.core.network.external_access.routes import list_routes
 from cloudless.core.network.settings import encryption_of
 from cloudless.core.protection.backup_deletion import list_deletion_risks
+from cloudless.core.protection.databases import list_database_gaps, list_starting_streams
 from cloudless.core.protection.outcomes import (
     CRASH,
     NO,
@@ -42,6 +43,7 @@ class ProtectionSummary:
     unprotected: tuple[str, ...]
     upload: str
     unready_workloads: tuple[str, ...]
+    starting_streams: tuple[str, ...]
 
 
 def summarize_protection(
@@ -54,6 +56,7 @@ def summarize_protection(
         unprotected=(
             *_list_standby_gaps(view, namespace, voter_count),
             *_list_backup_gaps(view, namespace, now_ms),
+            *list_database_gaps(view, namespace, now_ms),
             *list_deletion_risks(view, namespace, now_ms),
             *_list_notification_gaps(view, namespace),
             *_list_dns_gaps(view, namespace),
@@ -61,6 +64,7 @@ def summarize_protection(
             *_list_external_dependencies(list_project_workloads(view, namespace)),
             "files that a container writes outside its volumes are lost with the container",
         ),
+        starting_streams=tuple(list_starting_streams(view, namespace, now_ms)),
         upload=assess_upload(view, namespace),
         unready_workloads=tuple(list_unready(view, namespace)),
     )

@@ -11,6 +11,7 @@ from cloudless.core.backups.volumes.targets import VersionAccess
 from cloudless.core.model import BackupTargetRecord, ImagePullPolicy
 from cloudless.core.orchestration.condition_evictions import has_unmanaged_data
 from cloudless.core.orchestration.task_inventory import tasks_of
+from cloudless.core.protection.databases import describe_restorable
 from cloudless.core.protection.outcomes import (
     ALL_HOSTS,
     FAILING,
@@ -73,6 +74,7 @@ def _assess_target(view: View, namespace: str, target: BackupTargetRecord, now_m
         yield YES, f"{guarantee}, unless the credentials may change the bucket's settings"
     age = format_age(recovery.recovery_point_ms, now_ms)
     yield result, f"`cloudless cluster create --restore` would lose the changes of the last {age}"
+    yield from ((YES, text) for text in describe_restorable(view, namespace, now_ms))
 
 
 def _assess_workloads(view: View, namespace: str) -> Iterator[Finding]:

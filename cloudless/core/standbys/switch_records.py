@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
 from cloudless.core import feature_gates, keys
 from cloudless.core.backups.restores.steps import write_records
+from cloudless.core.backups.wal.failover import ReplayResult, find_failover_stream
 from cloudless.core.model import (
     BackupRepository,
     SwitchKind,
@@ -59,7 +60,9 @@ def start_switch(view: View, group: VolumeGroup, switch: VolumeSwitch) -> Change
         since_ms = max(switch.ordered_at_ms, monotonic_timestamp_ms(view, record.namespace, record.name, volume, 0) + 1)
         new_id = build_directory_id(record.id, switch.order, volume.mod_revision, since_ms)
         directory_id = record.id if switch.kind is SwitchKind.CONVERT else new_id
-        records.append(replace(record, switch=replace(switch, id=directory_id, ordered_at_ms=since_ms)))
+        stream = find_failover_stream(view, record, switch.node_id) if switch.kind is SwitchKind.FAILOVER else None
+        own = replace(switch, id=directory_id, ordered_at_ms=since_ms, wal_stream_id=stream.id if stream else "")
+        records.append(replace(record, switch=own))
     return write_group(group, records, f"{_describe(group, switch)} starts on node {switch.node_id}")
 
 
@@ -67,6 +70,18 @@ def update_switch(group: VolumeGroup, **fields: Any) -> Change:
     records = [replace(record, switch=replace(get_switch(record), **fields)) for record in group.records]
     switch = get_switch(records[0])
     return write_group(group, records, f"{_describe(group, switch)}: {switch.message or switch.phase.value}")
+
+
+def record_replays(group: VolumeGroup, results: Mapping[str, ReplayResult]) -> Change:
+    """`results` has the result of each pending replay, by the ID of the new directory."""
+    records = []
+    for record in group.records:
+        switch = get_switch(record)
+        until_ms, error = results[switch.id] if switch.wal_stream_id else (0, switch.replay_error)
+        captured_at_ms = max(switch.captured_at_ms, until_ms)
+        replayed = replace(switch, wal_stream_id="", captured_at_ms=captured_at_ms, replay_error=error)
+        records.append(replace(record, switch=replayed))
+    return write_group(group, records, f"the replay for {group.describe()} has ended")
 
 
 def abort_switch(view: View, group: VolumeGroup, error: str) -> Change:

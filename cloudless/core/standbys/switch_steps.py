@@ -12,9 +12,11 @@ returns before the last change, because the primary has the newer data.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 
 from cloudless.core.backups.volumes.pool_requirements import needs_pool
+from cloudless.core.backups.wal.failover import ReplayResult
 from cloudless.core.model import SwitchKind, SwitchPhase
 from cloudless.core.plan import Change
 from cloudless.core.standbys.conversion import find_restart_obstacle
@@ -27,6 +29,7 @@ from cloudless.core.standbys.switch_records import (
     complete_switch,
     get_switch,
     merge_changes,
+    record_replays,
     update_switch,
 )
 from cloudless.core.state.cluster_view import View
@@ -41,6 +44,7 @@ class SwitchFacts:
     outage: NodeOutage
     lag_s: float = 0.0
     prepared: bool = False
+    replays: Mapping[str, ReplayResult] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +61,9 @@ def plan_switch_step(view: View, group: VolumeGroup, facts: SwitchFacts) -> Swit
         return SwitchStep(abort_switch(view, group, error))
     if switch.kind is SwitchKind.CONVERT:
         return _plan_conversion(view, group, facts)
+    if pending := {get_switch(record).id for record in group.records if get_switch(record).wal_stream_id}:
+        is_replayed = pending.issubset(facts.replays)
+        return SwitchStep(record_replays(group, facts.replays)) if is_replayed else SwitchStep(needs_agent=True)
     if not all(find_directory(view, switch.node_id, get_switch(record).id) for record in group.records):
         return SwitchStep(needs_agent=True)
     if switch.kind is SwitchKind.FAILOVER:

@@ -10,7 +10,7 @@ from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.volumes.recovery_state import is_lost_node
-from cloudless.core.volumes.restore_state import is_undoing, is_undone
+from cloudless.core.volumes.restore_state import describe_source, is_undoing, is_undone
 from cloudless.core.volumes.volume_lookup import find_volume
 
 
@@ -45,11 +45,14 @@ def _build_event(view: View, volume: VolumeRecord, now_ms: int) -> EventRecord |
 def _describe(before: VolumeRecord, after: VolumeRecord) -> tuple[str, str, Severity] | None:
     if not before.node_id:
         return None
+    if (other := after.other_version) is not None and other != before.other_version:
+        kept = f"the PostgreSQL {other.major} data remains in copy {before.id} on node {before.node_id}"
+        return "VolumeRestored", f"switched to PostgreSQL {other.current_major}; {kept}", Severity.INFO
     if is_undoing(before) and is_undone(after):
         message = f"the restore was undone; the restored data remains in copy {before.id} on node {before.node_id}"
         return "VolumeRestoreUndone", message, Severity.INFO
     if after.restore is not None and after.restore.id == after.id:
-        message = f"restored from backup {after.restore.source.snapshot_id[:8]} on node {after.node_id}"
+        message = f"restored from {describe_source(after.restore.source)} on node {after.node_id}"
         if not is_lost_node(before.node_id):
             message += f"; the previous data on node {before.node_id} was not deleted"
         return "VolumeRestored", message, Severity.INFO
@@ -69,5 +72,7 @@ def _describe_switch(before: VolumeRecord, switch: VolumeSwitch) -> tuple[str, s
     kept = f"writes after {captured} remain only in copy {before.id} on node {before.node_id}"
     if switch.kind is SwitchKind.REVERT:
         return "VolumeReverted", f"reverted to a snapshot; {kept}", Severity.INFO
+    if switch.replay_error:
+        kept += f"; the received log is kept in the backup target, but was not replayed: {switch.replay_error}"
     cause = "automatically" if switch.automatic else "at a user's request"
     return "VolumeFailedOver", f"failed over to node {switch.node_id} {cause}; {kept}", Severity.WARNING

@@ -11,6 +11,7 @@ from dataclasses import replace
 from cloudless.core.model import RestorePhase, RestoreSource, VolumeRecord, VolumeRestore
 from cloudless.core.monitoring.problem_actions import ProblemAction, build_action
 from cloudless.core.state.cluster_view import View, list_records
+from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.text.quantities import format_mb
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_volume, list_stale_nodes
@@ -44,6 +45,8 @@ def is_undone(record: VolumeRecord) -> bool:
 
 def describe_source(source: RestoreSource) -> str:
     origin = "the standby" if source.standby_of else f"backup {source.snapshot_id[:8]}"
+    if source.wal_stream_id:
+        origin = f"the log up to {format_backup_time(source.captured_at_ms)} and {origin}"
     return f"{origin} of volume {qualified(source.namespace, source.volume)}" if source.namespace else origin
 
 
@@ -55,6 +58,8 @@ def list_active_sources(view: View, *, with_clones: bool = True) -> Iterator[tup
 
 
 def describe_restore_action(record: VolumeRecord) -> str:
+    if record.restore is not None and record.restore.upgrade is not None:
+        return f"converted to PostgreSQL {record.restore.upgrade.new.major}"
     return "returned to its data from before a restore" if is_undoing(record) else "restored from a backup"
 
 
@@ -80,10 +85,13 @@ def build_retry_action(record: VolumeRecord) -> ProblemAction:
     """Return the command that repeats a volume's failed restore."""
     assert record.restore is not None, "cannot repeat the restore: the volume has no restore request"
     source = record.restore.source
+    at_flag = f" --at '{format_backup_time(source.captured_at_ms)}'" if source.wal_stream_id else ""
     if source.namespace:
-        arguments = f"{qualified(source.namespace, source.volume)} {record.namespace}/{record.name}"
+        arguments = f"{qualified(source.namespace, source.volume)} {record.namespace}/{record.name}{at_flag}"
         return build_action("volume clone", record.namespace, record.name, arguments=arguments)
-    flags = f"--id {source.snapshot_id[:8]}" + (f" --as {record.name}" if record.name != source.volume else "")
+    flags = (at_flag.lstrip() or f"--id {source.snapshot_id[:8]}") + (
+        f" --as {record.name}" if record.name != source.volume else ""
+    )
     arguments = f"{qualified(record.namespace, source.volume)} {flags}"
     # A client must not mistake the restore of a copy for a restore that replaces the source volume.
     if record.name != source.volume:
@@ -114,6 +122,8 @@ def _describe_wait(view: View, record: VolumeRecord) -> str:
     restore = record.restore
     if restore is None:
         return ""
+    if restore.upgrade is not None:
+        return f"volume {record.name} is being {describe_restore_action(record)}" if is_switching(record) else ""
     if is_undoing(record):
         return f"the restore of volume {record.name} is being undone"
     if is_waiting_for_restore(view, record):

@@ -383,6 +383,7 @@ class SnapshotSource(_message.Message):
     SPEC_FIELD_NUMBER: _builtins.int
     LOGIN_FIELD_NUMBER: _builtins.int
     COMMAND_TIMEOUT_S_FIELD_NUMBER: _builtins.int
+    WAL_FIELD_NUMBER: _builtins.int
     snapshot_id: _builtins.str
     """The full ID."""
     namespace: _builtins.str
@@ -403,6 +404,10 @@ class SnapshotSource(_message.Message):
 
     @_builtins.property
     def login(self) -> _agent_pb2.RegistryCredentials.Login: ...
+    @_builtins.property
+    def wal(self) -> Global___ArchivedWal:
+        """Replayed onto the snapshot. Since 0.13."""
+
     def __init__(
         self,
         *,
@@ -414,10 +419,11 @@ class SnapshotSource(_message.Message):
         spec: _objects_pb2.TaskSpec | None = ...,
         login: _agent_pb2.RegistryCredentials.Login | None = ...,
         command_timeout_s: _builtins.float = ...,
+        wal: Global___ArchivedWal | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["login", b"login", "repository", b"repository", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["login", b"login", "repository", b"repository", "spec", b"spec", "wal", b"wal"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["command_timeout_s", b"command_timeout_s", "login", b"login", "namespace", b"namespace", "repository", b"repository", "restore_command", b"restore_command", "snapshot_id", b"snapshot_id", "spec", b"spec", "volume_name", b"volume_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["command_timeout_s", b"command_timeout_s", "login", b"login", "namespace", b"namespace", "repository", b"repository", "restore_command", b"restore_command", "snapshot_id", b"snapshot_id", "spec", b"spec", "volume_name", b"volume_name", "wal", b"wal"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -590,3 +596,154 @@ class ArchiveVolumeRequest(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ArchiveVolumeRequest: _TypeAlias = ArchiveVolumeRequest  # noqa: Y015
+
+@_typing.final
+class ImageAccess(_message.Message):
+    """An image in which an agent runs PostgreSQL's programs."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    IMAGE_FIELD_NUMBER: _builtins.int
+    LOGIN_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    @_builtins.property
+    def image(self) -> _objects_pb2.DatabaseImage: ...
+    @_builtins.property
+    def login(self) -> _agent_pb2.RegistryCredentials.Login: ...
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        image: _objects_pb2.DatabaseImage | None = ...,
+        login: _agent_pb2.RegistryCredentials.Login | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "login", b"login"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "login", b"login", "namespace", b"namespace"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ImageAccess: _TypeAlias = ImageAccess  # noqa: Y015
+
+@_typing.final
+class ArchivedWal(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REPOSITORY_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_IDS_FIELD_NUMBER: _builtins.int
+    IMAGE_FIELD_NUMBER: _builtins.int
+    UNTIL_MS_FIELD_NUMBER: _builtins.int
+    until_ms: _builtins.int
+    """0 replays everything."""
+    @_builtins.property
+    def repository(self) -> Global___RepositoryAccess: ...
+    @_builtins.property
+    def snapshot_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Oldest first."""
+
+    @_builtins.property
+    def image(self) -> Global___ImageAccess: ...
+    def __init__(
+        self,
+        *,
+        repository: Global___RepositoryAccess | None = ...,
+        snapshot_ids: _abc.Iterable[_builtins.str] | None = ...,
+        image: Global___ImageAccess | None = ...,
+        until_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "repository", b"repository"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "repository", b"repository", "snapshot_ids", b"snapshot_ids", "until_ms", b"until_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ArchivedWal: _TypeAlias = ArchivedWal  # noqa: Y015
+
+@_typing.final
+class UpgradeDataRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SOURCE_ID_FIELD_NUMBER: _builtins.int
+    VOLUME_FIELD_NUMBER: _builtins.int
+    UPGRADE_FIELD_NUMBER: _builtins.int
+    OLD_IMAGE_FIELD_NUMBER: _builtins.int
+    NEW_IMAGE_FIELD_NUMBER: _builtins.int
+    IS_REHEARSAL_FIELD_NUMBER: _builtins.int
+    FREEZE_TIMEOUT_S_FIELD_NUMBER: _builtins.int
+    source_id: _builtins.str
+    is_rehearsal: _builtins.bool
+    """Discard the result."""
+    freeze_timeout_s: _builtins.float
+    @_builtins.property
+    def volume(self) -> _objects_pb2.HeldVolume:
+        """The new directory."""
+
+    @_builtins.property
+    def upgrade(self) -> _objects_pb2.DataUpgrade: ...
+    @_builtins.property
+    def old_image(self) -> Global___ImageAccess: ...
+    @_builtins.property
+    def new_image(self) -> Global___ImageAccess: ...
+    def __init__(
+        self,
+        *,
+        source_id: _builtins.str = ...,
+        volume: _objects_pb2.HeldVolume | None = ...,
+        upgrade: _objects_pb2.DataUpgrade | None = ...,
+        old_image: Global___ImageAccess | None = ...,
+        new_image: Global___ImageAccess | None = ...,
+        is_rehearsal: _builtins.bool = ...,
+        freeze_timeout_s: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["new_image", b"new_image", "old_image", b"old_image", "upgrade", b"upgrade", "volume", b"volume"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["freeze_timeout_s", b"freeze_timeout_s", "is_rehearsal", b"is_rehearsal", "new_image", b"new_image", "old_image", b"old_image", "source_id", b"source_id", "upgrade", b"upgrade", "volume", b"volume"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UpgradeDataRequest: _TypeAlias = UpgradeDataRequest  # noqa: Y015
+
+@_typing.final
+class UpgradeDataResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Result(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        DURATION_S_FIELD_NUMBER: _builtins.int
+        duration_s: _builtins.float
+        """Excludes the download of the images."""
+        def __init__(
+            self,
+            *,
+            duration_s: _builtins.float = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["duration_s", b"duration_s"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    PROGRESS_FIELD_NUMBER: _builtins.int
+    RESULT_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def progress(self) -> Global___AgentBackupProgress: ...
+    @_builtins.property
+    def result(self) -> Global___UpgradeDataResponse.Result: ...
+    def __init__(
+        self,
+        *,
+        progress: Global___AgentBackupProgress | None = ...,
+        result: Global___UpgradeDataResponse.Result | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "progress", b"progress", "result", b"result"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "progress", b"progress", "result", b"result"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["progress", "result"]  # noqa: Y015
+    _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
+
+Global___UpgradeDataResponse: _TypeAlias = UpgradeDataResponse  # noqa: Y015

@@ -53,6 +53,11 @@ class AgentBackupServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.RestoreSnapshotRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.RestoreSnapshotResponse.FromString,
                 _registered_method=True)
+        self.UpgradeData = channel.unary_stream(
+                '/cloudless.rpc.v1.AgentBackupService/UpgradeData',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.UpgradeDataRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.UpgradeDataResponse.FromString,
+                _registered_method=True)
         self.CancelOperation = channel.unary_unary(
                 '/cloudless.rpc.v1.AgentBackupService/CancelOperation',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.CancelOperationRequest.SerializeToString,
@@ -93,6 +98,13 @@ class AgentBackupServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def UpgradeData(self, request, context):
+        """Convert a copy of a PostgreSQL volume into a new volume directory, like RestoreSnapshot. Since 0.13.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def CancelOperation(self, request, context):
         """Stop a detached operation, and wait for its cleanup. Succeeds if the operation is unknown. Since 0.12.
         """
@@ -124,6 +136,11 @@ def add_AgentBackupServiceServicer_to_server(servicer, server):
                     servicer.RestoreSnapshot,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.RestoreSnapshotRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.RestoreSnapshotResponse.SerializeToString,
+            ),
+            'UpgradeData': grpc.unary_stream_rpc_method_handler(
+                    servicer.UpgradeData,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.UpgradeDataRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.UpgradeDataResponse.SerializeToString,
             ),
             'CancelOperation': grpc.unary_unary_rpc_method_handler(
                     servicer.CancelOperation,
@@ -220,6 +237,33 @@ class AgentBackupService:
             '/cloudless.rpc.v1.AgentBackupService/RestoreSnapshot',
             cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.RestoreSnapshotRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.RestoreSnapshotResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def UpgradeData(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/cloudless.rpc.v1.AgentBackupService/UpgradeData',
+            cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.UpgradeDataRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.UpgradeDataResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -3,6 +3,7 @@
 isort:skip_file
 The calls that create, transfer and delete the Btrfs snapshots of protected volumes."""
 
+from cloudless.rpc.v1 import agent_backup_pb2 as _agent_backup_pb2
 from cloudless.rpc.v1 import objects_pb2 as _objects_pb2
 from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
@@ -68,18 +69,25 @@ class PoolProgress(_message.Message):
 
     COPIED_BYTES_FIELD_NUMBER: _builtins.int
     DONE_FIELD_NUMBER: _builtins.int
+    REPLAYED_UNTIL_MS_FIELD_NUMBER: _builtins.int
+    REPLAY_ERROR_FIELD_NUMBER: _builtins.int
     copied_bytes: _builtins.int
     done: _builtins.bool
     """Set in the last message of a successful operation."""
+    replayed_until_ms: _builtins.int
+    """The time of the last commit that a clone has replayed, or 0. Since 0.13."""
+    replay_error: _builtins.str
     def __init__(
         self,
         *,
         copied_bytes: _builtins.int = ...,
         done: _builtins.bool = ...,
+        replayed_until_ms: _builtins.int = ...,
+        replay_error: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["copied_bytes", b"copied_bytes", "done", b"done"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copied_bytes", b"copied_bytes", "done", b"done", "replay_error", b"replay_error", "replayed_until_ms", b"replayed_until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -147,13 +155,19 @@ class CloneSnapshotRequest(_message.Message):
     SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
     DIRECTORY_FIELD_NUMBER: _builtins.int
     IS_OTHER_VOLUME_FIELD_NUMBER: _builtins.int
+    WAL_STREAM_ID_FIELD_NUMBER: _builtins.int
+    WAL_IMAGE_FIELD_NUMBER: _builtins.int
     agent_id: _builtins.str
     volume_id: _builtins.str
     snapshot_id: _builtins.str
     is_other_volume: _builtins.bool
     """The directory belongs to another volume, so the snapshot remains the standby of its own volume. Since 0.12."""
+    wal_stream_id: _builtins.str
+    """Replay the log that this node has received. After an error, the clone is the unchanged snapshot. Since 0.13."""
     @_builtins.property
     def directory(self) -> _objects_pb2.HeldVolume: ...
+    @_builtins.property
+    def wal_image(self) -> _agent_backup_pb2.ImageAccess: ...
     def __init__(
         self,
         *,
@@ -162,10 +176,12 @@ class CloneSnapshotRequest(_message.Message):
         snapshot_id: _builtins.str = ...,
         directory: _objects_pb2.HeldVolume | None = ...,
         is_other_volume: _builtins.bool = ...,
+        wal_stream_id: _builtins.str = ...,
+        wal_image: _agent_backup_pb2.ImageAccess | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["directory", b"directory"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["directory", b"directory", "wal_image", b"wal_image"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "directory", b"directory", "is_other_volume", b"is_other_volume", "snapshot_id", b"snapshot_id", "volume_id", b"volume_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "directory", b"directory", "is_other_volume", b"is_other_volume", "snapshot_id", b"snapshot_id", "volume_id", b"volume_id", "wal_image", b"wal_image", "wal_stream_id", b"wal_stream_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -45,6 +45,16 @@ class ComposeServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.CheckDatabasesRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.CheckDatabasesResponse.FromString,
                 _registered_method=True)
+        self.StartDataUpgrades = channel.unary_unary(
+                '/cloudless.rpc.v1.ComposeService/StartDataUpgrades',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.StartDataUpgradesRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.StartDataUpgradesResponse.FromString,
+                _registered_method=True)
+        self.ContinueDataUpgrade = channel.unary_unary(
+                '/cloudless.rpc.v1.ComposeService/ContinueDataUpgrade',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.ContinueDataUpgradeRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.ContinueDataUpgradeResponse.FromString,
+                _registered_method=True)
         self.DeployCompose = channel.unary_unary(
                 '/cloudless.rpc.v1.ComposeService/DeployCompose',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.DeployComposeRequest.SerializeToString,
@@ -75,6 +85,20 @@ class ComposeServiceServicer:
 
     def CheckDatabases(self, request, context):
         """Find the services whose database would reject its data or start without it. Nothing is changed. Since 0.13.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def StartDataUpgrades(self, request, context):
+        """Start the rehearsal for each PostgreSQL volume whose service gets a newer major version. Since 0.13.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ContinueDataUpgrade(self, request, context):
+        """Return the progress of an upgrade, which is aborted after 30 seconds without this call. Since 0.13.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -115,6 +139,16 @@ def add_ComposeServiceServicer_to_server(servicer, server):
                     servicer.CheckDatabases,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.CheckDatabasesRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.CheckDatabasesResponse.SerializeToString,
+            ),
+            'StartDataUpgrades': grpc.unary_unary_rpc_method_handler(
+                    servicer.StartDataUpgrades,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.StartDataUpgradesRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.StartDataUpgradesResponse.SerializeToString,
+            ),
+            'ContinueDataUpgrade': grpc.unary_unary_rpc_method_handler(
+                    servicer.ContinueDataUpgrade,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.ContinueDataUpgradeRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.ContinueDataUpgradeResponse.SerializeToString,
             ),
             'DeployCompose': grpc.unary_unary_rpc_method_handler(
                     servicer.DeployCompose,
@@ -186,6 +220,60 @@ class ComposeService:
             '/cloudless.rpc.v1.ComposeService/CheckDatabases',
             cloudless_dot_rpc_dot_v1_dot_database__check__pb2.CheckDatabasesRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_database__check__pb2.CheckDatabasesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def StartDataUpgrades(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.ComposeService/StartDataUpgrades',
+            cloudless_dot_rpc_dot_v1_dot_database__check__pb2.StartDataUpgradesRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_database__check__pb2.StartDataUpgradesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ContinueDataUpgrade(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.ComposeService/ContinueDataUpgrade',
+            cloudless_dot_rpc_dot_v1_dot_database__check__pb2.ContinueDataUpgradeRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_database__check__pb2.ContinueDataUpgradeResponse.FromString,
             options,
             channel_credentials,
             insecure,

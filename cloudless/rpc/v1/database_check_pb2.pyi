@@ -126,12 +126,15 @@ class DatabaseRisk(_message.Message):
     PROBLEM_FIELD_NUMBER: _builtins.int
     REMEDY_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
+    CAN_UPGRADE_FIELD_NUMBER: _builtins.int
     kind: _builtins.str
     """"database-version" or "empty-volume"."""
     problem: _builtins.str
     remedy: _builtins.str
     volume: _builtins.str
     """The volume or host directory that has the existing data."""
+    can_upgrade: _builtins.bool
+    """StartDataUpgrades can convert the data."""
     def __init__(
         self,
         *,
@@ -139,10 +142,11 @@ class DatabaseRisk(_message.Message):
         problem: _builtins.str = ...,
         remedy: _builtins.str = ...,
         volume: _builtins.str = ...,
+        can_upgrade: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "problem", b"problem", "remedy", b"remedy", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["can_upgrade", b"can_upgrade", "kind", b"kind", "problem", b"problem", "remedy", b"remedy", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -260,3 +264,143 @@ class FindDatabasesResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___FindDatabasesResponse: _TypeAlias = FindDatabasesResponse  # noqa: Y015
+
+@_typing.final
+class StartDataUpgradesRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    MANIFEST_FIELD_NUMBER: _builtins.int
+    PULL_FIELD_NUMBER: _builtins.int
+    manifest: _builtins.str
+    """The manifests that will be applied. Their images must have been pushed."""
+    pull: _builtins.str
+    """As in CheckDatabasesRequest."""
+    @_builtins.property
+    def options(self) -> _common_pb2.WriteOptions: ...
+    def __init__(
+        self,
+        *,
+        options: _common_pb2.WriteOptions | None = ...,
+        manifest: _builtins.str = ...,
+        pull: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["manifest", b"manifest", "options", b"options", "pull", b"pull"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StartDataUpgradesRequest: _TypeAlias = StartDataUpgradesRequest  # noqa: Y015
+
+@_typing.final
+class StartDataUpgradesResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class OrdersEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    ORDERS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    @_builtins.property
+    def orders(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The ID of each upgrade, by volume name."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+        orders: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "orders", b"orders"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StartDataUpgradesResponse: _TypeAlias = StartDataUpgradesResponse  # noqa: Y015
+
+@_typing.final
+class ContinueDataUpgradeRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    ORDER_FIELD_NUMBER: _builtins.int
+    CONVERT_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    name: _builtins.str
+    order: _builtins.str
+    convert: _builtins.bool
+    """After the rehearsal, stop the volume's tasks and convert its data."""
+    @_builtins.property
+    def options(self) -> _common_pb2.WriteOptions: ...
+    def __init__(
+        self,
+        *,
+        options: _common_pb2.WriteOptions | None = ...,
+        namespace: _builtins.str = ...,
+        name: _builtins.str = ...,
+        order: _builtins.str = ...,
+        convert: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["convert", b"convert", "name", b"name", "namespace", b"namespace", "options", b"options", "order", b"order"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ContinueDataUpgradeRequest: _TypeAlias = ContinueDataUpgradeRequest  # noqa: Y015
+
+@_typing.final
+class ContinueDataUpgradeResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    OLD_MAJOR_FIELD_NUMBER: _builtins.int
+    NEW_MAJOR_FIELD_NUMBER: _builtins.int
+    REHEARSAL_S_FIELD_NUMBER: _builtins.int
+    IS_CONVERTED_FIELD_NUMBER: _builtins.int
+    old_major: _builtins.str
+    new_major: _builtins.str
+    rehearsal_s: _builtins.float
+    """0 until the rehearsal has succeeded."""
+    is_converted: _builtins.bool
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+        old_major: _builtins.str = ...,
+        new_major: _builtins.str = ...,
+        rehearsal_s: _builtins.float = ...,
+        is_converted: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "is_converted", b"is_converted", "new_major", b"new_major", "old_major", b"old_major", "rehearsal_s", b"rehearsal_s"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ContinueDataUpgradeResponse: _TypeAlias = ContinueDataUpgradeResponse  # noqa: Y015

@@ -1977,6 +1977,7 @@ class VolumeRecord(_message.Message):
     ADMITTED_RELEASES_FIELD_NUMBER: _builtins.int
     SNAPSHOT_ERROR_FIELD_NUMBER: _builtins.int
     HOSTNAMES_FIELD_NUMBER: _builtins.int
+    OTHER_VERSION_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     """WORKLOAD.VOLUME.SLOT, or WORKLOAD.VOLUME if all tasks share it."""
@@ -2021,6 +2022,8 @@ class VolumeRecord(_message.Message):
     def hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The host names of the replicas that write to the volume, keyed by `WORKLOAD/SLOT`. Since 0.13."""
 
+    @_builtins.property
+    def other_version(self) -> Global___OtherVersion: ...
     def __init__(
         self,
         *,
@@ -2042,10 +2045,11 @@ class VolumeRecord(_message.Message):
         admitted_releases: _abc.Iterable[_builtins.str] | None = ...,
         snapshot_error: _builtins.str = ...,
         hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        other_version: Global___OtherVersion | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["move", b"move", "protection", b"protection", "restore", b"restore", "switch", b"switch"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["move", b"move", "other_version", b"other_version", "protection", b"protection", "restore", b"restore", "switch", b"switch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["admitted_releases", b"admitted_releases", "agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "database", b"database", "failovers", b"failovers", "hostnames", b"hostnames", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "protection", b"protection", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id", "restore", b"restore", "snapshot_error", b"snapshot_error", "switch", b"switch", "undo_snapshots", b"undo_snapshots"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["admitted_releases", b"admitted_releases", "agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "database", b"database", "failovers", b"failovers", "hostnames", b"hostnames", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "other_version", b"other_version", "protection", b"protection", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id", "restore", b"restore", "snapshot_error", b"snapshot_error", "switch", b"switch", "undo_snapshots", b"undo_snapshots"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2270,6 +2274,8 @@ class VolumeSwitch(_message.Message):
     AUTOMATIC_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     CONFIRMED_FIELD_NUMBER: _builtins.int
+    WAL_STREAM_ID_FIELD_NUMBER: _builtins.int
+    REPLAY_ERROR_FIELD_NUMBER: _builtins.int
     order: _builtins.str
     """Identifies the request. Volumes with the same value switch together."""
     kind: Global___SwitchKind.ValueType
@@ -2286,6 +2292,9 @@ class VolumeSwitch(_message.Message):
     """The reason why the switch is waiting or has failed."""
     confirmed: _builtins.bool
     """Whether a user has confirmed that the primary's host is off."""
+    wal_stream_id: _builtins.str
+    """The log that a failover has yet to replay. Since 0.13."""
+    replay_error: _builtins.str
     def __init__(
         self,
         *,
@@ -2301,10 +2310,12 @@ class VolumeSwitch(_message.Message):
         automatic: _builtins.bool = ...,
         message: _builtins.str = ...,
         confirmed: _builtins.bool = ...,
+        wal_stream_id: _builtins.str = ...,
+        replay_error: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "automatic", b"automatic", "captured_at_ms", b"captured_at_ms", "confirmed", b"confirmed", "id", b"id", "kind", b"kind", "message", b"message", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "phase", b"phase", "snapshot_id", b"snapshot_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "automatic", b"automatic", "captured_at_ms", b"captured_at_ms", "confirmed", b"confirmed", "id", b"id", "kind", b"kind", "message", b"message", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "phase", b"phase", "replay_error", b"replay_error", "snapshot_id", b"snapshot_id", "wal_stream_id", b"wal_stream_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2492,6 +2503,7 @@ class BackupPolicy(_message.Message):
     INHERITS_FIELD_NUMBER: _builtins.int
     USES_TARGET_VERIFY_INTERVAL_FIELD_NUMBER: _builtins.int
     METHOD_FIELD_NUMBER: _builtins.int
+    HOURLY_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     volume: _builtins.str
     enabled: _builtins.bool
@@ -2512,6 +2524,8 @@ class BackupPolicy(_message.Message):
     uses_target_verify_interval: _builtins.bool
     """Set if the target's verification interval applies instead of `verify_interval_s`. Since 0.12."""
     method: _builtins.str
+    hourly: _builtins.bool
+    """Volumes that need no staging copy or dump are backed up every hour instead of on `schedule`. Since 0.13."""
     @_builtins.property
     def dump_command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -2542,10 +2556,11 @@ class BackupPolicy(_message.Message):
         inherits: _builtins.bool = ...,
         uses_target_verify_interval: _builtins.bool = ...,
         method: _builtins.str = ...,
+        hourly: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_weekly", b"_keep_weekly", "_schedule", b"_schedule", "freeze_timeout_s", b"freeze_timeout_s", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_weekly", b"keep_weekly", "schedule", b"schedule"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_weekly", b"_keep_weekly", "_schedule", b"_schedule", "check_command", b"check_command", "dump_command", b"dump_command", "enabled", b"enabled", "freeze_timeout_s", b"freeze_timeout_s", "inherits", b"inherits", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_weekly", b"keep_weekly", "method", b"method", "namespace", b"namespace", "privileged", b"privileged", "restore_command", b"restore_command", "schedule", b"schedule", "target", b"target", "time_zone", b"time_zone", "updated_at_ms", b"updated_at_ms", "uses_target_verify_interval", b"uses_target_verify_interval", "verify_interval_s", b"verify_interval_s", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_weekly", b"_keep_weekly", "_schedule", b"_schedule", "check_command", b"check_command", "dump_command", b"dump_command", "enabled", b"enabled", "freeze_timeout_s", b"freeze_timeout_s", "hourly", b"hourly", "inherits", b"inherits", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_weekly", b"keep_weekly", "method", b"method", "namespace", b"namespace", "privileged", b"privileged", "restore_command", b"restore_command", "schedule", b"schedule", "target", b"target", "time_zone", b"time_zone", "updated_at_ms", b"updated_at_ms", "uses_target_verify_interval", b"uses_target_verify_interval", "verify_interval_s", b"verify_interval_s", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__freeze_timeout_s: _TypeAlias = _typing.Literal["freeze_timeout_s"]  # noqa: Y015
     _WhichOneofArgType__freeze_timeout_s: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s"]  # noqa: Y015
@@ -2892,6 +2907,7 @@ class BackupRepository(_message.Message):
     CHECK_COUNT_FIELD_NUMBER: _builtins.int
     STANDBY_REQUESTED_AT_MS_FIELD_NUMBER: _builtins.int
     GENERATION_FIELD_NUMBER: _builtins.int
+    WAL_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     id: _builtins.str
     target: _builtins.str
@@ -2927,6 +2943,8 @@ class BackupRepository(_message.Message):
     def profile(self) -> Global___VolumeProfile:
         """The volume as measured after the last backup attempt. Since 0.12."""
 
+    @_builtins.property
+    def wal(self) -> Global___WalArchive: ...
     def __init__(
         self,
         *,
@@ -2953,10 +2971,11 @@ class BackupRepository(_message.Message):
         check_count: _builtins.int = ...,
         standby_requested_at_ms: _builtins.int = ...,
         generation: _builtins.int = ...,
+        wal: Global___WalArchive | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "profile", b"profile", "pruning", b"pruning", "verification", b"verification"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "profile", b"profile", "pruning", b"pruning", "verification", b"verification", "wal", b"wal"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "check_count", b"check_count", "checked_at_ms", b"checked_at_ms", "created_at_ms", b"created_at_ms", "damage", b"damage", "damaged_at_ms", b"damaged_at_ms", "deleting", b"deleting", "freeze_settings_hash", b"freeze_settings_hash", "freeze_timeouts", b"freeze_timeouts", "generation", b"generation", "id", b"id", "locked_until_ms", b"locked_until_ms", "namespace", b"namespace", "needs_repair", b"needs_repair", "profile", b"profile", "pruning", b"pruning", "snapshots", b"snapshots", "standby_requested_at_ms", b"standby_requested_at_ms", "storage_agent_id", b"storage_agent_id", "target", b"target", "verification", b"verification", "volume", b"volume", "volume_id", b"volume_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "check_count", b"check_count", "checked_at_ms", b"checked_at_ms", "created_at_ms", b"created_at_ms", "damage", b"damage", "damaged_at_ms", b"damaged_at_ms", "deleting", b"deleting", "freeze_settings_hash", b"freeze_settings_hash", "freeze_timeouts", b"freeze_timeouts", "generation", b"generation", "id", b"id", "locked_until_ms", b"locked_until_ms", "namespace", b"namespace", "needs_repair", b"needs_repair", "profile", b"profile", "pruning", b"pruning", "snapshots", b"snapshots", "standby_requested_at_ms", b"standby_requested_at_ms", "storage_agent_id", b"storage_agent_id", "target", b"target", "verification", b"verification", "volume", b"volume", "volume_id", b"volume_id", "wal", b"wal"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2996,6 +3015,8 @@ class RestoreSource(_message.Message):
     NAMESPACE_FIELD_NUMBER: _builtins.int
     STANDBY_OF_FIELD_NUMBER: _builtins.int
     HOSTNAMES_FIELD_NUMBER: _builtins.int
+    WAL_STREAM_ID_FIELD_NUMBER: _builtins.int
+    REPLAYS_ALL_FIELD_NUMBER: _builtins.int
     repository_id: _builtins.str
     snapshot_id: _builtins.str
     volume: _builtins.str
@@ -3006,6 +3027,10 @@ class RestoreSource(_message.Message):
     """The namespace of `volume`. It is set only for a clone. Since 0.12."""
     standby_of: _builtins.str
     """For a clone of a standby, the ID of the replicated directory. There is no repository in that case. Since 0.12."""
+    wal_stream_id: _builtins.str
+    """The log that is replayed onto the backup. `captured_at_ms` is then the time of the resulting data. Since 0.13."""
+    replays_all: _builtins.bool
+    """The replay continues after `captured_at_ms` if the target has more."""
     @_builtins.property
     def hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The `hostnames` that belong to the data. Since 0.13."""
@@ -3021,10 +3046,12 @@ class RestoreSource(_message.Message):
         namespace: _builtins.str = ...,
         standby_of: _builtins.str = ...,
         hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        wal_stream_id: _builtins.str = ...,
+        replays_all: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["captured_at_ms", b"captured_at_ms", "hostnames", b"hostnames", "namespace", b"namespace", "repository_id", b"repository_id", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "standby_of", b"standby_of", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["captured_at_ms", b"captured_at_ms", "hostnames", b"hostnames", "namespace", b"namespace", "replays_all", b"replays_all", "repository_id", b"repository_id", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "standby_of", b"standby_of", "volume", b"volume", "wal_stream_id", b"wal_stream_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3067,6 +3094,7 @@ class VolumeRestore(_message.Message):
     MESSAGE_FIELD_NUMBER: _builtins.int
     DISPLACED_ID_FIELD_NUMBER: _builtins.int
     DISPLACED_HOSTNAMES_FIELD_NUMBER: _builtins.int
+    UPGRADE_FIELD_NUMBER: _builtins.int
     order: _builtins.str
     """Identifies the request. Volumes with the same value switch to their restored data together."""
     id: _builtins.str
@@ -3087,6 +3115,10 @@ class VolumeRestore(_message.Message):
     def displaced_hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The `hostnames` that belong to `displaced_id`. Since 0.13."""
 
+    @_builtins.property
+    def upgrade(self) -> Global___DataUpgrade:
+        """Set if the new directory is converted from the volume's own data."""
+
     def __init__(
         self,
         *,
@@ -3101,10 +3133,11 @@ class VolumeRestore(_message.Message):
         message: _builtins.str = ...,
         displaced_id: _builtins.str = ...,
         displaced_hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        upgrade: Global___DataUpgrade | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["source", b"source"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["source", b"source", "upgrade", b"upgrade"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "displaced_hostnames", b"displaced_hostnames", "displaced_id", b"displaced_id", "id", b"id", "message", b"message", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "phase", b"phase", "restored_bytes", b"restored_bytes", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "displaced_hostnames", b"displaced_hostnames", "displaced_id", b"displaced_id", "id", b"id", "message", b"message", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "phase", b"phase", "restored_bytes", b"restored_bytes", "source", b"source", "upgrade", b"upgrade"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4472,6 +4505,8 @@ class NamespaceRecord(_message.Message):
     VOLUME_PROTECTION_FIELD_NUMBER: _builtins.int
     EXCLUDED_VOLUMES_FIELD_NUMBER: _builtins.int
     STANDBYS_DECLINED_FIELD_NUMBER: _builtins.int
+    WAL_VOLUMES_FIELD_NUMBER: _builtins.int
+    WAL_WINDOW_S_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     privileged: _builtins.bool
     """Whether users who are restricted to this namespace may request root, host paths and other privileges."""
@@ -4482,6 +4517,7 @@ class NamespaceRecord(_message.Message):
     """The time of the last `cloudless protect`, or 0. Since 0.12, like the following fields."""
     standbys_declined: _builtins.bool
     """Set by `protect --no-standbys`, and cleared by `protect --standbys`. Since 0.12."""
+    wal_window_s: _builtins.float
     @_builtins.property
     def volume_protection(self) -> Global___VolumeProtection:
         """The standby settings that the volumes of the namespace inherit."""
@@ -4489,6 +4525,10 @@ class NamespaceRecord(_message.Message):
     @_builtins.property
     def excluded_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The volumes that do not inherit these settings."""
+
+    @_builtins.property
+    def wal_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The PostgreSQL volumes whose write-ahead log is archived. Since 0.13."""
 
     def __init__(
         self,
@@ -4501,10 +4541,12 @@ class NamespaceRecord(_message.Message):
         volume_protection: Global___VolumeProtection | None = ...,
         excluded_volumes: _abc.Iterable[_builtins.str] | None = ...,
         standbys_declined: _builtins.bool = ...,
+        wal_volumes: _abc.Iterable[_builtins.str] | None = ...,
+        wal_window_s: _builtins.float = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["volume_protection", b"volume_protection"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["excluded_volumes", b"excluded_volumes", "name", b"name", "priority_max", b"priority_max", "privileged", b"privileged", "protected_at_ms", b"protected_at_ms", "standbys_declined", b"standbys_declined", "updated_at_ms", b"updated_at_ms", "volume_protection", b"volume_protection"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["excluded_volumes", b"excluded_volumes", "name", b"name", "priority_max", b"priority_max", "privileged", b"privileged", "protected_at_ms", b"protected_at_ms", "standbys_declined", b"standbys_declined", "updated_at_ms", b"updated_at_ms", "volume_protection", b"volume_protection", "wal_volumes", b"wal_volumes", "wal_window_s", b"wal_window_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -8613,3 +8655,254 @@ class AuditEntry(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___AuditEntry: _TypeAlias = AuditEntry  # noqa: Y015
+
+@_typing.final
+class DatabaseImage(_message.Message):
+    """An image with PostgreSQL's programs. Since 0.13."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REFERENCE_FIELD_NUMBER: _builtins.int
+    DIGEST_FIELD_NUMBER: _builtins.int
+    reference: _builtins.str
+    digest: _builtins.str
+    """The pushed version. Empty for an image from a registry."""
+    def __init__(
+        self,
+        *,
+        reference: _builtins.str = ...,
+        digest: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "reference", b"reference"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DatabaseImage: _TypeAlias = DatabaseImage  # noqa: Y015
+
+@_typing.final
+class WalStream(_message.Message):
+    """An uninterrupted part of a PostgreSQL volume's write-ahead log. Since 0.13."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    VOLUME_ID_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    HISTORY_FIELD_NUMBER: _builtins.int
+    FIRST_SEGMENT_FIELD_NUMBER: _builtins.int
+    SEGMENT_BYTES_FIELD_NUMBER: _builtins.int
+    IMAGE_FIELD_NUMBER: _builtins.int
+    STARTED_AT_MS_FIELD_NUMBER: _builtins.int
+    ARCHIVED_UNTIL_MS_FIELD_NUMBER: _builtins.int
+    END_REASON_FIELD_NUMBER: _builtins.int
+    UPLOADED_UNTIL_MS_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    volume_id: _builtins.str
+    node_id: _builtins.str
+    """The receiver's node. Empty once it has deleted its files."""
+    history: _builtins.str
+    """The server's system identifier and timeline."""
+    first_segment: _builtins.str
+    segment_bytes: _builtins.int
+    started_at_ms: _builtins.int
+    archived_until_ms: _builtins.int
+    """The target has all commits up to this time."""
+    end_reason: _builtins.str
+    """Empty while the stream is open."""
+    uploaded_until_ms: _builtins.int
+    """The value of `archived_until_ms` at the last upload."""
+    @_builtins.property
+    def image(self) -> Global___DatabaseImage: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        volume_id: _builtins.str = ...,
+        node_id: _builtins.str = ...,
+        history: _builtins.str = ...,
+        first_segment: _builtins.str = ...,
+        segment_bytes: _builtins.int = ...,
+        image: Global___DatabaseImage | None = ...,
+        started_at_ms: _builtins.int = ...,
+        archived_until_ms: _builtins.int = ...,
+        end_reason: _builtins.str = ...,
+        uploaded_until_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["image", b"image"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archived_until_ms", b"archived_until_ms", "end_reason", b"end_reason", "first_segment", b"first_segment", "history", b"history", "id", b"id", "image", b"image", "node_id", b"node_id", "segment_bytes", b"segment_bytes", "started_at_ms", b"started_at_ms", "uploaded_until_ms", b"uploaded_until_ms", "volume_id", b"volume_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WalStream: _TypeAlias = WalStream  # noqa: Y015
+
+@_typing.final
+class WalArchive(_message.Message):
+    """The archived write-ahead log that belongs to the backups of one repository. Since 0.13."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STREAMS_FIELD_NUMBER: _builtins.int
+    WINDOW_S_FIELD_NUMBER: _builtins.int
+    IS_CONFIGURED_FIELD_NUMBER: _builtins.int
+    OBSTACLE_FIELD_NUMBER: _builtins.int
+    RECEIVE_ERROR_FIELD_NUMBER: _builtins.int
+    UPLOAD_ERROR_FIELD_NUMBER: _builtins.int
+    FAILING_SINCE_MS_FIELD_NUMBER: _builtins.int
+    GAP_FIELD_NUMBER: _builtins.int
+    GAP_AT_MS_FIELD_NUMBER: _builtins.int
+    UPLOAD_COUNT_FIELD_NUMBER: _builtins.int
+    PRUNED_AT_MS_FIELD_NUMBER: _builtins.int
+    CHECKED_AT_MS_FIELD_NUMBER: _builtins.int
+    PRUNING_ERROR_FIELD_NUMBER: _builtins.int
+    window_s: _builtins.float
+    is_configured: _builtins.bool
+    """The database may have the role and the settings for streaming."""
+    obstacle: _builtins.str
+    """Why the server is unsuitable."""
+    receive_error: _builtins.str
+    upload_error: _builtins.str
+    failing_since_ms: _builtins.int
+    gap: _builtins.str
+    """The cause of the last unplanned gap."""
+    gap_at_ms: _builtins.int
+    upload_count: _builtins.int
+    """The uploads since the last pruning."""
+    pruned_at_ms: _builtins.int
+    checked_at_ms: _builtins.int
+    pruning_error: _builtins.str
+    @_builtins.property
+    def streams(self) -> _containers.RepeatedCompositeFieldContainer[Global___WalStream]: ...
+    def __init__(
+        self,
+        *,
+        streams: _abc.Iterable[Global___WalStream] | None = ...,
+        window_s: _builtins.float = ...,
+        is_configured: _builtins.bool = ...,
+        obstacle: _builtins.str = ...,
+        receive_error: _builtins.str = ...,
+        upload_error: _builtins.str = ...,
+        failing_since_ms: _builtins.int = ...,
+        gap: _builtins.str = ...,
+        gap_at_ms: _builtins.int = ...,
+        upload_count: _builtins.int = ...,
+        pruned_at_ms: _builtins.int = ...,
+        checked_at_ms: _builtins.int = ...,
+        pruning_error: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["checked_at_ms", b"checked_at_ms", "failing_since_ms", b"failing_since_ms", "gap", b"gap", "gap_at_ms", b"gap_at_ms", "is_configured", b"is_configured", "obstacle", b"obstacle", "pruned_at_ms", b"pruned_at_ms", "pruning_error", b"pruning_error", "receive_error", b"receive_error", "streams", b"streams", "upload_count", b"upload_count", "upload_error", b"upload_error", "window_s", b"window_s"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WalArchive: _TypeAlias = WalArchive  # noqa: Y015
+
+@_typing.final
+class DatabaseVersion(_message.Message):
+    """A major version of PostgreSQL. Since 0.13."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MAJOR_FIELD_NUMBER: _builtins.int
+    IMAGE_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
+    major: _builtins.str
+    path: _builtins.str
+    """The data directory, relative to the volume."""
+    @_builtins.property
+    def image(self) -> Global___DatabaseImage: ...
+    def __init__(
+        self,
+        *,
+        major: _builtins.str = ...,
+        image: Global___DatabaseImage | None = ...,
+        path: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["image", b"image"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "major", b"major", "path", b"path"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DatabaseVersion: _TypeAlias = DatabaseVersion  # noqa: Y015
+
+@_typing.final
+class DataUpgrade(_message.Message):
+    """The conversion of a volume to a new major version of PostgreSQL. Since 0.13."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    WORKLOAD_FIELD_NUMBER: _builtins.int
+    OLD_FIELD_NUMBER: _builtins.int
+    NEW_FIELD_NUMBER: _builtins.int
+    REHEARSAL_S_FIELD_NUMBER: _builtins.int
+    IS_CONVERTED_FIELD_NUMBER: _builtins.int
+    EXPIRES_AT_MS_FIELD_NUMBER: _builtins.int
+    workload: _builtins.str
+    rehearsal_s: _builtins.float
+    """0 until the rehearsal has succeeded."""
+    is_converted: _builtins.bool
+    expires_at_ms: _builtins.int
+    @_builtins.property
+    def old(self) -> Global___DatabaseVersion: ...
+    @_builtins.property
+    def new(self) -> Global___DatabaseVersion: ...
+    def __init__(
+        self,
+        *,
+        workload: _builtins.str = ...,
+        old: Global___DatabaseVersion | None = ...,
+        new: Global___DatabaseVersion | None = ...,
+        rehearsal_s: _builtins.float = ...,
+        is_converted: _builtins.bool = ...,
+        expires_at_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["new", b"new", "old", b"old"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expires_at_ms", b"expires_at_ms", "is_converted", b"is_converted", "new", b"new", "old", b"old", "rehearsal_s", b"rehearsal_s", "workload", b"workload"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DataUpgrade: _TypeAlias = DataUpgrade  # noqa: Y015
+
+@_typing.final
+class OtherVersion(_message.Message):
+    """The copy that an upgrade or its rollback has left. Since 0.13."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    WORKLOAD_FIELD_NUMBER: _builtins.int
+    DIRECTORY_ID_FIELD_NUMBER: _builtins.int
+    MAJOR_FIELD_NUMBER: _builtins.int
+    CURRENT_MAJOR_FIELD_NUMBER: _builtins.int
+    IMAGES_FIELD_NUMBER: _builtins.int
+    SWITCHED_AT_MS_FIELD_NUMBER: _builtins.int
+    workload: _builtins.str
+    directory_id: _builtins.str
+    major: _builtins.str
+    current_major: _builtins.str
+    switched_at_ms: _builtins.int
+    @_builtins.property
+    def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___DatabaseImage]:
+        """A rollback to one of these images switches to the copy."""
+
+    def __init__(
+        self,
+        *,
+        workload: _builtins.str = ...,
+        directory_id: _builtins.str = ...,
+        major: _builtins.str = ...,
+        current_major: _builtins.str = ...,
+        images: _abc.Iterable[Global___DatabaseImage] | None = ...,
+        switched_at_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["current_major", b"current_major", "directory_id", b"directory_id", "images", b"images", "major", b"major", "switched_at_ms", b"switched_at_ms", "workload", b"workload"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___OtherVersion: _TypeAlias = OtherVersion  # noqa: Y015

@@ -26,7 +26,7 @@ from cloudless.rpc.v1 import common_pb2 as cloudless_dot_rpc_dot_v1_dot_common__
 from cloudless.rpc.v1 import objects_pb2 as cloudless_dot_rpc_dot_v1_dot_objects__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/rpc/v1/preview.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1e\x63loudless/rpc/v1/objects.proto\"\x92\x01\n\x19SetPreviewSettingsRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x33\n\x08settings\x18\x02 \x01(\x0b\x32!.cloudless.rpc.v1.PreviewSettings\x12\x0f\n\x07\x64ry_run\x18\x03 \x01(\x08\"\x83\x01\n\x1aSetPreviewSettingsResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x33\n\x08settings\x18\x02 \x01(\x0b\x32!.cloudless.rpc.v1.PreviewSettings\"\x8b\x01\n\x15PreparePreviewRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x0f\n\x07project\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x11\n\twith_data\x18\x04 \x01(\x08\x12\x0f\n\x07\x64ry_run\x18\x05 \x01(\x08\"|\n\x16PreparePreviewResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x30\n\x07preview\x18\x02 \x01(\x0b\x32\x1f.cloudless.rpc.v1.PreviewRecord\"f\n\x14\x44\x65letePreviewRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x0f\n\x07project\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\"X\n\x15\x44\x65letePreviewResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\r\n\x05\x66ound\x18\x02 \x01(\x08\"S\n\x13ListPreviewsRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x0f\n\x07project\x18\x02 \x01(\t\"\xb0\x01\n\x14ListPreviewsResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x31\n\x08previews\x18\x02 \x03(\x0b\x32\x1f.cloudless.rpc.v1.PreviewStatus\x12\x33\n\x08settings\x18\x03 \x03(\x0b\x32!.cloudless.rpc.v1.PreviewSettings\"\x93\x01\n\rPreviewStatus\x12/\n\x06record\x18\x01 \x01(\x0b\x32\x1f.cloudless.rpc.v1.PreviewRecord\x12\x0b\n\x03url\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x1b\n\x13\x64\x61ta_captured_at_ms\x18\x04 \x01(\x03\x12\x18\n\x10\x61waited_node_ids\x18\x05 \x03(\t2\xa7\x03\n\x0ePreviewService\x12o\n\x12SetPreviewSettings\x12+.cloudless.rpc.v1.SetPreviewSettingsRequest\x1a,.cloudless.rpc.v1.SetPreviewSettingsResponse\x12\x63\n\x0ePreparePreview\x12\'.cloudless.rpc.v1.PreparePreviewRequest\x1a(.cloudless.rpc.v1.PreparePreviewResponse\x12`\n\rDeletePreview\x12&.cloudless.rpc.v1.DeletePreviewRequest\x1a\'.cloudless.rpc.v1.DeletePreviewResponse\x12]\n\x0cListPreviews\x12%.cloudless.rpc.v1.ListPreviewsRequest\x1a&.cloudless.rpc.v1.ListPreviewsResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/rpc/v1/preview.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1e\x63loudless/rpc/v1/objects.proto\"\x92\x01\n\x19SetPreviewSettingsRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x33\n\x08settings\x18\x02 \x01(\x0b\x32!.cloudless.rpc.v1.PreviewSettings\x12\x0f\n\x07\x64ry_run\x18\x03 \x01(\x08\"\x83\x01\n\x1aSetPreviewSettingsResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x33\n\x08settings\x18\x02 \x01(\x0b\x32!.cloudless.rpc.v1.PreviewSettings\"\x9b\x01\n\x15PreparePreviewRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x0f\n\x07project\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x11\n\twith_data\x18\x04 \x01(\x08\x12\x0f\n\x07\x64ry_run\x18\x05 \x01(\x08\x12\x0e\n\x05\x61t_ms\x18\xec\x0e \x01(\x03\"|\n\x16PreparePreviewResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x30\n\x07preview\x18\x02 \x01(\x0b\x32\x1f.cloudless.rpc.v1.PreviewRecord\"f\n\x14\x44\x65letePreviewRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x0f\n\x07project\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\"X\n\x15\x44\x65letePreviewResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\r\n\x05\x66ound\x18\x02 \x01(\x08\"S\n\x13ListPreviewsRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x0f\n\x07project\x18\x02 \x01(\t\"\xb0\x01\n\x14ListPreviewsResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x31\n\x08previews\x18\x02 \x03(\x0b\x32\x1f.cloudless.rpc.v1.PreviewStatus\x12\x33\n\x08settings\x18\x03 \x03(\x0b\x32!.cloudless.rpc.v1.PreviewSettings\"\x93\x01\n\rPreviewStatus\x12/\n\x06record\x18\x01 \x01(\x0b\x32\x1f.cloudless.rpc.v1.PreviewRecord\x12\x0b\n\x03url\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x1b\n\x13\x64\x61ta_captured_at_ms\x18\x04 \x01(\x03\x12\x18\n\x10\x61waited_node_ids\x18\x05 \x03(\t2\xa7\x03\n\x0ePreviewService\x12o\n\x12SetPreviewSettings\x12+.cloudless.rpc.v1.SetPreviewSettingsRequest\x1a,.cloudless.rpc.v1.SetPreviewSettingsResponse\x12\x63\n\x0ePreparePreview\x12\'.cloudless.rpc.v1.PreparePreviewRequest\x1a(.cloudless.rpc.v1.PreparePreviewResponse\x12`\n\rDeletePreview\x12&.cloudless.rpc.v1.DeletePreviewRequest\x1a\'.cloudless.rpc.v1.DeletePreviewResponse\x12]\n\x0cListPreviews\x12%.cloudless.rpc.v1.ListPreviewsRequest\x1a&.cloudless.rpc.v1.ListPreviewsResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -38,19 +38,19 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SETPREVIEWSETTINGSRESPONSE']._serialized_start=265
   _globals['_SETPREVIEWSETTINGSRESPONSE']._serialized_end=396
   _globals['_PREPAREPREVIEWREQUEST']._serialized_start=399
-  _globals['_PREPAREPREVIEWREQUEST']._serialized_end=538
-  _globals['_PREPAREPREVIEWRESPONSE']._serialized_start=540
-  _globals['_PREPAREPREVIEWRESPONSE']._serialized_end=664
-  _globals['_DELETEPREVIEWREQUEST']._serialized_start=666
-  _globals['_DELETEPREVIEWREQUEST']._serialized_end=768
-  _globals['_DELETEPREVIEWRESPONSE']._serialized_start=770
-  _globals['_DELETEPREVIEWRESPONSE']._serialized_end=858
-  _globals['_LISTPREVIEWSREQUEST']._serialized_start=860
-  _globals['_LISTPREVIEWSREQUEST']._serialized_end=943
-  _globals['_LISTPREVIEWSRESPONSE']._serialized_start=946
-  _globals['_LISTPREVIEWSRESPONSE']._serialized_end=1122
-  _globals['_PREVIEWSTATUS']._serialized_start=1125
-  _globals['_PREVIEWSTATUS']._serialized_end=1272
-  _globals['_PREVIEWSERVICE']._serialized_start=1275
-  _globals['_PREVIEWSERVICE']._serialized_end=1698
+  _globals['_PREPAREPREVIEWREQUEST']._serialized_end=554
+  _globals['_PREPAREPREVIEWRESPONSE']._serialized_start=556
+  _globals['_PREPAREPREVIEWRESPONSE']._serialized_end=680
+  _globals['_DELETEPREVIEWREQUEST']._serialized_start=682
+  _globals['_DELETEPREVIEWREQUEST']._serialized_end=784
+  _globals['_DELETEPREVIEWRESPONSE']._serialized_start=786
+  _globals['_DELETEPREVIEWRESPONSE']._serialized_end=874
+  _globals['_LISTPREVIEWSREQUEST']._serialized_start=876
+  _globals['_LISTPREVIEWSREQUEST']._serialized_end=959
+  _globals['_LISTPREVIEWSRESPONSE']._serialized_start=962
+  _globals['_LISTPREVIEWSRESPONSE']._serialized_end=1138
+  _globals['_PREVIEWSTATUS']._serialized_start=1141
+  _globals['_PREVIEWSTATUS']._serialized_end=1288
+  _globals['_PREVIEWSERVICE']._serialized_start=1291
+  _globals['_PREVIEWSERVICE']._serialized_end=1714
 # @@protoc_insertion_point(module_scope)

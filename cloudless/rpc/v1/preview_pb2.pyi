@@ -83,6 +83,7 @@ class PreparePreviewRequest(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     WITH_DATA_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
+    AT_MS_FIELD_NUMBER: _builtins.int
     project: _builtins.str
     """The namespace of the project."""
     name: _builtins.str
@@ -90,6 +91,8 @@ class PreparePreviewRequest(_message.Message):
     """Copy the volumes and secrets that the settings name. An existing preview keeps its data without this flag."""
     dry_run: _builtins.bool
     """Return the response without changing anything."""
+    at_ms: _builtins.int
+    """Copy the data from the backups as of this time. Since 0.13."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     def __init__(
@@ -100,10 +103,11 @@ class PreparePreviewRequest(_message.Message):
         name: _builtins.str = ...,
         with_data: _builtins.bool = ...,
         dry_run: _builtins.bool = ...,
+        at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "name", b"name", "options", b"options", "project", b"project", "with_data", b"with_data"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "dry_run", b"dry_run", "name", b"name", "options", b"options", "project", b"project", "with_data", b"with_data"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from cloudless.rpc.v1 import common_pb2 as cloudless_dot_rpc_dot_v1_dot_common__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n)cloudless/rpc/v1/project_protection.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\"\xc8\x01\n\x15ProtectProjectRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0f\n\x07\x65xclude\x18\x03 \x03(\t\x12\x13\n\x0bno_standbys\x18\x04 \x01(\x08\x12\x0f\n\x07\x64ry_run\x18\x05 \x01(\x08\x12\x1e\n\x11standbys_declined\x18\x06 \x01(\x08H\x00\x88\x01\x01\x42\x14\n\x12_standbys_declined\"\xb8\x03\n\x16ProtectProjectResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x32\n\x08standbys\x18\x02 \x03(\x0b\x32 .cloudless.rpc.v1.PlannedStandby\x12\x10\n\x08obstacle\x18\x03 \x01(\t\x12\x0e\n\x06target\x18\x04 \x01(\t\x12\x1a\n\x12recovery_key_saved\x18\x05 \x01(\x08\x12\x16\n\x0e\x62\x61\x63kup_volumes\x18\x06 \x03(\t\x12\x12\n\ninterval_s\x18\x07 \x01(\x01\x12\x12\n\nmax_loss_s\x18\x08 \x01(\x01\x12\x12\n\ndowntime_s\x18\t \x01(\x01\x12\x14\n\x0cstop_after_s\x18\n \x01(\x01\x12X\n\x10\x62\x61\x63kup_schedules\x18\xe4\n \x03(\x0b\x32=.cloudless.rpc.v1.ProtectProjectResponse.BackupSchedulesEntry\x1a\x36\n\x14\x42\x61\x63kupSchedulesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x7f\n\x0ePlannedStandby\x12\x0f\n\x07volumes\x18\x01 \x03(\t\x12\x0e\n\x06\x61\x63tion\x18\x02 \x01(\t\x12\x0f\n\x07node_id\x18\x03 \x01(\t\x12\x1b\n\x13restarted_workloads\x18\x04 \x03(\t\x12\x0e\n\x06reason\x18\x05 \x01(\t\x12\x0e\n\x05stage\x18\x8c\x0b \x01(\r\"l\n\x16\x43heckProtectionRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x12\n\nskip_hosts\x18\x03 \x01(\x08\"\xbf\x01\n\x17\x43heckProtectionResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x32\n\x08\x66\x61ilures\x18\x02 \x03(\x0b\x32 .cloudless.rpc.v1.FailureOutcome\x12\x13\n\x0bunprotected\x18\x03 \x03(\t\x12\x0e\n\x06upload\x18\x04 \x01(\t\x12\x19\n\x11unready_workloads\x18\x05 \x03(\t\"_\n\x0e\x46\x61ilureOutcome\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\r\n\x05title\x18\x02 \x01(\t\x12\x10\n\x08survives\x18\x03 \x01(\t\x12\x0f\n\x07\x64\x65tails\x18\x04 \x03(\t\x12\r\n\x05hosts\x18\x05 \x03(\t2\xe7\x01\n\x18ProjectProtectionService\x12\x63\n\x0eProtectProject\x12\'.cloudless.rpc.v1.ProtectProjectRequest\x1a(.cloudless.rpc.v1.ProtectProjectResponse\x12\x66\n\x0f\x43heckProtection\x12(.cloudless.rpc.v1.CheckProtectionRequest\x1a).cloudless.rpc.v1.CheckProtectionResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n)cloudless/rpc/v1/project_protection.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\"\x8b\x02\n\x15ProtectProjectRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0f\n\x07\x65xclude\x18\x03 \x03(\t\x12\x13\n\x0bno_standbys\x18\x04 \x01(\x08\x12\x0f\n\x07\x64ry_run\x18\x05 \x01(\x08\x12\x1e\n\x11standbys_declined\x18\x06 \x01(\x08H\x00\x88\x01\x01\x12\x1a\n\x0cwal_window_s\x18\xec\x0e \x01(\x01H\x01\x88\x01\x01\x12\x14\n\x0bwal_volumes\x18\xed\x0e \x03(\tB\x14\n\x12_standbys_declinedB\x0f\n\r_wal_window_s\"\xc5\x04\n\x16ProtectProjectResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x32\n\x08standbys\x18\x02 \x03(\x0b\x32 .cloudless.rpc.v1.PlannedStandby\x12\x10\n\x08obstacle\x18\x03 \x01(\t\x12\x0e\n\x06target\x18\x04 \x01(\t\x12\x1a\n\x12recovery_key_saved\x18\x05 \x01(\x08\x12\x16\n\x0e\x62\x61\x63kup_volumes\x18\x06 \x03(\t\x12\x12\n\ninterval_s\x18\x07 \x01(\x01\x12\x12\n\nmax_loss_s\x18\x08 \x01(\x01\x12\x12\n\ndowntime_s\x18\t \x01(\x01\x12\x14\n\x0cstop_after_s\x18\n \x01(\x01\x12X\n\x10\x62\x61\x63kup_schedules\x18\xe4\n \x03(\x0b\x32=.cloudless.rpc.v1.ProtectProjectResponse.BackupSchedulesEntry\x12\x35\n\tdatabases\x18\xec\x0e \x03(\x0b\x32!.cloudless.rpc.v1.PlannedDatabase\x12\x15\n\x0cwal_window_s\x18\xed\x0e \x01(\x01\x12\x15\n\x0cis_first_run\x18\xee\x0e \x01(\x08\x12\x0f\n\x06hourly\x18\xef\x0e \x01(\x08\x12\x15\n\x0csupports_wal\x18\xf0\x0e \x01(\x08\x1a\x36\n\x14\x42\x61\x63kupSchedulesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x7f\n\x0ePlannedStandby\x12\x0f\n\x07volumes\x18\x01 \x03(\t\x12\x0e\n\x06\x61\x63tion\x18\x02 \x01(\t\x12\x0f\n\x07node_id\x18\x03 \x01(\t\x12\x1b\n\x13restarted_workloads\x18\x04 \x03(\t\x12\x0e\n\x06reason\x18\x05 \x01(\t\x12\x0e\n\x05stage\x18\x8c\x0b \x01(\r\"l\n\x16\x43heckProtectionRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x12\n\nskip_hosts\x18\x03 \x01(\x08\"\xda\x01\n\x17\x43heckProtectionResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x32\n\x08\x66\x61ilures\x18\x02 \x03(\x0b\x32 .cloudless.rpc.v1.FailureOutcome\x12\x13\n\x0bunprotected\x18\x03 \x03(\t\x12\x0e\n\x06upload\x18\x04 \x01(\t\x12\x19\n\x11unready_workloads\x18\x05 \x03(\t\x12\x19\n\x10starting_streams\x18\xec\x0e \x03(\t\"_\n\x0e\x46\x61ilureOutcome\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\r\n\x05title\x18\x02 \x01(\t\x12\x10\n\x08survives\x18\x03 \x01(\t\x12\x0f\n\x07\x64\x65tails\x18\x04 \x03(\t\x12\r\n\x05hosts\x18\x05 \x03(\t\"_\n\x0fPlannedDatabase\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x13\n\x0bis_streamed\x18\x02 \x01(\x08\x12\x10\n\x08obstacle\x18\x03 \x01(\t\x12\x15\n\rfailover_note\x18\x04 \x01(\t2\xe7\x01\n\x18ProjectProtectionService\x12\x63\n\x0eProtectProject\x12\'.cloudless.rpc.v1.ProtectProjectRequest\x1a(.cloudless.rpc.v1.ProtectProjectResponse\x12\x66\n\x0f\x43heckProtection\x12(.cloudless.rpc.v1.CheckProtectionRequest\x1a).cloudless.rpc.v1.CheckProtectionResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,19 +35,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_PROTECTPROJECTRESPONSE_BACKUPSCHEDULESENTRY']._loaded_options = None
   _globals['_PROTECTPROJECTRESPONSE_BACKUPSCHEDULESENTRY']._serialized_options = b'8\001'
   _globals['_PROTECTPROJECTREQUEST']._serialized_start=95
-  _globals['_PROTECTPROJECTREQUEST']._serialized_end=295
-  _globals['_PROTECTPROJECTRESPONSE']._serialized_start=298
-  _globals['_PROTECTPROJECTRESPONSE']._serialized_end=738
-  _globals['_PROTECTPROJECTRESPONSE_BACKUPSCHEDULESENTRY']._serialized_start=684
-  _globals['_PROTECTPROJECTRESPONSE_BACKUPSCHEDULESENTRY']._serialized_end=738
-  _globals['_PLANNEDSTANDBY']._serialized_start=740
-  _globals['_PLANNEDSTANDBY']._serialized_end=867
-  _globals['_CHECKPROTECTIONREQUEST']._serialized_start=869
-  _globals['_CHECKPROTECTIONREQUEST']._serialized_end=977
-  _globals['_CHECKPROTECTIONRESPONSE']._serialized_start=980
-  _globals['_CHECKPROTECTIONRESPONSE']._serialized_end=1171
-  _globals['_FAILUREOUTCOME']._serialized_start=1173
-  _globals['_FAILUREOUTCOME']._serialized_end=1268
-  _globals['_PROJECTPROTECTIONSERVICE']._serialized_start=1271
-  _globals['_PROJECTPROTECTIONSERVICE']._serialized_end=1502
+  _globals['_PROTECTPROJECTREQUEST']._serialized_end=362
+  _globals['_PROTECTPROJECTRESPONSE']._serialized_start=365
+  _globals['_PROTECTPROJECTRESPONSE']._serialized_end=946
+  _globals['_PROTECTPROJECTRESPONSE_BACKUPSCHEDULESENTRY']._serialized_start=892
+  _globals['_PROTECTPROJECTRESPONSE_BACKUPSCHEDULESENTRY']._serialized_end=946
+  _globals['_PLANNEDSTANDBY']._serialized_start=948
+  _globals['_PLANNEDSTANDBY']._serialized_end=1075
+  _globals['_CHECKPROTECTIONREQUEST']._serialized_start=1077
+  _globals['_CHECKPROTECTIONREQUEST']._serialized_end=1185
+  _globals['_CHECKPROTECTIONRESPONSE']._serialized_start=1188
+  _globals['_CHECKPROTECTIONRESPONSE']._serialized_end=1406
+  _globals['_FAILUREOUTCOME']._serialized_start=1408
+  _globals['_FAILUREOUTCOME']._serialized_end=1503
+  _globals['_PLANNEDDATABASE']._serialized_start=1505
+  _globals['_PLANNEDDATABASE']._serialized_end=1600
+  _globals['_PROJECTPROTECTIONSERVICE']._serialized_start=1603
+  _globals['_PROJECTPROTECTIONSERVICE']._serialized_end=1834
 # @@protoc_insertion_point(module_scope)

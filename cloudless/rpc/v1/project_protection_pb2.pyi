@@ -29,18 +29,24 @@ class ProtectProjectRequest(_message.Message):
     NO_STANDBYS_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
     STANDBYS_DECLINED_FIELD_NUMBER: _builtins.int
+    WAL_WINDOW_S_FIELD_NUMBER: _builtins.int
+    WAL_VOLUMES_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     no_standbys: _builtins.bool
     """Add no standbys until the next request. Existing standbys are kept."""
     dry_run: _builtins.bool
     standbys_declined: _builtins.bool
     """Like `no_standbys`, but it also applies to later requests, until one sets it to false."""
+    wal_window_s: _builtins.float
+    """Archive the write-ahead log of `wal_volumes` for this time. 0 turns that off. Default: unchanged. Since 0.13."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     @_builtins.property
     def exclude(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Volumes that get no standby, in addition to those of earlier requests."""
 
+    @_builtins.property
+    def wal_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -50,14 +56,21 @@ class ProtectProjectRequest(_message.Message):
         no_standbys: _builtins.bool = ...,
         dry_run: _builtins.bool = ...,
         standbys_declined: _builtins.bool | None = ...,
+        wal_window_s: _builtins.float | None = ...,
+        wal_volumes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_standbys_declined", b"_standbys_declined", "options", b"options", "standbys_declined", b"standbys_declined"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_standbys_declined", b"_standbys_declined", "_wal_window_s", b"_wal_window_s", "options", b"options", "standbys_declined", b"standbys_declined", "wal_window_s", b"wal_window_s"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_standbys_declined", b"_standbys_declined", "dry_run", b"dry_run", "exclude", b"exclude", "namespace", b"namespace", "no_standbys", b"no_standbys", "options", b"options", "standbys_declined", b"standbys_declined"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_standbys_declined", b"_standbys_declined", "_wal_window_s", b"_wal_window_s", "dry_run", b"dry_run", "exclude", b"exclude", "namespace", b"namespace", "no_standbys", b"no_standbys", "options", b"options", "standbys_declined", b"standbys_declined", "wal_volumes", b"wal_volumes", "wal_window_s", b"wal_window_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__standbys_declined: _TypeAlias = _typing.Literal["standbys_declined"]  # noqa: Y015
     _WhichOneofArgType__standbys_declined: _TypeAlias = _typing.Literal["_standbys_declined", b"_standbys_declined"]  # noqa: Y015
+    _WhichOneofReturnType__wal_window_s: _TypeAlias = _typing.Literal["wal_window_s"]  # noqa: Y015
+    _WhichOneofArgType__wal_window_s: _TypeAlias = _typing.Literal["_wal_window_s", b"_wal_window_s"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__standbys_declined) -> _WhichOneofReturnType__standbys_declined | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__wal_window_s) -> _WhichOneofReturnType__wal_window_s | None: ...
 
 Global___ProtectProjectRequest: _TypeAlias = ProtectProjectRequest  # noqa: Y015
 
@@ -96,6 +109,11 @@ class ProtectProjectResponse(_message.Message):
     DOWNTIME_S_FIELD_NUMBER: _builtins.int
     STOP_AFTER_S_FIELD_NUMBER: _builtins.int
     BACKUP_SCHEDULES_FIELD_NUMBER: _builtins.int
+    DATABASES_FIELD_NUMBER: _builtins.int
+    WAL_WINDOW_S_FIELD_NUMBER: _builtins.int
+    IS_FIRST_RUN_FIELD_NUMBER: _builtins.int
+    HOURLY_FIELD_NUMBER: _builtins.int
+    SUPPORTS_WAL_FIELD_NUMBER: _builtins.int
     obstacle: _builtins.str
     """Why no volume gets a standby. If this is empty, later volumes inherit the protection."""
     target: _builtins.str
@@ -108,6 +126,14 @@ class ProtectProjectResponse(_message.Message):
     downtime_s: _builtins.float
     stop_after_s: _builtins.float
     """The shortest fence among those settings."""
+    wal_window_s: _builtins.float
+    """The stored setting, or 0."""
+    is_first_run: _builtins.bool
+    """`protect` has not completed for this project."""
+    hourly: _builtins.bool
+    """The project has no backup settings yet, and `backup_schedules` assumes `BackupPolicy.hourly`."""
+    supports_wal: _builtins.bool
+    """The cluster's feature level allows `ProtectProjectRequest.wal_window_s`."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -119,6 +145,10 @@ class ProtectProjectResponse(_message.Message):
     @_builtins.property
     def backup_schedules(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The schedule of each of `backup_volumes`, as text for humans."""
+
+    @_builtins.property
+    def databases(self) -> _containers.RepeatedCompositeFieldContainer[Global___PlannedDatabase]:
+        """The PostgreSQL volumes. Only a dry run lists them. Since 0.13."""
 
     def __init__(
         self,
@@ -134,10 +164,15 @@ class ProtectProjectResponse(_message.Message):
         downtime_s: _builtins.float = ...,
         stop_after_s: _builtins.float = ...,
         backup_schedules: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        databases: _abc.Iterable[Global___PlannedDatabase] | None = ...,
+        wal_window_s: _builtins.float = ...,
+        is_first_run: _builtins.bool = ...,
+        hourly: _builtins.bool = ...,
+        supports_wal: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_schedules", b"backup_schedules", "backup_volumes", b"backup_volumes", "downtime_s", b"downtime_s", "header", b"header", "interval_s", b"interval_s", "max_loss_s", b"max_loss_s", "obstacle", b"obstacle", "recovery_key_saved", b"recovery_key_saved", "standbys", b"standbys", "stop_after_s", b"stop_after_s", "target", b"target"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_schedules", b"backup_schedules", "backup_volumes", b"backup_volumes", "databases", b"databases", "downtime_s", b"downtime_s", "header", b"header", "hourly", b"hourly", "interval_s", b"interval_s", "is_first_run", b"is_first_run", "max_loss_s", b"max_loss_s", "obstacle", b"obstacle", "recovery_key_saved", b"recovery_key_saved", "standbys", b"standbys", "stop_after_s", b"stop_after_s", "supports_wal", b"supports_wal", "target", b"target", "wal_window_s", b"wal_window_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -220,6 +255,7 @@ class CheckProtectionResponse(_message.Message):
     UNPROTECTED_FIELD_NUMBER: _builtins.int
     UPLOAD_FIELD_NUMBER: _builtins.int
     UNREADY_WORKLOADS_FIELD_NUMBER: _builtins.int
+    STARTING_STREAMS_FIELD_NUMBER: _builtins.int
     upload: _builtins.str
     """"stored", "pending" or "failing": whether the target has the project's current settings, secrets, images and
     folders. Empty if there is no target.
@@ -236,6 +272,10 @@ class CheckProtectionResponse(_message.Message):
     def unready_workloads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The services that should be running but have no ready task."""
 
+    @_builtins.property
+    def starting_streams(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The volumes whose write-ahead log will be restorable shortly. Since 0.13."""
+
     def __init__(
         self,
         *,
@@ -244,10 +284,11 @@ class CheckProtectionResponse(_message.Message):
         unprotected: _abc.Iterable[_builtins.str] | None = ...,
         upload: _builtins.str = ...,
         unready_workloads: _abc.Iterable[_builtins.str] | None = ...,
+        starting_streams: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["failures", b"failures", "header", b"header", "unprotected", b"unprotected", "unready_workloads", b"unready_workloads", "upload", b"upload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failures", b"failures", "header", b"header", "starting_streams", b"starting_streams", "unprotected", b"unprotected", "unready_workloads", b"unready_workloads", "upload", b"upload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -289,3 +330,34 @@ class FailureOutcome(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___FailureOutcome: _TypeAlias = FailureOutcome  # noqa: Y015
+
+@_typing.final
+class PlannedDatabase(_message.Message):
+    """A PostgreSQL volume whose write-ahead log can be streamed unless it has an `obstacle`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOLUME_FIELD_NUMBER: _builtins.int
+    IS_STREAMED_FIELD_NUMBER: _builtins.int
+    OBSTACLE_FIELD_NUMBER: _builtins.int
+    FAILOVER_NOTE_FIELD_NUMBER: _builtins.int
+    volume: _builtins.str
+    is_streamed: _builtins.bool
+    obstacle: _builtins.str
+    failover_note: _builtins.str
+    """What a failover does with the log. Empty without a standby."""
+    def __init__(
+        self,
+        *,
+        volume: _builtins.str = ...,
+        is_streamed: _builtins.bool = ...,
+        obstacle: _builtins.str = ...,
+        failover_note: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failover_note", b"failover_note", "is_streamed", b"is_streamed", "obstacle", b"obstacle", "volume", b"volume"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PlannedDatabase: _TypeAlias = PlannedDatabase  # noqa: Y015

@@ -607,6 +607,7 @@ class EnableVolumeBackupsRequest(_message.Message):
     CHECK_COMMAND_FIELD_NUMBER: _builtins.int
     WORKLOAD_FIELD_NUMBER: _builtins.int
     METHOD_FIELD_NUMBER: _builtins.int
+    HOURLY_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     """If empty, all namespaces are selected. Required together with `volume`."""
     volume: _builtins.str
@@ -633,6 +634,8 @@ class EnableVolumeBackupsRequest(_message.Message):
     """The workload that runs the commands. Required if several workloads write to the volume."""
     method: _builtins.str
     """One of "auto", "snapshot", "in-place", "live", "postgresql" and "mysql". Since 0.12."""
+    hourly: _builtins.bool
+    """Set `BackupPolicy.hourly`, which a later `schedule` clears. Since 0.13."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     @_builtins.property
@@ -667,10 +670,11 @@ class EnableVolumeBackupsRequest(_message.Message):
         check_command: Global___BackupCommand | None = ...,
         workload: _builtins.str | None = ...,
         method: _builtins.str | None = ...,
+        hourly: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_weekly", b"_keep_weekly", "_method", b"_method", "_schedule", b"_schedule", "_target", b"_target", "_time_zone", b"_time_zone", "_verify_interval_s", b"_verify_interval_s", "_workload", b"_workload", "check_command", b"check_command", "dump_command", b"dump_command", "freeze_timeout_s", b"freeze_timeout_s", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_weekly", b"keep_weekly", "method", b"method", "options", b"options", "restore_command", b"restore_command", "schedule", b"schedule", "target", b"target", "time_zone", b"time_zone", "verify_interval_s", b"verify_interval_s", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_weekly", b"_keep_weekly", "_method", b"_method", "_schedule", b"_schedule", "_target", b"_target", "_time_zone", b"_time_zone", "_verify_interval_s", b"_verify_interval_s", "_workload", b"_workload", "check_command", b"check_command", "dump_command", b"dump_command", "freeze_timeout_s", b"freeze_timeout_s", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_weekly", b"keep_weekly", "method", b"method", "namespace", b"namespace", "options", b"options", "restore_command", b"restore_command", "schedule", b"schedule", "target", b"target", "time_zone", b"time_zone", "verify_interval_s", b"verify_interval_s", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_weekly", b"_keep_weekly", "_method", b"_method", "_schedule", b"_schedule", "_target", b"_target", "_time_zone", b"_time_zone", "_verify_interval_s", b"_verify_interval_s", "_workload", b"_workload", "check_command", b"check_command", "dump_command", b"dump_command", "freeze_timeout_s", b"freeze_timeout_s", "hourly", b"hourly", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_weekly", b"keep_weekly", "method", b"method", "namespace", b"namespace", "options", b"options", "restore_command", b"restore_command", "schedule", b"schedule", "target", b"target", "time_zone", b"time_zone", "verify_interval_s", b"verify_interval_s", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__freeze_timeout_s: _TypeAlias = _typing.Literal["freeze_timeout_s"]  # noqa: Y015
     _WhichOneofArgType__freeze_timeout_s: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s"]  # noqa: Y015
@@ -1009,6 +1013,7 @@ class BackupRepositoryInfo(_message.Message):
     PATH_FIELD_NUMBER: _builtins.int
     TARGET_WARNING_FIELD_NUMBER: _builtins.int
     TARGET_UPLOADING_FIELD_NUMBER: _builtins.int
+    RESTORABLE_PERIODS_FIELD_NUMBER: _builtins.int
     state: _builtins.str
     """ACTIVE, DISABLED (no backups to this target are scheduled), REPLACED (the volume now has other data), DELETED
     (the volume no longer exists) or LOST (the storage node is gone). Backups expire only in state ACTIVE.
@@ -1025,6 +1030,10 @@ class BackupRepositoryInfo(_message.Message):
     """Set while pushed images or folders are being uploaded to the repository's target. Since 0.12."""
     @_builtins.property
     def repository(self) -> _objects_pb2.BackupRepository: ...
+    @_builtins.property
+    def restorable_periods(self) -> _containers.RepeatedCompositeFieldContainer[Global___RestorablePeriod]:
+        """The times to which the write-ahead log can restore the volume, oldest first. Since 0.13."""
+
     def __init__(
         self,
         *,
@@ -1034,10 +1043,11 @@ class BackupRepositoryInfo(_message.Message):
         path: _builtins.str = ...,
         target_warning: _builtins.str = ...,
         target_uploading: _builtins.bool = ...,
+        restorable_periods: _abc.Iterable[Global___RestorablePeriod] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["repository", b"repository"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_backup_at_ms", b"next_backup_at_ms", "path", b"path", "repository", b"repository", "state", b"state", "target_uploading", b"target_uploading", "target_warning", b"target_warning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_backup_at_ms", b"next_backup_at_ms", "path", b"path", "repository", b"repository", "restorable_periods", b"restorable_periods", "state", b"state", "target_uploading", b"target_uploading", "target_warning", b"target_warning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1236,3 +1246,25 @@ class DeleteDamagedStatesResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___DeleteDamagedStatesResponse: _TypeAlias = DeleteDamagedStatesResponse  # noqa: Y015
+
+@_typing.final
+class RestorablePeriod(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FROM_MS_FIELD_NUMBER: _builtins.int
+    UNTIL_MS_FIELD_NUMBER: _builtins.int
+    from_ms: _builtins.int
+    until_ms: _builtins.int
+    def __init__(
+        self,
+        *,
+        from_ms: _builtins.int = ...,
+        until_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["from_ms", b"from_ms", "until_ms", b"until_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RestorablePeriod: _TypeAlias = RestorablePeriod  # noqa: Y015

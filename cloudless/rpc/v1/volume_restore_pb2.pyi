@@ -122,11 +122,14 @@ class CloneVolumeRequest(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     NEW_NAMESPACE_FIELD_NUMBER: _builtins.int
     NEW_NAME_FIELD_NUMBER: _builtins.int
+    AT_MS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     new_namespace: _builtins.str
     """Default: the namespace of the source."""
     new_name: _builtins.str
+    at_ms: _builtins.int
+    """Copy the data from the backups as of this time. Since 0.13."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     def __init__(
@@ -137,10 +140,11 @@ class CloneVolumeRequest(_message.Message):
         name: _builtins.str = ...,
         new_namespace: _builtins.str = ...,
         new_name: _builtins.str = ...,
+        at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "namespace", b"namespace", "new_name", b"new_name", "new_namespace", b"new_namespace", "options", b"options"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "name", b"name", "namespace", b"namespace", "new_name", b"new_name", "new_namespace", b"new_namespace", "options", b"options"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -236,6 +236,26 @@ class ApplyWorkloadRequest(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class UpgradeOrdersEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     OPTIONS_FIELD_NUMBER: _builtins.int
     MANIFEST_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
@@ -247,6 +267,7 @@ class ApplyWorkloadRequest(_message.Message):
     SOURCE_FIELD_NUMBER: _builtins.int
     IF_NEWEST_RELEASE_FIELD_NUMBER: _builtins.int
     IF_NEWEST_DIGESTS_FIELD_NUMBER: _builtins.int
+    UPGRADE_ORDERS_FIELD_NUMBER: _builtins.int
     manifest: _builtins.str
     """One or more YAML or JSON documents, up to 1 MiB in total."""
     dry_run: _builtins.bool
@@ -287,6 +308,10 @@ class ApplyWorkloadRequest(_message.Message):
         conflict if one of them is no longer the newest version of its image or folder. Since 0.13.
         """
 
+    @_builtins.property
+    def upgrade_orders(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The result of StartDataUpgrades. These volumes switch to their converted data, or the apply fails. Since 0.13."""
+
     def __init__(
         self,
         *,
@@ -301,10 +326,11 @@ class ApplyWorkloadRequest(_message.Message):
         source: _objects_pb2.ReleaseSource | None = ...,
         if_newest_release: _builtins.int | None = ...,
         if_newest_digests: _abc.Iterable[_builtins.str] | None = ...,
+        upgrade_orders: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_if_newest_release", b"_if_newest_release", "compose", b"compose", "if_newest_release", b"if_newest_release", "images", b"images", "options", b"options", "source", b"source"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_if_newest_release", b"_if_newest_release", "compose", b"compose", "dry_run", b"dry_run", "if_newest_digests", b"if_newest_digests", "if_newest_release", b"if_newest_release", "images", b"images", "manifest", b"manifest", "new_defaults", b"new_defaults", "options", b"options", "planned_revisions", b"planned_revisions", "record_edits", b"record_edits", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_if_newest_release", b"_if_newest_release", "compose", b"compose", "dry_run", b"dry_run", "if_newest_digests", b"if_newest_digests", "if_newest_release", b"if_newest_release", "images", b"images", "manifest", b"manifest", "new_defaults", b"new_defaults", "options", b"options", "planned_revisions", b"planned_revisions", "record_edits", b"record_edits", "source", b"source", "upgrade_orders", b"upgrade_orders"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__if_newest_release: _TypeAlias = _typing.Literal["if_newest_release"]  # noqa: Y015
     _WhichOneofArgType__if_newest_release: _TypeAlias = _typing.Literal["_if_newest_release", b"_if_newest_release"]  # noqa: Y015

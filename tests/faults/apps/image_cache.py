@@ -33,6 +33,7 @@ STAGES = {
     "gitea/gitea:1.25": "gitea",
     "nodered/node-red:4.1": "node-red",
     "postgres:15": "postgres",
+    "postgres:18": "postgres18",
     "matrixdotorg/synapse:latest": "synapse",
     "redis:7": "redis",
     "python:3.11-slim": "python",

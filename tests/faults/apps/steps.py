@@ -138,7 +138,7 @@ class Steps:
         self._for_each(lambda application: _restore(application.project))
 
     def total_loss(self) -> None:
-        self._for_each(_back_up)
+        self._for_each(lambda application: application.project.run("backup", "run", "--wait"))
         if has_reached(self._cluster.find_json("status")["featureLevel"], "0.13"):
             usage = self._run("node", "top", "--disk")
             assert all(kind in usage for kind in ("volume", "docker-images", "backups")), "the disk usage is incomplete"

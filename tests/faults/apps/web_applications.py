@@ -137,6 +137,7 @@ class Synapse(Application):
         config = yaml.safe_load(path.read_text())
         config["database"] = {"name": "psycopg2", "args": {"host": "db", "user": "synapse", "dbname": "synapse"}}
         config["trusted_key_servers"] = []
+        config["rc_message"] = {"per_second": 100, "burst_count": 100}
         path.write_text(yaml.safe_dump(config))
 
     def _call(self, method: str, path: str, **options: Any) -> Any:

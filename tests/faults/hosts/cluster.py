@@ -170,7 +170,7 @@ def _copy(source: Path, target: Path) -> None:
 def _hash_source(source: Path) -> str:
     """Return a hash of the code that is installed. It includes the date, because the hosts' certificates expire."""
     digest = hashlib.sha256(f"{ROOT_IMAGE} {datetime.datetime.now(datetime.UTC).date()}".encode())
-    patterns = ("cloudless/**/*.py", "etcd/**/*.py", "console/src/**/*.*")
+    patterns = ("cloudless/**/*.py", "cloudless/**/*.sh", "etcd/**/*.py", "console/src/**/*.*")
     for path in sorted(path for pattern in patterns for path in source.glob(pattern)):
         digest.update(path.read_bytes())
     return digest.hexdigest()[:12]

@@ -15,6 +15,7 @@ from typing import Any
 from tests.faults.hosts.directory_lock import lock_directory
 from tests.faults.scorecard.alerting import report as alerting_report
 from tests.faults.scorecard.alerting.row import AlertScore
+from tests.faults.scorecard.databases.rows import DATABASE_ROWS, render_database_section
 from tests.faults.scorecard.host_outage import OFF_S
 from tests.faults.scorecard.measurement import NOTIFICATION_WAIT_S, QUIET_PERIOD_S
 from tests.faults.scorecard.rolling_reboot import BOOT_DELAY_S
@@ -24,6 +25,7 @@ from tests.faults.scorecard.visitor import READ_PAUSE_S, TIMEOUT_S, WRITE_PAUSE_
 
 RESULTS = "docs/results/site.json"
 DESCRIPTIONS = {row.name: row.description for row in ROWS} | alerting_report.DESCRIPTIONS
+DESCRIPTIONS |= {name: row.description for name, row in DATABASE_ROWS.items()}
 _LINE = "{:22} {:>8} {:>12} {:>12} {:>9}  {}"
 HEADER = _LINE.format("ROW", "FAILING", "LONGEST GAP", "WRITES LOST", "NOTIFIED", "GOALS")
 
@@ -104,7 +106,14 @@ def render_section(results: dict[str, Any]) -> str:
     notes = {row.name: " ".join(Score(**results[row.name]["score"]).notes) for row in ROWS if row.name in results}
     table += "".join(f"\n`{name}`: {text}\n" for name, text in notes.items() if text)
     runs = "".join(sorted(set(map(_describe_run, results.values()))))
-    return _INTRODUCTION + table + _METHOD + runs + alerting_report.render_section(results)
+    return (
+        _INTRODUCTION
+        + table
+        + _METHOD
+        + runs
+        + render_database_section(results)
+        + alerting_report.render_section(results)
+    )
 
 
 def _render_row(row: Row, result: dict[str, Any] | None) -> str:

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from cloudless.etcd import binary_lookup
 from tests.bench.machine import machine_facts, versions
+from tests.faults.apps import image_cache
 from tests.faults.hosts import root_image
 from tests.faults.rig import sandbox
 from tests.faults.rig.scenario import Need, Scenario
@@ -23,10 +24,12 @@ from tests.faults.scorecard.alerting import report as alerting_report
 from tests.faults.scorecard.alerting.measurement import measure_faults
 from tests.faults.scorecard.alerting.row import AlertScore
 from tests.faults.scorecard.alerting.rows import FAULT_ROWS
+from tests.faults.scorecard.databases.rows import DATABASE_ROWS
 from tests.faults.scorecard.measurement import Measurement
 from tests.faults.scorecard.program_upgrade import ProgramUpgrade, fetch_old_etcd
 from tests.faults.scorecard.row import Row, Score
 from tests.faults.scorecard.rows import RELEASE_ROWS, ROWS
+from tests.faults.scorecard.step_errors import recording_errors
 from tests.faults.scorecard.testbed import Testbed
 from tests.faults.scorecard.visitor import SLOW_REQUEST_S, SLOW_TIMEOUT_S
 from tests.integration.console_page import BROWSERS
@@ -49,7 +52,9 @@ def main() -> int:
 
 def group_by_cluster(names: list[str]) -> list[tuple[str, list[str]]]:
     """Return the release to install and the rows to run for each cluster. The release "" is this checkout."""
-    releases = {row.name: row.installed_release for row in ROWS if row.installed_release}
+    releases = {row.name: row.installed_release for row in ROWS if row.installed_release} | dict.fromkeys(
+        DATABASE_ROWS, ""
+    )
     shared = [name for name in names if name not in releases]
     separate = [(releases[name], [name]) for name in names if name in releases]
     return [("", shared), *separate] if shared else separate
@@ -117,6 +122,8 @@ def _restart_in_sandbox(names: list[str]) -> None:
         if not any(map(shutil.which, alternatives)):
             sys.exit(f"The scorecard needs {alternatives[0]}. Run scripts/install-test-packages.")
     root_image.build()
+    if DATABASE_ROWS.keys() & names:
+        image_cache.build()
     if any(isinstance(row.incident, ProgramUpgrade) for row in select_rows(names)):
         fetch_old_etcd()
     command = sandbox.wrap(sys.orig_argv)
@@ -127,7 +134,11 @@ def _run_cluster(release: str, names: list[str], options: argparse.Namespace) ->
     trial = Trial(_SCENARIO, Path(tempfile.mkdtemp(prefix="faults-site-")), binary_lookup.find().path)
     print(f"Starting the cluster in {trial.root}.", flush=True)
     try:
-        testbed = Testbed(trial, release or options.release, options.hosts)
+        if row := DATABASE_ROWS.get(names[0]):
+            (trial.root / "registry").symlink_to(image_cache.REGISTRY_STORAGE)
+            testbed = Testbed(trial, "", row.host_count, row.host_size)
+        else:
+            testbed = Testbed(trial, release or options.release, options.hosts)
         if options.release and not release:
             testbed.cluster.cli("network", "set", "--encryption", "on")
         met = _run_rows(testbed, names, options)
@@ -143,7 +154,7 @@ def _run_cluster(release: str, names: list[str], options: argparse.Namespace) ->
 
 def _run_rows(testbed: Testbed, names: list[str], options: argparse.Namespace) -> list[bool]:
     """Save each score when its row finishes, and return whether each row met its goals."""
-    environment, met = {"machine": machine_facts(), "versions": versions(), "hosts": options.hosts}, []
+    environment, met = {"machine": machine_facts(), "versions": versions(), "hosts": len(testbed.addresses)}, []
     for name, score in _measure_rows(testbed, names, options):
         met.append(not score.missed_goals)
         if options.json:
@@ -162,6 +173,17 @@ def _measure_rows(
         yield name, score
     if rows := select_rows(names):
         yield from _measure_shops(testbed, rows, has_slow_requests=options.slow_requests)
+    for name in DATABASE_ROWS.keys() & names:
+        yield name, _measure_database(testbed, name)
+
+
+def _measure_database(testbed: Testbed, name: str) -> Score:
+    score = Score()
+    with recording_errors("incident", testbed.directory, score.missed_goals):
+        DATABASE_ROWS[name].measure(testbed, score)
+    print(name, *score.missed_goals, *score.notes, sep="\n    ", flush=True)
+    (testbed.directory / "backups.json").write_text(testbed.cluster.run("backup", "status", "-o", "json").stdout)
+    return score
 
 
 def _measure_alerting(testbed: Testbed, names: list[str], work_minutes: float) -> Iterator[tuple[str, AlertScore]]:

@@ -56,12 +56,12 @@ class Testbed:
         self.cluster.cli("dns", "add", zone, f"--projects={project}", *options, stdin=SECRET)
         return knot
 
-    def add_backup_target(self, name: str) -> int:
+    def add_backup_target(self, name: str, *options: str) -> int:
         """Start an SFTP server, add it as a backup target, and return its port."""
         directory = self.directory / f"sftp-{name}"
         server = urlsplit(self._stack.enter_context(sftp_server(directory, host=GATEWAY)).location)
         url = f"sftp://{server.netloc}{directory}/repository"
-        self.cluster.cli("backup", "target", "add", name, url, "--ssh-key-file", str(directory / "client"))
+        self.cluster.cli("backup", "target", "add", name, url, "--ssh-key-file", str(directory / "client"), *options)
         return server.port
 
     def _start_registry(self) -> str:

@@ -107,4 +107,4 @@ restore_files
 rm -f "$data_dir/postmaster.opts"
 version=$(get_header version)
 [ "$version" = "$(cat "$data_dir/PG_VERSION")" ] || as_owner postgres -C port >/dev/null ||
-  fail "this image rejects the configuration in the backup; restore it with an image of PostgreSQL $version"
+  fail "this image rejects the configuration in the data; remove that setting, or use an image of PostgreSQL $version"

@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import os
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from cloudless.adapters.btrfs.subvolumes import create_snapshot, delete_subvolume, has_nested_subvolumes, is_subvolume
 from cloudless.adapters.volume_backups.tree_sync import remove_tree
+from cloudless.agent.standbys.pool.clone_replay import Replay, replay_onto_clone
 from cloudless.agent.standbys.pool.conversion import VolumeConverter
 from cloudless.agent.standbys.pool.volume_operations import VolumeOperations, run_to_completion
 from cloudless.agent.standbys.pool.volume_pool import VolumePool
@@ -63,7 +65,9 @@ class PooledVolumes:
     async def convert(self, volume_id: str, *, final: bool) -> None:
         await self.converter.convert(volume_id, final=final)
 
-    async def clone(self, snapshot: Path, directory: HeldVolume, origin_file: str = ORIGIN) -> None:
+    async def clone(
+        self, snapshot: Path, directory: HeldVolume, origin_file: str = ORIGIN, replay: Replay | None = None
+    ) -> None:
         """Create a writable volume from a snapshot. Raises Conflict if the ID is in use for other data."""
         has_valid_ids = all(map(NAME_PATTERN.fullmatch, (directory.id, directory.namespace)))
         if not has_valid_ids or not is_valid_name(directory.name):
@@ -73,15 +77,20 @@ class PooledVolumes:
             if self._volumes.has(directory.id):
                 await asyncio.to_thread(self._require_origin, snapshot, directory, origin_file)
             else:
-                await run_to_completion(self._install_clone(snapshot, directory, origin_file))
+                await run_to_completion(self._install_clone(snapshot, directory, origin_file, replay))
 
-    async def _install_clone(self, snapshot: Path, directory: HeldVolume, origin_file: str) -> None:
+    async def _install_clone(
+        self, snapshot: Path, directory: HeldVolume, origin_file: str, replay: Replay | None
+    ) -> None:
         path = volume_path(self.pool.data_dir, directory.id)
         if directory.id in self._volumes.deleted_ids or await asyncio.to_thread(os.path.lexists, path):
             raise Conflict(f"cannot create volume {directory.name}: the ID {directory.id} has already been used")
         link = path.with_name(f"{STAGING_PREFIX}{directory.id}.clone")
         try:
-            has_content = await asyncio.to_thread(self._create_clone, snapshot, directory, link, origin_file)
+            create = partial(self._create_clone, snapshot, directory, link, origin_file)
+            has_content = await asyncio.to_thread(create)
+            if replay is not None:
+                await replay_onto_clone(self.pool.subvolumes_dir / directory.id, replay, create)
             await self._volumes.import_volume(directory, link, created=has_content)
         finally:
             await asyncio.to_thread(self._discard_unused_clone, path, link)

@@ -42,7 +42,7 @@ def status(volume: str | None) -> None:
     from cloudless.cli.output.formats import show_list, show_plain
     from cloudless.cli.output.recovery_status import RECOVERY, list_notes
     from cloudless.cli.output.serialization import to_plain
-    from cloudless.cli.output.volume_backup_views import POLICIES, REPOSITORIES, warn_about_errors
+    from cloudless.cli.output.volume_backup_views import POLICIES, REPOSITORIES, describe_periods, warn_about_errors
 
     options, response = current(), _fetch(volume, include_recovery=True)
     if options.output in ("json", "yaml"):
@@ -52,6 +52,8 @@ def status(volume: str | None) -> None:
         for line in (*list_notes(response.recovery), ""):
             click.echo(line)
     show_list(options, REPOSITORIES, response.repositories, empty=_explain_empty(response))
+    for line in describe_periods(response) if options.output != "name" else ():
+        click.echo(line)
     if response.policies and options.output != "name":
         click.echo()
         show_list(options, POLICIES, response.policies)

@@ -36,6 +36,8 @@ def restore(
     The backup is restored next to the current data while the tasks keep running. The tasks then restart with the
     restored data. The previous data is kept as a copy until you delete it, and --undo returns to it.
 
+    If the write-ahead log of PostgreSQL is streamed, --at restores that exact second.
+
     You can also restore a volume that was deleted, or whose node is lost.
     """
     from cloudless.cli.interaction.backup_prompts import confirm_restore, show_dry_run, show_restore
@@ -61,8 +63,10 @@ def restore(
         else:
             response = restores.plan_restore(client, namespace, name, selection)
             confirm_restore(response)
-            if not request_id:  # A newer backup may finish during the prompt. A retry must send the same request.
-                selection |= {"id": response.volumes[0].restore.source.snapshot_id, "at_ms": 0}
+            source = response.volumes[0].restore.source
+            # A newer backup may finish during the prompt. A retry must send the same request.
+            if not request_id and not source.wal_stream_id:
+                selection |= {"id": source.snapshot_id, "at_ms": 0}
             if not response.unchanged:
                 response = restores.start_restore(client, namespace, name, selection, request_id=request_id)
         name, volumes = selection["new_name"] or name, list(response.volumes)

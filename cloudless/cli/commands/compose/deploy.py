@@ -21,6 +21,7 @@ from cloudless.cli.commands.compose.secrets_option import secrets_option
 from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import current
 from cloudless.cli.options.help import ExpertOption
+from cloudless.cli.options.volume_backups import parse_at_ms
 
 if TYPE_CHECKING:
     from cloudless.client.compose.deployment import ServiceSelection
@@ -106,6 +107,8 @@ def _deployment_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.option(
     "--with-data", is_flag=True, help="With --preview, start from a copy of the project's volumes and secrets."
 )
+@click.option("--at", metavar="TIME", help="With --with-data, copy the volumes as of TIME, as in `backup restore`.")
+@click.option("--upgrade-data", is_flag=True, help="Convert PostgreSQL's data to the major version of its new image.")
 @click.option("--dry-run", is_flag=True, help="Show the changes without making them.")
 @yes_option
 @wait_option
@@ -129,6 +132,8 @@ def dry_run_up(params: Mapping[str, Any]) -> None:
     unplanned = {
         "--force-recreate": params["force_recreate"],
         "--with-data": params["with_data"],
+        "--at": params["at"],
+        "--upgrade-data": params["upgrade_data"],
         "--pull": params["pull"] != "policy",
         "--renew-anon-volumes": params["renew_anon_volumes"],
     }
@@ -152,16 +157,21 @@ def run_up(params: Mapping[str, Any], *, with_next_steps: bool = False) -> Mappi
         recreate=params["force_recreate"],
         renew_volumes=params["renew_anon_volumes"],
         rollback_on_failure=params["rollback_on_failure"],
+        upgrade_data=params["upgrade_data"],
         assume_yes=params["yes"],
     )
     choice = get_project_selection()
     if params["with_data"] and not choice.preview:
         raise click.UsageError("--with-data requires --preview NAME")
+    if (at_ms := parse_at_ms(params["at"])) and not params["with_data"]:
+        raise click.UsageError("--at requires --preview NAME and --with-data")
     if choice.preview and (params["take_over"] or params["bind_mounts"]):
         raise click.UsageError("--preview cannot be combined with --take-over or --bind-mounts")
     with current().client() as client:
         if choice.preview:
-            open_preview(client, choice, params["services"], up_options.timeout_s, with_data=params["with_data"])
+            open_preview(
+                client, choice, params["services"], up_options.timeout_s, with_data=params["with_data"], at_ms=at_ms
+            )
         deployment = Deployment(client, choice, _select_services(params), TerminalHooks())
         takeover = DockerTakeoverHook(params["take_over"])
         results = deploy_project(deployment, up_options, takeover)

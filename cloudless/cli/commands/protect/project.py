@@ -9,12 +9,19 @@ import click
 
 from cloudless.cli.commands.protect.selection import select_namespace
 from cloudless.cli.options.confirmation import confirm_plan, yes_option
+from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.target_credentials import read_target_settings, target_options
 from cloudless.cli.options.unsupported_options import is_given, no_names
 from cloudless.cli.options.write_options import plan_only_option
 
-_SETUP_OPTIONS = ("backup_to", "notify", "key_file", "exclude", "standbys", "dry_run")
+_SETUP_OPTIONS = ("backup_to", "notify", "key_file", "exclude", "standbys", "pitr", "dry_run")
+
+
+def _parse_window(context: click.Context, option: click.Parameter, text: str | None) -> int | None:
+    if text is None:
+        return None
+    return 0 if text == "off" else Duration().convert(text, option, context)
 
 
 @click.command(cls=Command)
@@ -39,6 +46,13 @@ _SETUP_OPTIONS = ("backup_to", "notify", "key_file", "exclude", "standbys", "dry
     "--standbys/--no-standbys",
     default=None,
     help="Add standbys (the initial default), or skip them, which restarts nothing. The project remembers the choice.",
+)
+@click.option(
+    "--pitr",
+    metavar="DURATION",
+    callback=_parse_window,
+    help="Stream PostgreSQL's write-ahead log, so that you can restore any second of this period, or `off`. "
+    "Default: 7d in a project's first run, and unchanged afterward.",
 )
 @click.option("--check", is_flag=True, help="Only show what the project survives now.")
 @plan_only_option
@@ -88,6 +102,7 @@ def _set_up(namespace: str, flags: dict[str, Any]) -> None:
             notify_url=flags["notify"],
             exclude=flags["exclude"],
             standbys=flags["standbys"],
+            wal_window_s=flags["pitr"],
         )
         if flags["dry_run"]:
             return show_plan(options, plan, key_file, is_result=True)

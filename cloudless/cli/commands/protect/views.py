@@ -16,6 +16,7 @@ from cloudless.cli.output.formats import show_plain, show_result
 from cloudless.cli.output.serialization import to_plain
 from cloudless.client.operations.protection.destination import ADD, REPLACE, REUSE
 from cloudless.client.operations.protection.planning import ProjectPlan
+from cloudless.core.text.durations import format_duration
 from cloudless.rpc.v1.project_protection_pb2 import CheckProtectionResponse, ProtectProjectResponse
 from cloudless.rpc.v1.volume_backup_pb2 import BackupTargetInfo
 
@@ -25,12 +26,14 @@ def show_plan(options: Options, plan: ProjectPlan, key_file: Path | None, *, is_
         destination = plan.destination.name if plan.destination else ""
         names: dict[str, object] = {"project": plan.namespace, "target": plan.target, "destination": destination}
         names["removedDestinations"] = list(plan.destination.removed) if plan.destination else []
+        names["newWalWindowS"] = plan.wal_window_s
         return show_plain(options, to_plain(plan.proposal) | names | {"newTargetUrl": plan.new_target_url})
     sections = {
         "Backups": _describe_backups(plan),
         "Recovery key": _describe_key(plan, key_file),
         "Notifications": _describe_notifications(plan),
         "Standbys": _describe_standbys(plan.proposal),
+        "PostgreSQL": _describe_databases(plan),
         "Costs": _describe_costs(plan.proposal),
     }
     click.echo(f"Plan for project {plan.namespace} in cluster {describe_cluster()}:", err=not is_result)
@@ -90,7 +93,8 @@ def _describe_backups(plan: ProjectPlan) -> Iterator[str]:
         for schedule in sorted(set(schedules.values())):
             names = sorted(name for name in schedules if schedules[name] == schedule)
             yield f"Then back up {schedule}: {', '.join(names)}."
-        yield "If all hosts are lost, so are the writes since the last backup."
+        has_log = plan.wal_volumes or (plan.wal_window_s is None and plan.proposal.wal_window_s)
+        yield f"If all hosts are lost, so are the writes since the last backup{' or log upload' if has_log else ''}."
         yield f"To change the interval, run `cloudless backup enable --all -n {plan.namespace} --schedule CRON`."
     yield "Store the cluster's settings, secrets, and pushed images and folders."
 
@@ -133,6 +137,28 @@ def _describe_standbys(proposal: ProtectProjectResponse) -> Iterator[str]:
     yield "Later volumes inherit the protection. If one already has data by then, its services restart once."
 
 
+def _describe_databases(plan: ProjectPlan) -> Iterator[str]:
+    window = format_duration(plan.wal_window_s or plan.proposal.wal_window_s)
+    for database in plan.proposal.databases:
+        name = database.volume
+        if plan.wal_window_s == 0 and database.is_streamed:
+            yield f"{name}: stop streaming, and remove the role and its settings. The log expires after {window}."
+        elif database.obstacle:
+            yield f"{name}: the log cannot be streamed: {database.obstacle}."
+        elif plan.wal_window_s or database.is_streamed:
+            yield f"{name}: stream the write-ahead log, so that you can restore any second of the last {window}."
+            if note := database.failover_note:
+                yield f"{note[0].upper()}{note[1:]}."
+        else:
+            yield f"{name}: to restore any second, and to lose fewer writes in a failure, add --pitr 7d."
+    if any(other.volume in plan.wal_volumes and not other.is_streamed for other in plan.proposal.databases):
+        yield "This needs no restart. It adds the role cloudless_wal and two configuration lines:"
+        yield "  pg_hba.conf: host replication cloudless_wal 127.0.0.1/32 scram-sha-256"
+        yield "  postgresql.auto.conf: wal_keep_size = '512MB'"
+        yield "The log uses up to 512 MB more in the volume, and up to 8 GB on a node while the target is unavailable."
+        yield "The target receives the new log every minute. To decline, add --pitr off."
+
+
 def _describe_costs(proposal: ProtectProjectResponse) -> Iterator[str]:
     yield "A backup can briefly pause the services that write to the volume."
     if proposal.obstacle:
@@ -145,5 +171,7 @@ def _describe_costs(proposal: ProtectProjectResponse) -> Iterator[str]:
     yield (
         f"A failover loses about {proposal.interval_s:g} s of writes, and {proposal.max_loss_s:g} s in the worst case."
     )
+    if any(database.failover_note for database in proposal.databases):
+        yield "A database whose log is replayed usually loses less than a second."
     if any(standby.action == "protect" for standby in proposal.standbys):
         yield "To leave a volume without a standby, add --exclude VOLUME."

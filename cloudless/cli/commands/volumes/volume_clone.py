@@ -6,6 +6,7 @@ import click
 
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import VOLUME
+from cloudless.cli.options.volume_backups import parse_at_ms
 from cloudless.cli.options.volume_names import resolve_volume
 from cloudless.cli.options.write_options import request_id_option
 
@@ -13,9 +14,10 @@ from cloudless.cli.options.write_options import request_id_option
 @click.command(cls=Command)
 @click.argument("source", type=VOLUME)
 @click.argument("target")
+@click.option("--at", metavar="TIME", help="Copy the data as of TIME from the backups, as in `backup restore`.")
 @click.option("--wait-timeout", default=86400.0, show_default=True, metavar="SECONDS", help="Maximum time to wait.")
 @request_id_option
-def clone(source: str, target: str, wait_timeout: float, request_id: str) -> None:
+def clone(source: str, target: str, at: str | None, wait_timeout: float, request_id: str) -> None:
     """Create volume TARGET from the standby of SOURCE, or else from its newest backup.
 
     SOURCE is neither paused nor changed. TARGET is in the same namespace unless you write NAMESPACE/NAME.
@@ -29,7 +31,7 @@ def clone(source: str, target: str, wait_timeout: float, request_id: str) -> Non
     namespace, _, name = target.rpartition("/")
     new = namespace or original[0], name.replace("_", "-")
     with options.client() as client:
-        order = start_clone(client, original, new, request_id=request_id)
+        order = start_clone(client, original, new, at_ms=parse_at_ms(at), request_id=request_id)
         (volume,) = wait_restored(client, *new, order, wait_timeout, step="clone")
     if options.output == "name":
         return click.echo(f"volume/{'/'.join(new)}")

@@ -27,14 +27,20 @@ def resolve_preview(client: Client, choice: ProjectOptions, *, with_data: bool =
 
 
 def open_preview(
-    client: Client, choice: ProjectOptions, services: Sequence[str], timeout_s: float, *, with_data: bool
+    client: Client,
+    choice: ProjectOptions,
+    services: Sequence[str],
+    timeout_s: float,
+    *,
+    with_data: bool,
+    at_ms: int = 0,
 ) -> None:
     """Create or renew the preview, unless its Compose file is rejected, and wait for its volumes."""
     resolve_preview(client, choice, with_data=with_data)
     project = choice.load(services)
     require_accepted(select_services(convert(project, collect_file_facts(choice, project)), services))
     namespace = choice.resolve_project_namespace(project)
-    preview = prepare_preview(client, namespace, choice.preview, with_data=with_data, dry_run=False)
+    preview = prepare_preview(client, namespace, choice.preview, with_data=with_data, dry_run=False, at_ms=at_ms)
     choice.preview_record = preview
     (settings,) = list_previews(client, namespace).settings
     for name, volume in list_volumes(client, preview.namespace).items():

@@ -6,7 +6,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
 from cloudless.client.compose.deployed_project import DeployedProject
-from cloudless.client.compose.feature_level import has_feature_level
 from cloudless.client.compose.identity.project_metadata import read_record
 from cloudless.client.compose.image_platforms import require_runnable_pushes
 from cloudless.client.compose.observation import to_observed_project
@@ -14,6 +13,7 @@ from cloudless.client.compose.pull import RESOLVE_TIMEOUT_S
 from cloudless.client.compose.releases.history import list_releases
 from cloudless.client.compose.releases.release_wait import ReleaseWait
 from cloudless.client.compose.safeguards.database_changes import request_database_check
+from cloudless.client.operations.feature_level import has_feature_level
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import GET_WORKLOAD, RESOLVE_IMAGES
 from cloudless.client.transport.sync_client import Client

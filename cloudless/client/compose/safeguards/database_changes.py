@@ -23,7 +23,7 @@ from cloudless.core.compose.safeguards.database_changes import DatabaseRisk, omi
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.core.volumes.database_detection import DATA_MARKERS
 from cloudless.core.volumes.names import parse_name
-from cloudless.errors import CloudlessError, Unavailable
+from cloudless.errors import CloudlessError, Conflict, Unavailable
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import database_check_pb2 as pb
 
@@ -43,10 +43,14 @@ def find_database_risks(deployment: Deployment, *, is_built: bool = False, renew
         return []
     request = _build_request(deployment, selected, unbuilt=() if is_built else built)
     response = request_database_check(deployment.client, request)
+    risks = [risk for risk in response.risks if not (deployment.upgrades_data and risk.can_upgrade)]
+    for risk in risks:
+        if deployment.upgrades_data and risk.kind == RiskKind.DATABASE_VERSION:
+            raise Conflict(risk.problem, hint=risk.remedy)
     discarded = {manifests[service]["metadata"]["name"] for service in renewed if service in manifests}
     found = [
         DatabaseRisk(Risk(_parse_kind(risk.kind), risk.problem, risk.remedy), risk.volume)
-        for risk in response.risks
+        for risk in risks
         if (name := parse_name(risk.volume)) is None or name.workload not in discarded
     ]
     return omit_stranded_data(found, collect_volume_inputs(deployment))

@@ -18,6 +18,7 @@ from cloudless.errors import Conflict, UserError
 from cloudless.rpc.v1 import project_protection_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 
+DEFAULT_WAL_WINDOW_S = 7 * 86_400
 NAME_LENGTH_MAX = 48
 """Leaves room for a prefix and a suffix in the names of the target and the destination."""
 
@@ -33,6 +34,13 @@ class ProjectPlan:
     target: str
     new_target_url: str
     destination: DestinationPlan | None
+    wal_window_s: float | None = None
+    """The new window for point-in-time recovery. 0 turns it off, and None leaves it unchanged."""
+
+    @property
+    def wal_volumes(self) -> list[str]:
+        databases = self.proposal.databases if self.wal_window_s else ()
+        return [database.volume for database in databases if database.is_streamed or not database.obstacle]
 
 
 def plan_project(
@@ -44,11 +52,14 @@ def plan_project(
     notify_url: str = "",
     exclude: Sequence[str] = (),
     standbys: bool | None = None,
+    wal_window_s: float | None = None,
 ) -> ProjectPlan:
     """`exclude` accepts the names from `volume list` and from the Compose file. `standbys` is remembered."""
     names = tuple(name.removeprefix(f"{namespace}/").lower().replace("_", "-") for name in exclude)
     declined = None if standbys is None else not standbys
-    request = pb.ProtectProjectRequest(namespace=namespace, exclude=names, standbys_declined=declined, dry_run=True)
+    request = pb.ProtectProjectRequest(
+        namespace=namespace, exclude=names, standbys_declined=declined, wal_window_s=wal_window_s, dry_run=True
+    )
     with _explain_old_coordinator():
         proposal = client.call(rpc.PROTECT_PROJECT, request)
     name = to_object_name(namespace, NAME_LENGTH_MAX)
@@ -66,6 +77,7 @@ def plan_project(
         target=target,
         new_target_url=url,
         destination=plan_destination(client, name, notify_url) if notify_url else None,
+        wal_window_s=_select_wal_window_s(namespace, proposal, wal_window_s),
     )
 
 
@@ -75,6 +87,22 @@ def check_protection(
     with _explain_old_coordinator():
         request = pb.CheckProtectionRequest(read=read, namespace=namespace, skip_hosts=skip_hosts)
         return client.call(rpc.CHECK_PROTECTION, request)
+
+
+def _select_wal_window_s(
+    namespace: str, proposal: pb.ProtectProjectResponse, requested_s: float | None
+) -> float | None:
+    """Streaming changes a database, so a project that is already protected gets it only on request."""
+    if requested_s is None:
+        return DEFAULT_WAL_WINDOW_S if proposal.is_first_run and proposal.databases else None
+    if requested_s and not proposal.supports_wal:
+        raise Conflict("--pitr requires version 0.13", hint="run `cloudless upgrade`")
+    if requested_s and not proposal.databases:
+        raise Conflict(
+            f"--pitr requires PostgreSQL, but none was found in the volumes of project {namespace}",
+            hint="check that the database's node is online, and that its data is in a volume instead of a host path",
+        )
+    return requested_s
 
 
 def _select_target(client: Client, name: str, url: str, s3_endpoint: str) -> tuple[str, str]:

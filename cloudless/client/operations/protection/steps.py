@@ -53,6 +53,8 @@ def _run_steps(client: Client, plan: ProjectPlan, timeout_s: float) -> None:
         _wait_for_services(client, namespace, [*unready, *later], min(timeout_s, RESTART_TIMEOUT_S))
     # This request triggers the upload, so the stored state contains no unfinished conversion.
     _store_settings(client, plan, no_standbys=bool(plan.proposal.obstacle))
+    if plan.wal_volumes:
+        _wait_for_streams(client, namespace, timeout_s)
     _wait_for_upload(client, plan, timeout_s)
 
 
@@ -62,6 +64,8 @@ def _store_settings(client: Client, plan: ProjectPlan, *, no_standbys: bool) -> 
         exclude=plan.exclude,
         no_standbys=no_standbys,
         standbys_declined=plan.standbys_declined,
+        wal_window_s=plan.wal_window_s,
+        wal_volumes=plan.wal_volumes,
     )
     client.call(rpc.PROTECT_PROJECT, request)
 
@@ -70,7 +74,9 @@ def _back_up_volumes(client: Client, plan: ProjectPlan, timeout_s: float) -> set
     """Enable backups, and return the names of the volumes once each has a current, verified backup."""
     repositories = (info.repository for info in list_backups(client, plan.namespace).repositories)
     earlier_ids = {repository.id for repository in repositories if repository.backup.finished_at_ms}
-    volumes = enable_backups(client, plan.namespace, "", {"target": plan.target}).volumes
+    volumes = enable_backups(
+        client, plan.namespace, "", {"target": plan.target, "hourly": plan.proposal.hourly}
+    ).volumes
     for volume in volumes:
         for note in volume.notes if volume.needs_test_restore else ():
             report(f"volume {volume.name}: {note}")
@@ -114,6 +120,17 @@ def _protect_group(client: Client, namespace: str, name: str, verified: Collecti
                 hint="run the command again",
             )
     protect_volume(client, namespace, name, settings)
+
+
+def _wait_for_streams(client: Client, namespace: str, timeout_s: float) -> None:
+    """A stream that fails ends the wait too. The summary then gives the reason."""
+
+    def poll() -> tuple[bool, None, str]:
+        names = check_protection(client, namespace, skip_hosts=True).starting_streams
+        return not names, None, f"creating the base backup of {', '.join(names)}"
+
+    with report_step("setup of the write-ahead log"):
+        wait_for(poll, timeout_s, f"streamed: the databases of project {namespace}")
 
 
 def _wait_for_upload(client: Client, plan: ProjectPlan, timeout_s: float) -> None:

@@ -32,7 +32,7 @@ from cloudless.core.compose.safeguards.database_changes import (
 from cloudless.core.compose.safeguards.risk import Risk
 from cloudless.core.compose_labels import SERVICE_ANNOTATION
 from cloudless.core.manifest import WorkloadManifest
-from cloudless.core.model import ImagePullPolicy
+from cloudless.core.model import ImagePullPolicy, WorkloadSpec
 from cloudless.core.registry_images.lookups import plan_lookups
 from cloudless.core.registry_images.selection import pin_pushed_images, pin_tags
 from cloudless.errors import CloudlessError
@@ -53,9 +53,11 @@ class DatabaseCheckHandler:
         manifests = await read_image_request(self._context.read_manifests, request.manifest, request.pull or "policy")
         await self._context.access.read_view(ReadOptions(), context)
         response = pb.CheckDatabasesResponse(header=self._context.access.header())
-        check = _DatabaseCheck(self._context, manifests, request)
-        for risk, volume in await check.run(deadline_s(context), response.warnings.append):
-            response.risks.add(kind=risk.kind, problem=risk.problem, remedy=risk.remedy, volume=volume)
+        check = DatabaseCheck(self._context, manifests, request)
+        for risk, volume, upgrade in await check.run(deadline_s(context), response.warnings.append):
+            response.risks.add(
+                kind=risk.kind, problem=risk.problem, remedy=risk.remedy, volume=volume, can_upgrade=bool(upgrade)
+            )
         return response
 
 
@@ -67,11 +69,11 @@ async def find_database_risks(
     warn: Callable[[str], None] = lambda message: None,
 ) -> list[Risk]:
     """Check a project that needs no local files. `warn` receives a message for each database that was not checked."""
-    found = await _DatabaseCheck(context, manifests, pb.CheckDatabasesRequest()).run(timeout_s, warn)
+    found = await DatabaseCheck(context, manifests, pb.CheckDatabasesRequest()).run(timeout_s, warn)
     return omit_stranded_data(found, volumes)
 
 
-class _DatabaseCheck:
+class DatabaseCheck:
     def __init__(
         self, context: HandlerContext, manifests: Sequence[WorkloadManifest], request: pb.CheckDatabasesRequest
     ) -> None:
@@ -81,6 +83,8 @@ class _DatabaseCheck:
         self._request = request
         self._pull = request.pull or "policy"
         self._client_images = {*request.local_images, *request.unbuilt_images}
+        self._resolved: dict[str, WorkloadSpec] = {}
+        """The specs with the registry digests whose layouts were read."""
         self._unchecked: set[str] = set()
         """The services with PostgreSQL data whose image has not been compared with that data yet."""
         self._unsearched: set[str] = set()
@@ -148,7 +152,7 @@ class _DatabaseCheck:
             image = infer_image(change.before, manifest.spec.image)
         if image is not None:
             self._unchecked.discard(change.service)
-        after = replace(change.after, image=image)
+        after = replace(change.after, image=image, spec=self._resolved.get(manifest.name, manifest.spec))
         shared = service_history.list_shared_storages(self._view, manifest, self._manifests)
         return find_database_risk(replace(change, after=after, shared=shared))
 
@@ -188,7 +192,8 @@ class _DatabaseCheck:
         resolutions = await self._context.image_resolver.resolve([manifest], self._pull, REGISTRY_TIMEOUT_S)
         if any(resolution.error for resolution in resolutions):
             return None
-        return await facts.read_layout(with_resolved(manifest, resolutions).spec, REGISTRY_TIMEOUT_S, may_pull=True)
+        spec = self._resolved[manifest.name] = with_resolved(manifest, resolutions).spec
+        return await facts.read_layout(spec, REGISTRY_TIMEOUT_S, may_pull=True)
 
 
 def _get_service_name(manifest: WorkloadManifest) -> str:

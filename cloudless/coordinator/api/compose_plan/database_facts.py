@@ -90,7 +90,8 @@ class DatabaseFacts:
         stored = find_volume(self._view, self._namespace, name)
         if stored is None:
             return None if find_copies(self._view, self._namespace, name) else FindDatabasesResponse()
-        if is_waiting_for_restore(self._view, stored.record):
+        is_upgrading = stored.record.restore is not None and stored.record.restore.upgrade is not None
+        if is_waiting_for_restore(self._view, stored.record) and not is_upgrading:
             return None
         request = FindDatabasesRequest(volume_id=stored.record.id, with_sqlite=with_sqlite)
         return await self._send(stored.record.node_id, request)

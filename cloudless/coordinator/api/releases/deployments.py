@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -11,6 +11,8 @@ from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.state.release_transactions import add_history, fits
 from cloudless.core import feature_gates
 from cloudless.core.artifacts.artifact_catalog import list_artifacts
+from cloudless.core.backups.restores.data_upgrades import get_upgrading
+from cloudless.core.compose.releases.data_switches import plan_upgrade_switch
 from cloudless.core.compose.releases.history import (
     join_restarts,
     plan_adoption,
@@ -55,6 +57,15 @@ def check_preconditions(view: View, namespace: str, request: pb.ApplyWorkloadReq
             "nothing was deployed, because an image or folder of this deployment was replaced in the meantime",
             hint="wait until the other deployment has finished, and then deploy again",
         )
+
+
+def plan_data_switches(
+    view: View, namespace: str, updates: Sequence[SpecChange], request: pb.ApplyWorkloadRequest, now_ms: int
+) -> Iterator[Change]:
+    """Yield the switches to converted data that belong to an apply. Raises Conflict."""
+    applied = [update.record for update in updates if update.record.namespace == namespace]
+    for name, order in sorted(request.upgrade_orders.items()):
+        yield plan_upgrade_switch(view, get_upgrading(view, namespace, name, order), applied, now_ms)
 
 
 def read_source(request: pb.ApplyWorkloadRequest) -> ReleaseSource | None:

@@ -20,7 +20,9 @@ from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.grpc.snapshot_calls import read_message
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot
+from cloudless.core.backups.wal.failover import ReplayResult
 from cloudless.core.model import HeldVolume
+from cloudless.core.model.storage.wal_archive import WalStream
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state import View
 from cloudless.errors import AgentUnreachable, CloudlessError, NotFound
@@ -28,6 +30,7 @@ from cloudless.rpc import codec
 from cloudless.rpc.call_cancellation import BidirectionalCall, CallEnded
 from cloudless.rpc.v1 import agent_snapshot_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
+from cloudless.rpc.v1.agent_backup_pb2 import ImageAccess
 from cloudless.rpc.v1.agent_snapshot_pb2_grpc import AgentSnapshotServiceStub
 
 QUERY_TIMEOUT_S = 20.0
@@ -70,6 +73,23 @@ class AgentStandbyStorage:
         )
         async with self._connect(disk, OPERATION_TIMEOUT_S) as agent:
             await _wait_until_done(disk, agent.CloneSnapshot(request))
+
+    async def clone_and_replay(
+        self, disk: Disk, volume_id: str, snapshot_id: str, directory: HeldVolume, stream: WalStream
+    ) -> ReplayResult:
+        """The request needs no registry login, because the node's receiver has used the same image."""
+        image = codec.to_message(stream.image, objects_pb2.DatabaseImage)
+        request = pb.CloneSnapshotRequest(
+            agent_id=disk.agent_id,
+            volume_id=volume_id,
+            snapshot_id=snapshot_id,
+            directory=codec.to_message(directory, objects_pb2.HeldVolume),
+            wal_stream_id=stream.id,
+            wal_image=ImageAccess(namespace=directory.namespace, image=image),
+        )
+        async with self._connect(disk, OPERATION_TIMEOUT_S) as agent:
+            result = await _wait_until_done(disk, agent.CloneSnapshot(request))
+        return ReplayResult(result.replayed_until_ms, result.replay_error)
 
     async def list_snapshots(self, disk: Disk, compared_ids: Sequence[str] = ()) -> Sequence[PoolSnapshot]:
         request = pb.ListPoolSnapshotsRequest(agent_id=disk.agent_id, compared_volume_ids=compared_ids)
@@ -220,11 +240,12 @@ async def _write(receiver: BidirectionalCall, request: pb.ReceiveSnapshotRequest
     return False
 
 
-async def _wait_until_done(disk: Disk, call: Any, on_copied: OnCopied = lambda _: None) -> None:
+async def _wait_until_done(disk: Disk, call: Any, on_copied: OnCopied = lambda _: None) -> pb.PoolProgress:
     progress = pb.PoolProgress()
     while not progress.done:
         progress = await read_message(call, disk.node_id)
         on_copied(progress.copied_bytes)
+    return progress
 
 
 def _encode(snapshot: PoolSnapshot) -> pb.PoolSnapshot:

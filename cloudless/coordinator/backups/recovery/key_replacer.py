@@ -26,6 +26,7 @@ from cloudless.core.backups.recovery import target_layout as layout
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.key_ring import KeyRing
 from cloudless.core.backups.volumes.targets import derive_password
+from cloudless.core.backups.wal.streams import list_stored_parts
 from cloudless.core.model import BackupRepository, BackupTargetRecord, RecoveryKeyRecord
 from cloudless.core.plan import Change
 from cloudless.core.state import View
@@ -101,7 +102,8 @@ class _Phase:
         steps = {target.name: partial(self._update_target, target) for target in catalog.list_targets(self.view)}
         for record in catalog.list_repositories(self.view):
             if not catalog.is_lost(self.view, record):
-                steps[catalog.repository_key(record)] = partial(self._update_volume, record)
+                for part in list_stored_parts(record):
+                    steps[catalog.repository_key(part)] = partial(self._update_volume, part)
         first_error = ""
         for name, step in steps.items():
             if name in self.finished:

@@ -18,6 +18,8 @@ from cloudless.core.backups.volumes import catalog, checks, transitions
 from cloudless.core.backups.volumes.planner import plan_record_removal, select_removable
 from cloudless.core.backups.volumes.snapshot_list import list_incomplete
 from cloudless.core.backups.volumes.snapshot_tags import parse_tags
+from cloudless.core.backups.wal.batches import parse_batch
+from cloudless.core.backups.wal.streams import list_stored_parts
 from cloudless.core.model import BackupRepository
 from cloudless.errors import BackupError, CorruptBackup, RepositoryMissing
 
@@ -96,11 +98,12 @@ async def _remove_backups(context: JobContext, record: BackupRepository, reposit
 async def _delete_repository(context: JobContext, record: BackupRepository) -> None:
     await context.start_phase("deleting")
     repositories = context.dependencies.repositories
-    if catalog.find_storage_node(record) is not None:
-        await repositories.remove_from_node(record)
-    else:
-        async with repositories.open(record, pruning=True) as repository:
-            await _remove_all_backups(repository)
+    for stored in list_stored_parts(record):
+        if catalog.find_storage_node(stored) is not None:
+            await repositories.remove_from_node(stored)
+        else:
+            async with repositories.open(stored, pruning=True) as repository:
+                await _remove_all_backups(repository)
     await commit_changes(context.committer, context.dependencies.replica, [plan_record_removal(context.view, record)])
 
 
@@ -109,4 +112,6 @@ async def _remove_all_backups(repository: Repository) -> None:
         listed = await repository.list_snapshots()
     except RepositoryMissing:
         return
-    await repository.forget([snapshot.id for snapshot in listed if parse_tags(snapshot)], prune=True)
+    await repository.forget(
+        [snapshot.id for snapshot in listed if parse_tags(snapshot) or parse_batch(snapshot)], prune=True
+    )

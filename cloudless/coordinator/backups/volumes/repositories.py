@@ -31,15 +31,18 @@ from cloudless.core.backups.volumes.snapshot_tags import DUMP_METHOD
 from cloudless.core.backups.volumes.storage_nodes import format_location
 from cloudless.core.backups.volumes.streaming import require_method_support
 from cloudless.core.backups.volumes.targets import build_access, derive_password
+from cloudless.core.backups.wal.batches import index_batches, select_batches
+from cloudless.core.backups.wal.streams import to_wal_repository
 from cloudless.core.model import BackupPolicy, BackupRepository, BackupTargetRecord, VolumeSnapshot
+from cloudless.core.model.storage.wal_archive import DatabaseImage, WalStream
 from cloudless.core.registry_logins import find_effective_login
 from cloudless.core.state import View
 from cloudless.core.tasks.registry_digests import inline_digest
 from cloudless.core.tasks.task_template import build_task_spec
-from cloudless.errors import BackupError, BackupVerificationFailed, Conflict, WrongKey
+from cloudless.errors import BackupError, BackupVerificationFailed, Conflict, RepositoryMissing, WrongKey
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
-from cloudless.rpc.v1 import agent_pb2
+from cloudless.rpc.v1 import agent_pb2, objects_pb2
 
 
 class NodeStorage(Protocol):
@@ -149,6 +152,31 @@ class Repositories:
                 if source.HasField("spec"):
                     error.hint = self._advise_image(policy, snapshot) or error.hint
                 raise
+
+    @asynccontextmanager
+    async def grant_wal(
+        self, record: BackupRepository, stream: WalStream, node_id: str, from_ms: int, until_ms: int = 0
+    ) -> AsyncIterator[pb.ArchivedWal]:
+        """Yield the message with which an agent replays a period of a log. An `until_ms` of 0 selects its end."""
+        archive, listed = to_wal_repository(record), []
+        # The lock waits for a pruning. No pruning starts while a restore or a verification is recorded.
+        with suppress(RepositoryMissing):
+            async with self.lock(archive), self.open(archive) as repository:
+                listed = await repository.list_snapshots()
+        batches = select_batches(index_batches(listed).get(stream.id, ()), from_ms, until_ms)
+        expected_ms = min(until_ms or stream.uploaded_until_ms, stream.uploaded_until_ms)
+        if not batches or batches[-1].stream.archived_until_ms < expected_ms:
+            raise BackupError(
+                f"the write-ahead log of volume {record.volume} is missing from target {record.target}",
+                hint="select an earlier time, or restore a backup without its log with --id",
+            )
+        image, ids = self.grant_image(record.namespace, stream.image), [batch.snapshot.id for batch in batches]
+        async with self.grant(archive, node_id, writable=False) as access:
+            yield pb.ArchivedWal(repository=access, snapshot_ids=ids, image=image, until_ms=until_ms)
+
+    def grant_image(self, namespace: str, image: DatabaseImage) -> pb.ImageAccess:
+        message = codec.to_message(image, objects_pb2.DatabaseImage)
+        return pb.ImageAccess(namespace=namespace, image=message, login=self._find_login(namespace, image.reference))
 
     def _advise_image(self, policy: BackupPolicy, snapshot: VolumeSnapshot) -> str:
         with suppress(Conflict):

@@ -5,6 +5,7 @@ A verification that a user has requested also reads the data of all older backup
 
 from __future__ import annotations
 
+from contextlib import AsyncExitStack
 from functools import partial
 
 from loguru import logger
@@ -13,13 +14,23 @@ from cloudless.coordinator.backups.volumes.job_context import JobContext
 from cloudless.coordinator.backups.volumes.job_steps import cancel_step, run_on_node
 from cloudless.coordinator.backups.volumes.pruning_job import check_repository, confirm_damage
 from cloudless.coordinator.backups.volumes.snapshot_listing import refresh_snapshots
-from cloudless.core.backups.volumes.catalog import can_prune, find_source_volume, is_paused, resolve_policy
+from cloudless.core.backups.volumes.base_backups import list_bases
+from cloudless.core.backups.volumes.catalog import (
+    can_prune,
+    find_repository,
+    find_source_volume,
+    is_paused,
+    resolve_policy,
+)
 from cloudless.core.backups.volumes.placement import select_verifiers
 from cloudless.core.backups.volumes.presets import PRESETS
 from cloudless.core.backups.volumes.schedule import find_snapshot_to_verify, is_requested
 from cloudless.core.backups.volumes.streaming import can_stream
 from cloudless.core.backups.volumes.transitions import ERROR_LENGTH_MAX, mark_verified, update_snapshots
+from cloudless.core.backups.wal.periods import find_base_stream
+from cloudless.core.backups.wal.streams import find_open_stream
 from cloudless.core.model import BackupRepository, VolumeSnapshot
+from cloudless.core.model.storage.wal_archive import WalStream
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.errors import (
     BackupError,
@@ -35,6 +46,7 @@ from cloudless.errors import (
 )
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
 
+UPLOAD_WAIT_S = 20
 _RESTORED = "restored"
 _STORED_ERRORS = (CorruptBackup, BackupVerificationFailed, NotFound, RepositoryMissing)
 """The errors whose type determines how the job continues."""
@@ -145,6 +157,18 @@ def _list_verifiers(context: JobContext, record: BackupRepository) -> list[str]:
     return node_ids
 
 
+async def _find_stream(context: JobContext, snapshot: VolumeSnapshot) -> WalStream | None:
+    """Return the log that continues a backup. A new backup has to wait for the next upload."""
+    (record,) = context.job.repositories
+    for _ in range(UPLOAD_WAIT_S):
+        record = find_repository(context.view, record.namespace, record.id) or record
+        stream = find_open_stream(record)
+        if stream is None or snapshot not in list_bases(record, stream) or find_base_stream(record, snapshot):
+            break
+        await context.dependencies.clock.sleep(1)
+    return find_base_stream(record, snapshot)
+
+
 async def _call_agent(
     context: JobContext,
     snapshot: VolumeSnapshot,
@@ -155,7 +179,14 @@ async def _call_agent(
     (record,), dependencies = context.job.repositories, context.dependencies
     command = () if read_only else resolve_policy(context.view, record.namespace, record.volume).check_command
     for_check = bool(command) or (snapshot.method in PRESETS and not read_only)
-    async with dependencies.repositories.grant_snapshot(record, snapshot, node_id, for_check=for_check) as source:
+    repositories = dependencies.repositories
+    async with (
+        repositories.grant_snapshot(record, snapshot, node_id, for_check=for_check) as source,
+        AsyncExitStack() as stack,
+    ):
+        if not read_only and (stream := await _find_stream(context, snapshot)):
+            wal = repositories.grant_wal(record, stream, node_id, snapshot.captured_at_ms)
+            source.wal.CopyFrom(await stack.enter_async_context(wal))
         request = pb.VerifySnapshotRequest(
             source=source, check_command=command, read_only=read_only, attachment=attachment
         )

@@ -126,7 +126,8 @@ def list_volume_outcomes(view: View, errors: Errors) -> Iterator[Outcome]:
 def _describe_volume(volume: VolumeRecord) -> str:
     if volume.restore is None:
         return "no restore was requested"
-    backup = f"backup of {format_time(volume.restore.source.captured_at_ms)}"
+    origin = "backup and log up to" if volume.restore.source.wal_stream_id else "backup of"
+    backup = f"{origin} {format_time(volume.restore.source.captured_at_ms)}"
     return f"{backup}: {volume.restore.message}" if volume.restore.message else f"{backup}, on node {volume.node_id}"
 
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from cloudless.core.backups.recovery import state_backups
-from cloudless.core.backups.recovery.volume_sources import select_backup
+from cloudless.core.backups.recovery.volume_sources import build_recovery_source, select_backup
 from cloudless.core.backups.restores.backup_selection import Backup, explain_skipped
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.commands import get_command_workload
@@ -117,7 +117,7 @@ def _add_volume(result: TargetRecovery, view: View, status: StateBackupStatus, v
     except (Conflict, Denied) as error:
         result.notes.append(f"{subject} would not be restored: {error.message}")
         return
-    result.recovery_point_ms = min(result.recovery_point_ms, backup.snapshot.captured_at_ms)
+    result.recovery_point_ms = min(result.recovery_point_ms, build_recovery_source(volume, backup).captured_at_ms)
     if (
         reason := explain_skipped(view, backup)
         or _find_repository_fault(backup)

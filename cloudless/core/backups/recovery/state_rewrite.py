@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 
 from cloudless.core import feature_gates
 from cloudless.core.backups.recovery.state_backups import list_skipped_periods
+from cloudless.core.backups.wal.streams import detach_streams
 from cloudless.core.keys import Key
 from cloudless.core.model import (
     ArtifactRecord,
@@ -89,7 +90,7 @@ def rewrite_record(rewrite: StateRewrite, key: Key, record: Record) -> Record | 
             backup, verification, pruning = (
                 replace(op, phase="", completed=op.requested, attempt=None, restarts=0) for op in operations
             )
-            return replace(record, backup=backup, verification=verification, pruning=pruning)
+            return replace(detach_streams(record), backup=backup, verification=verification, pruning=pruning)
         case RunHistory():
             return replace(record, runs=tuple(map(_stop_pending_run, record.runs)))
         case ArtifactRecord():

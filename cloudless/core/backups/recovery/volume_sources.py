@@ -6,12 +6,13 @@ from collections.abc import Collection, Iterator, Sequence
 from itertools import combinations
 
 from cloudless.core.backups.restores.backup_selection import Backup, explain_skipped
+from cloudless.core.backups.restores.point_in_time import extend_with_log
 from cloudless.core.backups.restores.requests import plan_restore
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.live_copies import describe_doubt, is_unconfirmed
 from cloudless.core.backups.volumes.snapshot_tags import DUMP_METHOD
 from cloudless.core.backups.volumes.suspicious_backups import describe_shrinkage
-from cloudless.core.model import BackupRepository, VolumeRecord
+from cloudless.core.model import BackupRepository, RestoreSource, VolumeRecord
 from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.preview_catalog import list_production_volumes
@@ -83,6 +84,13 @@ def select_backup(view: View, volume: VolumeRecord, excluded_ids: Collection[str
     return backup
 
 
+def build_recovery_source(volume: VolumeRecord, backup: Backup, at_ms: int = 0) -> RestoreSource:
+    """A repeated restore stops at the same time as before, because the rest of that log may contain a mistake."""
+    if volume.restore is not None and not (volume.node_id and backup.repository.volume_id == volume.id):
+        return volume.restore.source
+    return extend_with_log(backup, at_ms)
+
+
 def map_backup_times(view: View) -> dict[str, int]:
     """Return the time of the backup that each volume would get after the loss of all hosts, or 0 if there is none."""
     on_nodes = {record.id for record in catalog.list_repositories(view) if catalog.find_storage_node(record)}
@@ -130,7 +138,7 @@ def plan_volume_recovery(
     stored = find_volume(view, namespace, name)
     if stored is None or not needs_restore(stored.record):
         return None
-    source = select_backup(view, stored.record, excluded_ids, at_ms).source
+    source = build_recovery_source(stored.record, select_backup(view, stored.record, excluded_ids, at_ms), at_ms)
     return plan_restore(view, namespace, {name: source}, order_id, now_ms)
 
 

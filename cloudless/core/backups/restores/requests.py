@@ -10,6 +10,7 @@ from cloudless.core import feature_gates, keys
 from cloudless.core.backups.restores.destination import list_related_volumes
 from cloudless.core.backups.restores.steps import abort_restore, find_active_restores, write_records
 from cloudless.core.model import NodeInfo, RestoreSource, VolumeRecord, VolumeRestore
+from cloudless.core.model.storage.data_upgrade import DataUpgrade
 from cloudless.core.orchestration.volumes.colocation import find_dependent_workloads
 from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import View, record_unchanged, require_level
@@ -35,6 +36,7 @@ def plan_restore(
     order_id: str,
     now_ms: int,
     node: NodeInfo | None = None,
+    upgrade: DataUpgrade | None = None,
 ) -> Change:
     """Return the change that requests a restore. `sources` maps the names of the volumes to their backups.
 
@@ -51,6 +53,7 @@ def plan_restore(
             order=order_id,
             id=hashlib.blake2b(seed, digest_size=10).hexdigest(),
             source=source,
+            upgrade=upgrade,
             node_id=node.id if node is not None else "",
             agent_id=node.agent_id if node is not None else "",
             # The new directory must be newer than all other data of the volume, regardless of clock skew.
@@ -60,7 +63,7 @@ def plan_restore(
     backups = ", ".join(f"volume {name} from {describe_source(source)}" for name, source in sources.items())
     change = write_records(volumes, f"restore {backups}")
     # Touching the repositories makes a concurrent decision to remove these backups fail.
-    repositories = ((s.namespace or namespace, s.repository_id) for s in sources.values() if not s.standby_of)
+    repositories = ((s.namespace or namespace, s.repository_id) for s in sources.values() if s.repository_id)
     guards = [record_unchanged(view, keys.backup_repository(*ref)) for ref in repositories]
     touches = tuple(guard.key for guard in guards if guard.mod_revision)
     return replace(change, touches=touches, preconditions=(*change.preconditions, *guards))

@@ -25,6 +25,7 @@ from cloudless.core.backups.restores.previous_data import get_previous_data
 from cloudless.core.model import RestorePhase, VolumeRecord, VolumeRestore
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View
+from cloudless.core.volumes.database_versions import predates_upgrade
 from cloudless.core.volumes.deletions import schedule_deletion
 from cloudless.core.volumes.restore_state import find_restore, is_data_available, is_undoing, mark_failed
 from cloudless.core.volumes.status import find_tasks_using
@@ -67,7 +68,9 @@ def plan_restores(view: View, free_bytes: Mapping[str, int] = UNMEASURED) -> Res
     assignment: Change | None = None
     for volumes in find_active_restores(view).values():
         restore = get_restore(volumes[0])
-        missing = [volume for volume in volumes if not _is_downloaded(view, volume)]
+        if restore.upgrade is not None:  # See `data_upgrades`.
+            continue
+        missing = [volume for volume in volumes if not is_downloaded(view, volume)]
         if restore.phase is RestorePhase.UNDOING:
             changes += filter(None, [_plan_undo(view, volumes)])
         elif not restore.node_id:
@@ -177,6 +180,7 @@ def _use_directory(
         replaced_id="",
         restore=replace(restore, displaced_hostnames=record.hostnames),
         hostnames={**record.hostnames, **hostnames},
+        other_version=None if predates_upgrade(record, restore.source) else record.other_version,
     )
     return replace(volume, record=switched)
 
@@ -198,7 +202,7 @@ def _check_destination(view: View, restore: VolumeRestore, *, is_complete: bool)
     return f"node {node.id} is offline" if is_complete and not node.reachable else ""
 
 
-def _is_downloaded(view: View, volume: StoredVolume) -> bool:
+def is_downloaded(view: View, volume: StoredVolume) -> bool:
     restore, copies = get_restore(volume), find_copies(view, volume.record.namespace, volume.record.name)
     return any((copy.held.id, copy.node_id) == (restore.id, restore.node_id) for copy in copies)
 

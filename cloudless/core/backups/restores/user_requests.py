@@ -16,16 +16,18 @@ from cloudless.core.backups.restores.backup_selection import (
 )
 from cloudless.core.backups.restores.destination import choose_destination, list_related_volumes
 from cloudless.core.backups.restores.disk_space import UNMEASURED
+from cloudless.core.backups.restores.point_in_time import RestorePoint, extend_with_log, select_point
 from cloudless.core.backups.restores.requests import plan_restore
-from cloudless.core.backups.volumes.catalog import resolve_policy
+from cloudless.core.backups.volumes.catalog import find_source_volume, resolve_policy
 from cloudless.core.backups.volumes.commands import get_command_workload
 from cloudless.core.backups.volumes.live_copies import describe_doubt, is_unconfirmed
 from cloudless.core.backups.volumes.presets import PRESETS, is_dump
-from cloudless.core.model import RestorePhase, VolumeRecord, VolumeRestore
+from cloudless.core.model import RestorePhase, RestoreSource, VolumeRecord, VolumeRestore
 from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volumes.database_versions import predates_upgrade
 from cloudless.core.volumes.restore_state import find_restore, is_data_available, require_not_restoring
 from cloudless.core.volumes.status import find_tasks_using
 from cloudless.core.volumes.volume_lookup import find_copies, find_volume
@@ -64,13 +66,17 @@ def decide_restore(
     active = find_restore(record) if record is not None else None
     if active is not None and active.phase is RestorePhase.UNDOING:
         require_not_restoring(find_volume(view, namespace, options.new_name), "restored")
-    if active is not None and _is_same_request(view, options, active):
+    if active is not None and _is_same_request(view, options, active, now_ms):
         return RestoreDecision(None, active.order)
-    backup, warnings = _select_backup(view, options)
+    point = _select_point(view, options, now_ms)
+    backup, warnings = point.backup, list(point.warnings)
     backups = {options.new_name: backup}
     if options.new_name == name and not options.only:
         backups |= _select_companions(view, backup)
-    if record and record.restore and all(_is_restored(view, options, *entry) for entry in backups.items()):
+    sources = {volume_name: selected.source for volume_name, selected in backups.items()}
+    sources[options.new_name] = point.source
+    is_restored = all(_is_restored(view, options, other, backups[other], sources[other]) for other in backups)
+    if record and record.restore and is_restored:
         notice = (
             f"nothing was changed, because volume {record.name} was already restored by a request from "
             f"{format_backup_time(record.restore.ordered_at_ms)}"
@@ -81,7 +87,10 @@ def decide_restore(
         _require_unused_name(view, options, record)
     for volume_name, selected in backups.items():
         warnings += _check_backup(view, volume_name, selected)
-    sources = {volume_name: selected.source for volume_name, selected in backups.items()}
+    if record is not None and predates_upgrade(record, point.source):
+        warnings.append(
+            f"volume {name} has changed its major version of PostgreSQL since; deploy that time's image too"
+        )
     node = choose_destination(view, namespace, sources, free_bytes, options.node_id)
     _require_restartable(view, namespace, backups, node.id)
     change = plan_restore(view, namespace, sources, order_id, now_ms, node)
@@ -99,20 +108,37 @@ def _find_record(view: View, namespace: str, name: str) -> VolumeRecord | None:
     return stored.record if stored is not None else None
 
 
-def _select_backup(view: View, options: RestoreOptions) -> tuple[Backup, list[str]]:
+def _select_point(view: View, options: RestoreOptions, now_ms: int) -> RestorePoint:
+    namespace, name = options.namespace, options.name
     if options.backup_id:
-        return select_by_id(view, options.namespace, options.name, options.backup_id), []
-    return select_newest(view, options.namespace, options.name, options.at_ms)
+        backup = select_by_id(view, namespace, name, options.backup_id)
+        return RestorePoint(backup, backup.source)
+    if options.at_ms:
+        return select_point(view, namespace, name, options.at_ms, now_ms)
+    backup, warnings = select_newest(view, namespace, name)
+    volume = find_source_volume(view, backup.repository)
+    # The end of the log would only reproduce data that is still available, including the user's mistake.
+    is_available = volume is not None and is_data_available(view, volume)
+    return RestorePoint(backup, backup.source if is_available else extend_with_log(backup), warnings)
 
 
-def _is_same_request(view: View, options: RestoreOptions, active: VolumeRestore) -> bool:
-    if active.source.volume != options.name or options.node_id not in ("", active.node_id):
+def _is_default(options: RestoreOptions) -> bool:
+    return not options.backup_id and not options.at_ms
+
+
+def _is_same_data(first: RestoreSource, second: RestoreSource) -> bool:
+    if first.wal_stream_id or second.wal_stream_id:
+        return (first.wal_stream_id, first.captured_at_ms) == (second.wal_stream_id, second.captured_at_ms)
+    return first.snapshot_id == second.snapshot_id
+
+
+def _is_same_request(view: View, options: RestoreOptions, active: VolumeRestore, now_ms: int) -> bool:
+    if active.upgrade or active.source.volume != options.name or options.node_id not in ("", active.node_id):
         return False
-    is_default = not options.backup_id and not options.at_ms
-    return is_default or _select_backup(view, options)[0].snapshot.id == active.source.snapshot_id
+    return _is_default(options) or _is_same_data(_select_point(view, options, now_ms).source, active.source)
 
 
-def _is_restored(view: View, options: RestoreOptions, name: str, backup: Backup) -> bool:
+def _is_restored(view: View, options: RestoreOptions, name: str, backup: Backup, wanted: RestoreSource) -> bool:
     """Return whether a completed restore has already done what the request asks for one volume."""
     record = _find_record(view, options.namespace, name)
     if options.again or record is None or record.restore is None or record.restore.phase is not RestorePhase.COMPLETED:
@@ -120,8 +146,10 @@ def _is_restored(view: View, options: RestoreOptions, name: str, backup: Backup)
     if not is_data_available(view, record) or options.node_id not in ("", record.node_id):
         return False
     source, repository = record.restore.source, backup.repository
-    if backup.snapshot.id == source.snapshot_id:
+    if _is_same_data(wanted, source) or (backup.snapshot.id == source.snapshot_id and _is_default(options)):
         return True
+    if wanted.wal_stream_id:
+        return False
     # Restored data is backed up immediately. That backup must not turn a repeated command into a second restore.
     completed = sum(not snapshot.adopted for snapshot in repository.snapshots)
     is_initial = repository.volume_id == record.id and completed <= 1 and not repository.backup.requested

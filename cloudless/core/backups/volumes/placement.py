@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from cloudless.core import feature_gates
 from cloudless.core.backups.volumes import catalog
+from cloudless.core.backups.volumes.hourly import apply_hourly, has_btrfs_snapshots
 from cloudless.core.backups.volumes.storage_nodes import LOCATION_PREFIX, select_storage_node
 from cloudless.core.model import BackupPolicy, BackupRepository, VolumeRecord
 from cloudless.core.state.cluster_view import Node, View
@@ -34,6 +35,8 @@ def list_assignments(view: View, now_ms: int, namespace: str = "", name: str = "
         if namespace in ("", volume.namespace) and name in ("", volume.name):
             policy = catalog.resolve_policy(view, volume.namespace, volume.name)
             existing = index.get((volume.namespace, volume.id), [])
+            if policy.hourly:
+                policy = apply_hourly(policy, has_snapshots=has_btrfs_snapshots(view, volume, existing))
             assignments.append(Assignment(volume, policy, select_repository(view, volume, policy, existing, now_ms)))
     return assignments
 

@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cloudless.core.backups.retention import select_retained
+from cloudless.core.backups.volumes.base_backups import select_needed_bases
+from cloudless.core.backups.volumes.hourly import select_last_day
 from cloudless.core.model import BackupPolicy, BackupRepository, VolumeSnapshot
 
 
@@ -31,7 +33,7 @@ def select_expired(repository: BackupRepository, policy: BackupPolicy, now_ms: i
     ]
     intact = [snapshot for snapshot in candidates if not snapshot.damage]
     trusted = [snapshot for snapshot in intact if not snapshot.adopted and not snapshot.check_failed]
-    retained = _select_retained(intact, policy) | _select_retained(trusted, policy)
+    retained = _select_retained(intact, policy) | _select_retained(trusted, policy) | select_needed_bases(repository)
     return frozenset(snapshot.id for snapshot in intact) - retained
 
 
@@ -40,5 +42,7 @@ def _select_retained(newest_first: Sequence[VolumeSnapshot], policy: BackupPolic
     retained = select_retained(
         times, last=policy.keep_last, daily=policy.keep_daily, weekly=policy.keep_weekly, monthly=policy.keep_monthly
     )
+    if policy.hourly:
+        retained |= select_last_day(times)
     verified = [snapshot.id for snapshot in newest_first if snapshot.verified_at_ms]
     return retained.union(verified[:1])

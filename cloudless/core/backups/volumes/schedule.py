@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import functools
 
-from cloudless.core.backups.volumes import freeze_timeouts
+from cloudless.core.backups.volumes import freeze_timeouts, hourly
+from cloudless.core.backups.volumes.base_backups import list_streams
 from cloudless.core.backups.volumes.catalog import find_storage_node, find_target, list_restorable, resolve_policy
 from cloudless.core.backups.volumes.live_copies import is_unconfirmed
 from cloudless.core.backups.volumes.retention import has_unresolved_damage
@@ -75,7 +76,9 @@ def find_snapshot_to_verify(view: View, repository: BackupRepository, now_ms: in
 
 def resolve_verify_interval_s(view: View, repository: BackupRepository, policy: BackupPolicy) -> float:
     target = find_target(view, repository.target) if policy.uses_target_verify_interval else None
-    return policy.verify_interval_s if target is None else target.verify_interval_s
+    if target is None:
+        return policy.verify_interval_s
+    return max(target.verify_interval_s, hourly.VERIFY_INTERVAL_S if policy.hourly else 0)
 
 
 def compute_next_verification_ms(
@@ -97,6 +100,9 @@ def compute_next_verification_ms(
     # The first backup with another method is verified immediately.
     verified_methods = [other.method for other in repository.snapshots if other.verified_at_ms]
     has_verified = verified_methods[-1:] == [snapshot.method]
+    streams = list_streams(repository)
+    if streams and streams[0].started_at_ms > last.finished_at_ms:  # So is the first replay of a log.
+        has_verified = False
     return max(snapshot.captured_at_ms, last.finished_at_ms + interval_ms if has_verified else 0)
 
 

@@ -20,6 +20,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 
 from cloudless.core import keys
+from cloudless.core.compose.releases.data_switches import plan_rollback_switch
 from cloudless.core.compose.releases.history import HistoryUpdate, add_release, list_changes
 from cloudless.core.compose.releases.restored_versions import FolderChange, VersionSelector, plan_promotions
 from cloudless.core.compose.releases.rollback_target import select_target
@@ -88,6 +89,7 @@ class RollbackPlan:
     volume_changes: tuple[str, ...]
     folder_changes: tuple[FolderChange, ...]
     notes: tuple[str, ...]
+    data_switches: tuple[Change, ...]
 
 
 def plan_rollback(
@@ -129,6 +131,7 @@ def plan_rollback(
         source=target.source,
     )
     is_current = not changes and target.number in (newest.number, newest.restored_number)
+    switches = (plan_rollback_switch(view, record, now_ms) for record in restored.values())
     return RollbackPlan(
         target=target,
         updates=updates,
@@ -136,6 +139,7 @@ def plan_rollback(
         history=None if is_current else add_release(view, namespace, restored, summary),
         changes=changes,
         volume_changes=tuple(describe_volume_changes(view, deployed, restored, target)),
+        data_switches=tuple(filter(None, switches)) if options.substitutes is None else (),
         folder_changes=tuple(selector.folder_changes.values()),
         notes=(
             *(() if is_current else _warn_about_failure(target)),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cloudless.core.compose.releases.data_switches import describe_rollback_switch
 from cloudless.core.compose.releases.services import Services, as_started, get_service_name
 from cloudless.core.compose.releases.status import list_image_volume_users
 from cloudless.core.model import NODE_LABEL, ReleaseSummary, Volume, WorkloadRecord
@@ -17,6 +18,7 @@ from cloudless.core.volumes.volume_lookup import find_volume
 def describe_volume_changes(view: View, deployed: Services, restored: Services, target: ReleaseSummary) -> list[str]:
     changes: list[str] = []
     for name, record in restored.items():
+        changes += describe_rollback_switch(view, record)
         changes += _describe_mount_changes(view, deployed.get(name), record)
         if name in deployed:
             changes += _describe_hidden_image_paths(view, deployed[name], record)

@@ -10,11 +10,13 @@ from typing import NamedTuple
 from cloudless.core.artifacts.image_layout import ImageLayout
 from cloudless.core.compose.convert.local_paths import is_within
 from cloudless.core.compose.plan.volume_changes import VolumeInputs, find_stranded_data
-from cloudless.core.compose.safeguards.data_locations import Location, ServiceLayout, Storage
+from cloudless.core.compose.safeguards.data_locations import Location, ServiceLayout, Storage, StorageKind
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
+from cloudless.core.model.storage.data_upgrade import DatabaseVersion, DataUpgrade
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.volumes.database_detection import POSTGRESQL
 from cloudless.core.volumes.database_server_identity import starts_database_server
+from cloudless.core.volumes.database_versions import to_database_image
 
 UPGRADE_GUIDE = "docs/guides/upgrade-postgresql.md"
 _VERSIONED_IMAGE = re.compile(r"(?P<repository>[^@]+):(?:pg)?(?P<major>[1-9][0-9])(?:[.@-][^/]*)?")
@@ -39,10 +41,11 @@ Contents = Mapping[Storage, Sequence[StoredDatabase]]
 
 
 class DatabaseRisk(NamedTuple):
-    """`volume` is the name of the storage that has the existing data."""
+    """`volume` is the name of the storage that has the existing data. `upgrade` would resolve the risk."""
 
     risk: Risk
     volume: str
+    upgrade: DataUpgrade | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -95,7 +98,7 @@ def omit_stranded_data(found: Sequence[DatabaseRisk], inputs: VolumeInputs) -> l
     reported = {name for data in find_stranded_data(inputs) for _, name in data.volumes}
     mounts = (mount for workload in inputs.observed.services.values() for mount in workload.record.spec.volumes)
     reported.update(mount.volume_name for mount in mounts if mount.volume_name in inputs.claims)  # No longer external.
-    return [risk for risk, volume in found if risk.kind is not RiskKind.EMPTY_VOLUME or volume not in reported]
+    return [risk for risk, volume, _ in found if risk.kind is not RiskKind.EMPTY_VOLUME or volume not in reported]
 
 
 def _check_postgresql(change: ServiceChange, image: ImageLayout, directory: str) -> DatabaseRisk | None:
@@ -178,8 +181,31 @@ def _build_version_risk(change: ServiceChange, database: StoredDatabase, image: 
         f"service {change.service} would run PostgreSQL {image.pg_major} (image {change.after.spec.image}), which "
         f"cannot read the {database}"
     )
-    remedy = f"use an image of PostgreSQL {database.version}, or convert the data as described in {UPGRADE_GUIDE}"
-    return DatabaseRisk(Risk(RiskKind.DATABASE_VERSION, problem, remedy), database.location.storage.name)
+    upgrade, advice = _plan_upgrade(change, database, image)
+    remedy = f"use an image of PostgreSQL {database.version}, or {advice}"
+    return DatabaseRisk(Risk(RiskKind.DATABASE_VERSION, problem, remedy), database.location.storage.name, upgrade)
+
+
+def _plan_upgrade(
+    change: ServiceChange, database: StoredDatabase, image: ImageLayout
+) -> tuple[DataUpgrade | None, str]:
+    """Return the upgrade if it is possible, and the user's next step."""
+    before, after, storage = change.before, change.after, database.location.storage
+    command, manual = "run `cloudless up --upgrade-data`", f"convert the data as described in {UPGRADE_GUIDE}"
+    if float(database.version) > float(image.pg_major):
+        return None, "run `cloudless rollback` if you want to undo an upgrade"
+    if storage.kind is not StorageKind.VOLUME or after.spec.replicas > 1:
+        return None, manual
+    if before is None or (before.image is not None and before.image.pg_major != database.version):
+        return None, f"return to such an image once, for example with `cloudless rollback`, and then {command}"
+    target = _locate_pg_data(after)
+    if target is None or target.storage != storage:
+        directory = after.find_pg_data() or ""
+        path = _POSTGRESQL_HOME if is_within(directory, _POSTGRESQL_HOME) else escape_controls(directory)
+        return None, f"mount the {storage} at {path}, where the new image stores its data, and {command}"
+    old = DatabaseVersion(major=database.version, image=to_database_image(before.spec), path=database.location.path)
+    new = DatabaseVersion(major=image.pg_major, image=to_database_image(after.spec), path=target.path)
+    return DataUpgrade(workload=after.workload, old=old, new=new), f"{command} to convert the data"
 
 
 def _build_empty_risk(change: ServiceChange, database: StoredDatabase) -> DatabaseRisk:

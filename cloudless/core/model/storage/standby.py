@@ -153,6 +153,9 @@ class VolumeSwitch(Evolving):
     automatic: bool = False
     message: str = ""
     confirmed: bool = False
+    wal_stream_id: str = ""
+    """The log that a failover has yet to replay. The replay advances `captured_at_ms`, or sets `replay_error`."""
+    replay_error: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

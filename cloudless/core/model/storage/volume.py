@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 
+from cloudless.core.model.storage.data_upgrade import DataUpgrade, OtherVersion
 from cloudless.core.model.storage.standby import UndoSnapshot, VolumeFailover, VolumeProtection, VolumeSwitch
 from cloudless.core.model.unknown_fields import Evolving, Record
 
@@ -117,6 +118,9 @@ class RestoreSource(Evolving):
     """The backup that a restore reads. `volume` is the name of the volume that was backed up.
 
     Only a clone sets `namespace`. With `standby_of`, it reads the standby of that directory instead of a repository.
+
+    With `wal_stream_id`, that log is replayed onto the backup, and `captured_at_ms` is the time of the resulting data.
+    With `replays_all`, the replay continues after that time if the target has more.
     """
 
     repository_id: str
@@ -127,6 +131,8 @@ class RestoreSource(Evolving):
     namespace: str = ""
     standby_of: str = ""
     hostnames: Mapping[str, str] = field(default_factory=dict)
+    wal_stream_id: str = ""
+    replays_all: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -149,6 +155,8 @@ class VolumeRestore(Evolving):
     message: str = ""
     displaced_id: str = ""
     displaced_hostnames: Mapping[str, str] = field(default_factory=dict)
+    upgrade: DataUpgrade | None = None
+    """If set, the new directory is converted from the volume's own data instead of being read from a backup."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -192,6 +200,7 @@ class VolumeRecord(Record):
     undo_snapshots: tuple[UndoSnapshot, ...] = ()
     admitted_releases: tuple[str, ...] = ()
     snapshot_error: str = ""
+    other_version: OtherVersion | None = None
     hostnames: Mapping[str, str] = field(default_factory=dict)
 
 

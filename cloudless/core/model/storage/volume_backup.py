@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from cloudless.core.model.secret import SecretVersion
+from cloudless.core.model.storage.wal_archive import WalArchive
 from cloudless.core.model.unknown_fields import Evolving, Record
 
 
@@ -85,6 +86,8 @@ class BackupPolicy(Record):
     uses_target_verify_interval: bool = False
     updated_at_ms: int = 0
     method: str = ""
+    hourly: bool = False
+    """Volumes that need no staging copy or dump are backed up every hour instead of on `schedule`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -221,3 +224,4 @@ class BackupRepository(Record):
     freeze_settings_hash: str = ""
     standby_requested_at_ms: int = 0
     generation: int = 0
+    wal: WalArchive | None = None

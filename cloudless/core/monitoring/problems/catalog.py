@@ -148,6 +148,8 @@ _VOLUME_BACKUPS = (
     ProblemKind("volume-backup-unrequested", WARNING,
         "A target contains a backup that the cluster did not request. This is listed for a week, or until you delete "
         "the backup."),
+    ProblemKind("wal-stream-failed", ERROR, "PostgreSQL's write-ahead log has not been archived for five minutes."),
+    ProblemKind("wal-gap", WARNING, "A part of PostgreSQL's write-ahead log is missing. This is listed for a day."),
     ProblemKind("volume-restore-failed", ERROR,
         "The restore of a volume has failed or cannot find a node. This is a warning if the volume still has its "
         "previous data, or if the backup was to become a new volume."),

@@ -22,7 +22,10 @@ def find_restore_problems(view: View, may_see: Callable[[str], bool]) -> Iterato
         is_intact = is_data_available(view, record) or restore.source.volume != record.name
         is_intact |= bool(restore.source.namespace)
         actions = []
-        if restore.phase is RestorePhase.FAILED:
+        if restore.phase is RestorePhase.FAILED and restore.upgrade is not None:
+            purpose, dismiss = _suggest_alternative(record, is_intact=True)
+            fix, actions = f"Run `cloudless up --upgrade-data` again. To {purpose}, run {dismiss}.", [dismiss]
+        elif restore.phase is RestorePhase.FAILED:
             retry = build_retry_action(record)
             purpose, alternative = _suggest_alternative(record, is_intact=is_intact)
             fix = f"Fix the cause and run {retry}, or select another backup. To {purpose}, run {alternative}."
@@ -34,7 +37,7 @@ def find_restore_problems(view: View, may_see: Callable[[str], bool]) -> Iterato
         yield build_problem(
             "volume-restore-failed",
             subject,
-            f"volume {subject} has not been restored: {restore.message}",
+            f"volume {subject} has not been {'upgraded' if restore.upgrade else 'restored'}: {restore.message}",
             fix,
             severity=WARNING if is_intact else ERROR,
             # A download can run for hours before it fails, and the time of the failure is not stored.

@@ -14,6 +14,7 @@ from cloudless.core.monitoring.cluster_problem import ERROR, WARNING, ClusterPro
 from cloudless.core.monitoring.problem_actions import ProblemAction, build_action
 from cloudless.core.monitoring.problems.backup_method_problems import find_method_problems
 from cloudless.core.monitoring.problems.catalog import build_problem
+from cloudless.core.monitoring.problems.wal_problems import find_wal_problems
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.backup_labels import format_backup_time
@@ -43,6 +44,7 @@ def find_volume_backup_problems(view: View, now_ms: int, may_see: Callable[[str]
     for repository in sorted(catalog.list_repositories(view), key=lambda other: other.created_at_ms):
         if not may_see(repository.namespace):
             continue
+        problems += find_wal_problems(view, repository, now_ms)
         if catalog.is_lost(view, repository):
             problems += _find_unreplaced_loss(view, repository)
         else:

@@ -34,6 +34,7 @@ from cloudless.core.scheduling import find_eviction_reason, find_static_obstacle
 from cloudless.core.state.cluster_view import Node, Task, View, feature_level_of
 from cloudless.core.tasks.image_volume_paths import find_enclosing_mount
 from cloudless.core.versions import has_reached
+from cloudless.core.volumes.database_versions import find_converted_volume, to_database_image
 from cloudless.core.volumes.image_volumes import (
     IMAGE_MOUNT,
     build_image_volume_name,
@@ -80,6 +81,10 @@ def find_slot_binding(
     """
     namespace, volumes = record.namespace, template.spec.volumes
     declared = find_binding(view, namespace, record.name, volumes, slot)
+    if to_database_image(template.spec) != to_database_image(record.spec) and find_converted_volume(
+        view, record, template.spec
+    ):
+        return replace(declared, wait_reason="the previous image cannot read the volume's converted data")
     if declared.new_volumes and declared.place is None:
         declared = _bind_to_ephemeral_data(view, record, template, slot, declared)
     if not _is_enabled(view, record):

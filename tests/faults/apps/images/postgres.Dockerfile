@@ -4,7 +4,7 @@ RUN useradd -r -u 999 -d /var/lib/postgresql postgres && mkdir /etc/postgresql-c
  && rm -rf /usr/lib/*/libLLVM* /usr/lib/*/libz3* /usr/lib/postgresql/*/lib/llvmjit* /usr/lib/postgresql/*/lib/bitcode \
     /usr/share/i18n /usr/share/perl /usr/lib/*/perl \
  && ln -s /usr/lib/postgresql/*/bin/* /usr/local/bin/ && install -d -o postgres /var/lib/postgresql/data
-ENV PGDATA=/var/lib/postgresql/data LANG=C.UTF-8
+ENV PG_MAJOR=15 PGDATA=/var/lib/postgresql/data LANG=C.UTF-8
 COPY postgres.sh /usr/local/bin/docker-entrypoint.sh
 VOLUME /var/lib/postgresql/data
 EXPOSE 5432

@@ -1,5 +1,6 @@
 #!/bin/bash
 set -e
+mkdir -p "$PGDATA"
 chown -R postgres "$PGDATA"
 chmod 700 "$PGDATA"
 if [ ! -e "$PGDATA/PG_VERSION" ]; then

@@ -17,7 +17,9 @@ from random import Random
 from typing import Any
 
 from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot
+from cloudless.core.backups.wal.failover import ReplayResult
 from cloudless.core.model import HeldVolume
+from cloudless.core.model.storage.wal_archive import WalStream
 from cloudless.errors import AgentUnreachable, CloudlessError, Conflict, NoSpace, NotFound, TemporaryError, Unavailable
 from tests.harness.sim.connections.streams import call_unary
 from tests.harness.sim.standbys.data import Capture, Directory, Pool
@@ -137,6 +139,12 @@ class SimStandbyStorage:
                 await agent.volumes.import_volume(directory, Path("/nowhere"))
 
         await self._call(disk, clone, f"clones {volume_id}@{snapshot_id} to {directory.id}")
+
+    async def clone_and_replay(
+        self, disk: Disk, volume_id: str, snapshot_id: str, directory: HeldVolume, stream: WalStream
+    ) -> ReplayResult:
+        await self.clone(disk, volume_id, snapshot_id, directory)
+        return ReplayResult(error="a simulated volume has no log")
 
     async def list_snapshots(self, disk: Disk, compared_ids: Sequence[str] = ()) -> Sequence[PoolSnapshot]:
         def is_current(agent: Any, capture: Capture) -> bool:

@@ -20,11 +20,14 @@ from cloudless.core.backups.recovery import outcomes, volume_sources
 from cloudless.core.backups.recovery.key_replacement import plan_replacement
 from cloudless.core.backups.recovery.state_selection import REVOKED_CREDENTIALS_WARNING
 from cloudless.core.backups.volumes import catalog
+from cloudless.core.backups.volumes.base_backups import list_streams
 from cloudless.core.backups.volumes.snapshot_list import MISSING, merge_listing
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.backups.volumes.suspicious_backups import mark_unrequested
 from cloudless.core.backups.volumes.targets import TargetCredentials
 from cloudless.core.backups.volumes.transitions import drop_snapshots
+from cloudless.core.backups.wal.batches import adopt_batches
+from cloudless.core.backups.wal.streams import to_wal_repository
 from cloudless.core.model import BackupRepository, BackupTargetRecord, ClusterRecord, VolumeRecord
 from cloudless.core.monitoring.problems.catalog import join_names
 from cloudless.core.plan import Change, Precondition, PutRecord
@@ -211,6 +214,19 @@ class ClusterRecovery:
             async with self._repositories.open(record) as repository:
                 listed = await repository.list_snapshots(snapshot.id for snapshot in record.snapshots)
         await self._write(partial(self._plan_listing, record, listed))
+        if list_streams(record):
+            await self._refresh_wal(record)
+
+    async def _refresh_wal(self, record: BackupRepository) -> None:
+        def plan(view: View) -> Change:
+            current = catalog.find_repository(view, record.namespace, record.id) or record
+            reason = f"list the write-ahead log of volume {record.volume}"
+            return catalog.plan_repository_update(view, [adopt_batches(current, listed)], reason)
+
+        with suppress(RepositoryMissing):
+            async with self._repositories.open(to_wal_repository(record)) as repository:
+                listed = await repository.list_snapshots()
+            await self._write(plan)
 
     def _plan_listing(self, record: BackupRepository, listed: Sequence[ResticSnapshot], view: View) -> Change | None:
         if (current := catalog.find_repository(view, record.namespace, record.id)) is None:

@@ -19,6 +19,7 @@ from cloudless.core.backups.volumes import catalog, placement, requests
 from cloudless.core.backups.volumes.planner import plan_repository_write
 from cloudless.core.backups.volumes.policies import COMMAND_FIELDS
 from cloudless.core.backups.volumes.schedule import compute_next_backup_ms
+from cloudless.core.backups.wal.periods import list_periods
 from cloudless.core.model import BackupPolicy, BackupRepository, StateBackupStatus
 from cloudless.core.state import View
 from cloudless.core.volumes.volume_lookup import find_volume
@@ -127,6 +128,8 @@ def _describe_repository(
         status = state_backups.get_status(view, target)
         info.target_warning = _format_target_warning(status, repository)
         info.target_uploading = state_backups.is_uploading_artifacts(status)
+    for period in list_periods(view, [repository]):
+        info.restorable_periods.add(from_ms=period.from_ms, until_ms=period.until_ms)
     if policy is not None and not catalog.is_paused(view):
         info.next_backup_at_ms = compute_next_backup_ms(view, repository, policy, now_ms) or 0
     return info

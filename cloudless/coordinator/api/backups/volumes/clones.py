@@ -39,6 +39,7 @@ class CloneHandler:
             names={name: request.new_name},
             free_bytes=await measure_free_space(self._access.view, self._dialer),
             now_ms=self._access.clock.wall_ms(),
+            at_ms=request.at_ms,
         )
 
         def decide(view: View) -> WriteDecision:

@@ -171,6 +171,10 @@ def _apply_settings(view: View, existing: BackupPolicy, request: Any) -> BackupP
     updates |= {name: tuple(getattr(request, name).args) for name in COMMAND_FIELDS if request.HasField(name)}
     if request.HasField("method") or updates.get("dump_command"):
         updates["method"] = "" if request.method == methods.AUTO else request.method
+    if request.hourly:
+        require_level(view, "hourly backups", feature_gates.HOURLY_BACKUPS)
+    if request.hourly or "schedule" in updates:
+        updates["hourly"] = request.hourly
     if "verify_interval_s" in updates:
         updates["uses_target_verify_interval"] = False
     policy = replace(existing, enabled=True, **updates)

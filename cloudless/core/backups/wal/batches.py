@@ -1,0 +1,91 @@
+"""Describe the uploads of a log, and select those that a replay needs.
+
+Each upload contains a *batch*: all segments from the batch's first one, including the incomplete last one. It therefore
+replaces the earlier uploads of that batch, and merging the uploads needs no download. The next batch starts with the
+incomplete segment. The tags are stored in targets: never rename one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+
+from cloudless.core.backups.volumes.base_backups import list_streams
+from cloudless.core.backups.volumes.snapshot_list import CLOCK_SKEW_MAX_MS
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
+from cloudless.core.backups.wal.streams import STREAMS_MAX, update_archive
+from cloudless.core.model import BackupRepository
+from cloudless.core.model.storage.wal_archive import WalStream
+
+BATCH_DIRECTORY = "wal"
+
+
+@dataclass(frozen=True, slots=True)
+class WalBatch:
+    """`stream` has the fields that a recovery needs, as they were at the upload."""
+
+    snapshot: ResticSnapshot
+    stream: WalStream
+    first_segment: str
+
+
+def format_batch_tags(stream: WalStream, first_segment: str, size_bytes: int) -> tuple[str, ...]:
+    return (
+        f"stream={stream.id}",
+        f"started={stream.started_at_ms}",
+        f"until={stream.archived_until_ms}",
+        f"first={first_segment}",
+        f"bytes={size_bytes}",
+    )
+
+
+def parse_batch(snapshot: ResticSnapshot) -> WalBatch | None:
+    """Return None unless the snapshot is a complete upload of a log."""
+    values = dict(tag.split("=", 1) for tag in snapshot.tags if "=" in tag)
+    try:
+        stream = WalStream(
+            id=values["stream"], started_at_ms=int(values["started"]), archived_until_ms=int(values["until"])
+        )
+        is_valid = all(0 <= at_ms < 10**14 for at_ms in (stream.started_at_ms, stream.archived_until_ms))
+        is_whole = int(values["bytes"]) == snapshot.size_bytes
+        return WalBatch(snapshot, stream, values["first"]) if is_valid and is_whole else None
+    except (KeyError, ValueError):
+        return None
+
+
+def index_batches(snapshots: Iterable[ResticSnapshot]) -> dict[str, list[WalBatch]]:
+    """Return the last upload of each batch, by stream ID and in the order of the log."""
+
+    def rank(batch: WalBatch) -> tuple[str, int, int, int]:
+        return batch.first_segment, batch.snapshot.size_bytes, batch.stream.archived_until_ms, batch.snapshot.time_ms
+
+    index: dict[str, dict[str, WalBatch]] = {}
+    for batch in sorted(filter(None, map(parse_batch, snapshots)), key=rank):
+        index.setdefault(batch.stream.id, {})[batch.first_segment] = batch
+    return {stream_id: list(batches.values()) for stream_id, batches in index.items()}
+
+
+def select_batches(batches: Sequence[WalBatch], from_ms: int, until_ms: int = 0) -> list[WalBatch]:
+    """Return the batches of one stream that cover a period. An `until_ms` of 0 selects the end of the log."""
+    selected: list[WalBatch] = []
+    for batch in batches:
+        uploaded_at_ms = max(batch.snapshot.time_ms, batch.stream.archived_until_ms)
+        if selected or batch is batches[-1] or uploaded_at_ms + CLOCK_SKEW_MAX_MS >= from_ms:
+            selected.append(batch)
+            if 0 < until_ms < batch.stream.archived_until_ms:
+                break
+    return selected
+
+
+def adopt_batches(repository: BackupRepository, snapshots: Iterable[ResticSnapshot]) -> BackupRepository:
+    """Record the uploads and the streams that a restored cluster state does not list."""
+    streams = {stream.id: stream for stream in list_streams(repository)}
+    if not streams:
+        return repository
+    image = list_streams(repository)[-1].image
+    for stream_id, batches in index_batches(snapshots).items():
+        found = replace(batches[-1].stream, image=image, end_reason="the stream was found in the target")
+        known = streams.get(stream_id, found)
+        streams[stream_id] = replace(known, archived_until_ms=max(known.archived_until_ms, found.archived_until_ms))
+    ordered = sorted(streams.values(), key=lambda stream: (not stream.end_reason, stream.started_at_ms))
+    return update_archive(repository, streams=tuple(ordered[-STREAMS_MAX:]))

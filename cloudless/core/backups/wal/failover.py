@@ -1,0 +1,52 @@
+"""Decide whether a failover replays a volume's log onto its standby."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from cloudless.core.backups.volumes import catalog
+from cloudless.core.backups.volumes.placement import find_capture_group
+from cloudless.core.backups.wal.streams import find_open_stream
+from cloudless.core.model import VolumeRecord
+from cloudless.core.model.storage.wal_archive import WalStream
+from cloudless.core.state.cluster_view import View
+from cloudless.core.volumes.names import IMAGE_VOLUME, parse_name
+
+
+class ReplayResult(NamedTuple):
+    """`until_ms` is the time of the last replayed commit, or 0."""
+
+    until_ms: int = 0
+    error: str = ""
+
+
+def find_failover_stream(view: View, volume: VolumeRecord, node_id: str) -> WalStream | None:
+    """Return the stream that a failover to `node_id` replays."""
+    for repository in catalog.list_repositories(view, volume.namespace, volume.name):
+        stream = find_open_stream(repository)
+        if stream is not None and (stream.volume_id, stream.node_id) == (volume.id, node_id):
+            return None if _list_companions(view, volume) else stream
+    return None
+
+
+def describe_replay(view: View, volume: VolumeRecord) -> str:
+    if names := _list_companions(view, volume):
+        return f"a failover does not replay the log of {volume.name}, because it must match volume {', '.join(names)}"
+    return (
+        f"a failover replays the log of {volume.name}, so the database can be newer than other volumes, such as uploads"
+    )
+
+
+def _list_companions(view: View, volume: VolumeRecord) -> list[str]:
+    """Return the other volumes of the database's task, except for image volumes without data."""
+    node = view.nodes.get(volume.node_id)
+    held = node.info.volumes if node is not None and node.info is not None else ()
+    with_data = {
+        other.name for other in held if other.namespace == volume.namespace and (other.has_data or other.database)
+    }
+    others = sorted(find_capture_group(view, volume) - {volume.name})
+    return [name for name in others if name in with_data or not _is_image_volume(name)]
+
+
+def _is_image_volume(name: str) -> bool:
+    return (parsed := parse_name(name)) is not None and parsed.volume == IMAGE_VOLUME

@@ -1,0 +1,115 @@
+"""Switch a PostgreSQL volume between two major versions, in the transaction that changes its service's image."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+
+from cloudless.core import keys
+from cloudless.core.backups.restores.data_upgrades import get_upgrade
+from cloudless.core.backups.restores.destination import list_related_volumes
+from cloudless.core.backups.restores.requests import require_restorable
+from cloudless.core.backups.restores.steps import get_restore, write_records
+from cloudless.core.model import VolumeRecord, WorkloadRecord, WorkloadSpec
+from cloudless.core.model.storage.data_upgrade import OtherVersion
+from cloudless.core.model.storage.wal_archive import DatabaseImage
+from cloudless.core.plan import Change, Precondition
+from cloudless.core.state.cluster_view import Node, View
+from cloudless.core.state.releases import list_released_services
+from cloudless.core.text.backup_labels import format_backup_time
+from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volumes.database_versions import find_converted_volume, to_database_image
+from cloudless.core.volumes.volume_lookup import StoredVolume, find_copies, monotonic_timestamp_ms
+from cloudless.errors import Conflict
+
+
+def plan_upgrade_switch(view: View, volume: StoredVolume, applied: Iterable[WorkloadRecord], now_ms: int) -> Change:
+    """Switch to the converted data. Raises Conflict unless the `applied` workloads include the new image."""
+    upgrade, restore = get_upgrade(volume), get_restore(volume)
+    workload = next((record for record in applied if record.name == upgrade.workload), None)
+    if workload is None or not upgrade.is_converted or not _is_same_tag(workload.spec, upgrade.new.image):
+        raise Conflict(
+            f"nothing was deployed, because volume {volume.record.name} was not converted for this image",
+            hint="run `cloudless up --upgrade-data` again",
+        )
+    images = (upgrade.old.image, *_list_current_images(view, volume.record, workload))
+    left = OtherVersion(
+        workload=workload.name,
+        major=upgrade.old.major,
+        current_major=upgrade.new.major,
+        images=tuple(dict.fromkeys(images)),
+    )
+    return _switch(view, volume, restore.id, left, now_ms)
+
+
+def describe_rollback_switch(view: View, restored: WorkloadRecord) -> Iterator[str]:
+    if (volume := find_converted_volume(view, restored, restored.spec)) and (other := volume.record.other_version):
+        yield (
+            f"volume {volume.record.name} would return to its PostgreSQL {other.major} data from "
+            f"{format_backup_time(other.switched_at_ms)}, and all later writes would remain only in a copy"
+        )
+
+
+def plan_rollback_switch(view: View, restored: WorkloadRecord, now_ms: int) -> Change | None:
+    """Switch to the data that a restored image can read. Raises Conflict."""
+    volume = find_converted_volume(view, restored, restored.spec)
+    if volume is None or (other := volume.record.other_version) is None:
+        return None
+    require_restorable(view, restored.namespace, [volume.record.name])
+    images = tuple(_list_current_images(view, volume.record, restored))
+    left = replace(other, major=other.current_major, current_major=other.major, images=images)
+    return _switch(view, volume, other.directory_id, left, now_ms)
+
+
+def _is_same_tag(spec: WorkloadSpec, image: DatabaseImage) -> bool:
+    """A registry may have published a minor version during the conversion."""
+    return (spec.image.partition("@")[0], spec.image_digest) == (image.reference.partition("@")[0], image.digest)
+
+
+def _list_current_images(view: View, volume: VolumeRecord, following: WorkloadRecord) -> list[DatabaseImage]:
+    """Return the released images of a service that belong to the volume's current data."""
+    released = (record for record in list_released_services(view, volume.namespace) if record.name == following.name)
+    excluded = (to_database_image(following.spec), *(volume.other_version.images if volume.other_version else ()))
+    return [
+        image for image in dict.fromkeys(to_database_image(record.spec) for record in released) if image not in excluded
+    ]
+
+
+def _switch(view: View, volume: StoredVolume, directory_id: str, left: OtherVersion, now_ms: int) -> Change:
+    record = volume.record
+    node = _get_node(view, record, directory_id, left.current_major)
+    assert node.info is not None, "expected the information of a node that stores a copy"
+    switched = replace(
+        record,
+        id=directory_id,
+        node_id=node.id,
+        agent_id=node.info.agent_id,
+        created_at_ms=monotonic_timestamp_ms(view, record.namespace, record.name, volume, now_ms),
+        move=None,
+        switch=None,
+        restore=None,
+        replaced_id="",
+        other_version=replace(left, directory_id=record.id, switched_at_ms=now_ms),
+    )
+    change = write_records([replace(volume, record=switched)], f"switch volume {record.name}")
+    not_deleted = Precondition(keys.node_spec(node.id), node.spec_revision)
+    return replace(change, preconditions=(*change.preconditions, not_deleted))
+
+
+def _get_node(view: View, record: VolumeRecord, directory_id: str, major: str) -> Node:
+    """Return the node on which the volume can use the directory. Raises Conflict."""
+    name = qualified(record.namespace, record.name)
+    copy = next(
+        (copy for copy in find_copies(view, record.namespace, record.name) if copy.held.id == directory_id), None
+    )
+    if copy is None:
+        hint = f"run `cloudless backup restore {name} --at TIME` with a time before the upgrade, and try again"
+        raise Conflict(f"the PostgreSQL {major} data of volume {name} no longer exists", hint=hint)
+    node, location = view.nodes[copy.node_id], f"the PostgreSQL {major} data of volume {name} is on node {copy.node_id}"
+    if not node.reachable or not node.schedulable:
+        raise Conflict(f"{location}, which is offline or cordoned", hint="make the node available, and try again")
+    if node.id != record.node_id and len(list_related_volumes(view, record.namespace, [record.name])) > 1:
+        raise Conflict(
+            f"{location}, but its related volumes are not", hint=f"run `cloudless volume move {name} --to {node.id}`"
+        )
+    return node

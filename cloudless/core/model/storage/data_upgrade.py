@@ -1,0 +1,41 @@
+"""The conversion of a PostgreSQL volume to a new major version. `core.backups.restores.data_upgrades` has the steps."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from cloudless.core.model.storage.wal_archive import DatabaseImage
+from cloudless.core.model.unknown_fields import Evolving
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DatabaseVersion(Evolving):
+    """A major version, its image, and the path of its data directory in the volume."""
+
+    major: str = ""
+    image: DatabaseImage = field(default_factory=DatabaseImage)
+    path: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DataUpgrade(Evolving):
+    """`rehearsal_s` is 0 until the rehearsal has succeeded. The client must renew `expires_at_ms`."""
+
+    workload: str
+    old: DatabaseVersion
+    new: DatabaseVersion
+    rehearsal_s: float = 0.0
+    is_converted: bool = False
+    expires_at_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OtherVersion(Evolving):
+    """The copy that an upgrade or its rollback has left. A rollback of `workload` to one of `images` switches to it."""
+
+    workload: str
+    directory_id: str = ""
+    major: str = ""
+    current_major: str = ""
+    images: tuple[DatabaseImage, ...] = ()
+    switched_at_ms: int = 0

@@ -1,0 +1,118 @@
+"""Plan and summarize the point-in-time recovery of a project's PostgreSQL databases."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from cloudless.core import feature_gates
+from cloudless.core.backups.volumes.catalog import is_paused
+from cloudless.core.backups.volumes.placement import Assignment, list_assignments
+from cloudless.core.backups.volumes.requests import explain_missing_volume
+from cloudless.core.backups.wal import sources
+from cloudless.core.backups.wal.failover import describe_replay
+from cloudless.core.backups.wal.periods import list_periods
+from cloudless.core.backups.wal.streams import get_archive
+from cloudless.core.model import NamespaceRecord, VolumeProfile
+from cloudless.core.state.cluster_view import View, feature_level_of, require_level
+from cloudless.core.text.backup_labels import format_backup_time
+from cloudless.core.text.durations import format_age
+from cloudless.core.versions import has_reached
+from cloudless.core.volumes.database_detection import POSTGRESQL
+from cloudless.core.volumes.volume_lookup import find_volume
+from cloudless.errors import FieldViolation, InvalidSpec
+
+_STARTING = "its stream and base backup are starting"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PlannedDatabase:
+    """`project_protection.proto` describes the fields."""
+
+    volume: str
+    is_streamed: bool
+    obstacle: str
+    failover_note: str
+
+
+def plan_databases(
+    view: View, namespace: str, profiles: Mapping[str, VolumeProfile], with_standby: Collection[str], now_ms: int
+) -> Iterator[PlannedDatabase]:
+    """`profiles` has new measurements by volume ID. The volumes `with_standby` are about to get a standby."""
+    for entry in _list_databases(view, namespace, profiles, now_ms):
+        volume = entry.volume
+        yield PlannedDatabase(
+            volume=volume.name,
+            is_streamed=bool(sources.get_window_s(view, namespace, volume.name)),
+            obstacle=_find_obstacle(view, entry),
+            failover_note=describe_replay(view, volume) if volume.protection or volume.name in with_standby else "",
+        )
+
+
+def apply_wal_settings(view: View, record: NamespaceRecord, window_s: float, names: Sequence[str]) -> NamespaceRecord:
+    """Raises Conflict, InvalidSpec or NotFound."""
+    if not window_s:
+        return replace(record, wal_window_s=0.0, wal_volumes=())
+    require_level(view, "point-in-time restores", feature_gates.WAL_STREAMING)
+    if not sources.WINDOW_RANGE_S[0] <= window_s <= sources.WINDOW_RANGE_S[1]:
+        raise InvalidSpec([FieldViolation("wal_window_s", "must be between one hour and 35 days, such as --pitr 7d")])
+    for name in names:
+        if find_volume(view, record.name, name) is None:
+            raise explain_missing_volume(record.name, name)
+    return replace(record, wal_window_s=window_s, wal_volumes=tuple(sorted(set(names))))
+
+
+def describe_restorable(view: View, namespace: str, now_ms: int) -> Iterator[str]:
+    for entry in _list_databases(view, namespace, {}, now_ms):
+        periods = list_periods(view, filter(None, [entry.repository]))
+        if periods and not _explain_unprotected(view, entry):
+            since, age = format_backup_time(periods[-1].from_ms), format_age(periods[-1].until_ms, now_ms)
+            yield f"volume {entry.volume.name} can be restored to any second from {since} until {age} ago"
+
+
+def list_database_gaps(view: View, namespace: str, now_ms: int) -> Iterator[str]:
+    for entry in _list_databases(view, namespace, {}, now_ms):
+        if reason := _explain_unprotected(view, entry):
+            yield f"volume {entry.volume.name} has no point-in-time recovery: {reason}"
+        elif entry.volume.protection is not None:
+            yield describe_replay(view, entry.volume)
+
+
+def list_starting_streams(view: View, namespace: str, now_ms: int) -> list[str]:
+    """Return the streamed volumes that can be expected to become restorable without a user."""
+    entries = _list_databases(view, namespace, {}, now_ms)
+    return [entry.volume.name for entry in entries if _explain_unprotected(view, entry) == _STARTING]
+
+
+def _explain_unprotected(view: View, entry: Assignment) -> str:
+    volume, repository = entry.volume, entry.repository
+    if not sources.get_window_s(view, volume.namespace, volume.name):
+        return f"run `cloudless protect {volume.namespace} --pitr 7d`"
+    if repository is None or not entry.policy.enabled or is_paused(view):
+        return "its backups are disabled or paused"
+    archive = get_archive(repository)
+    if reason := _find_obstacle(view, entry) or archive.upload_error or archive.receive_error:
+        return reason
+    if any(not period.stream.end_reason for period in list_periods(view, [repository])):
+        return ""
+    if sources.find_server_task(view, volume) is None:
+        return "the database is not running"
+    return "its base backup has failed" if repository.backup.error else _STARTING
+
+
+def _find_obstacle(view: View, entry: Assignment) -> str:
+    if entry.repository is None:
+        return sources.find_obstacle(view, entry.volume, "")
+    return sources.find_obstacle(view, entry.volume, entry.repository.target) or get_archive(entry.repository).obstacle
+
+
+def _list_databases(
+    view: View, namespace: str, profiles: Mapping[str, VolumeProfile], now_ms: int
+) -> Iterator[Assignment]:
+    if not has_reached(feature_level_of(view), feature_gates.WAL_STREAMING):
+        return
+    for entry in list_assignments(view, now_ms, namespace):
+        profile = profiles.get(entry.volume.id) or (entry.repository.profile if entry.repository else None)
+        database = profile.database if profile is not None else entry.volume.database
+        if database == POSTGRESQL or sources.get_window_s(view, namespace, entry.volume.name):
+            yield entry

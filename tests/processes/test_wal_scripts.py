@@ -1,0 +1,191 @@
+"""Run the scripts that stream, replay and export PostgreSQL against a real server, without containers."""
+
+import shutil
+import socket
+import subprocess
+import tempfile
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+from cloudless.agent.backups.postgresql.spool import Spool
+from cloudless.agent.backups.presets import build_restore_command, build_script_command
+from cloudless.core.backups.volumes.presets import POSTGRESQL
+from tests import postgresql
+from tests.waiting import wait_until
+
+pytestmark = [
+    pytest.mark.root,
+    pytest.mark.system,
+    pytest.mark.skipif(bool(postgresql.find_lack()), reason=postgresql.find_lack()),
+]
+
+
+class Server:
+    def __init__(self, root):
+        self.root, self.data, self.spool, self.receiver = root, root / "data", Spool(root / "spool"), None
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            port = listener.getsockname()[1]
+        path = f"{Path(shutil.which('initdb')).resolve().parent}:/usr/bin:/bin"
+        self.env = {"PATH": path, "PGDATA": self.data, "PGHOST": "127.0.0.1", "PGPORT": str(port), "TMPDIR": root}
+        self.env |= {"PGUSER": "app", "PGDATABASE": "postgres"}
+
+    def run(self, *command, stdin="", **env):
+        result = subprocess.run(
+            command,
+            input=stdin,
+            env=self.env | env,
+            user="nobody",
+            cwd="/",
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert result.returncode == 0, result.stderr
+        return result.stdout
+
+    def start(self):
+        self.run("pg_ctl", "start", "-l", self.root / "log", "-o", f"-k {self.root}")
+
+    def query(self, sql):
+        return self.run("psql", "-XAtqc", sql).split()
+
+    def configure(self, mode="add"):
+        command = build_script_command(["postgresql_login", "postgresql_wal_source"], mode, "s1", str(self.data))
+        return dict(line.split(" ", 1) for line in self.run(*command, stdin="secret\n").splitlines() if " " in line)
+
+    def receive(self):
+        env = self.env | {"WAL": self.spool.received, "PGPASSWORD": "secret"}
+        self.receiver = subprocess.Popen(build_script_command(["postgresql_wal_receive"], "s1"), env=env)
+
+    def insert(self, id):
+        """Return a time after the commit."""
+        self.query(f"INSERT INTO t VALUES ({id})")
+        return f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%f}"
+
+    def copy(self, mode="immediate"):
+        self.run("pg_ctl", "stop", "-m", mode)
+        self.run("cp", "-a", self.data, self.root / "copy")
+        self.start()
+
+    def collect(self):
+        """Receive everything since the start of the stream, and return the staged segments."""
+        self.receive()
+        wait_until(
+            lambda: self.query("SELECT flush_lsn >= pg_current_wal_flush_lsn() FROM pg_stat_replication") == ["t"]
+        )
+        return [self.root / "wal" / name for name in self.spool.stage(self.root / "wal")]
+
+    def replay(self, limit="end"):
+        """Replace the server with its replayed copy, and return the rows."""
+        command = build_script_command(["postgresql_offline", "postgresql_wal_replay"], limit)
+        self.run(*command, PGDATA=self.root / "copy", WAL=self.root / "wal")
+        return self.switch("copy")
+
+    def switch(self, name):
+        self.run("pg_ctl", "stop", "-m", "immediate")
+        self.env["PGDATA"] = self.root / name
+        self.start()
+        return self.query("SELECT id FROM t ORDER BY id")
+
+
+@pytest.fixture
+def server():
+    with tempfile.TemporaryDirectory() as directory:
+        shutil.chown(directory, "nobody")
+        server = Server(Path(directory))
+        server.run("initdb", "--no-sync", "--username=app", "--wal-segsize=1")
+        server.start()
+        try:
+            server.query("CREATE TABLE t (id int)")
+            source = server.configure()
+            server.spool.create(source["current_segment"], int(source["segment_bytes"]))
+            yield server
+        finally:
+            if server.receiver is not None:
+                server.receiver.kill()
+                server.receiver.wait()
+            server.run("pg_ctl", "stop", "-m", "immediate")
+
+
+@pytest.mark.parametrize("mode", ["immediate", "fast"])
+def test_a_replay_includes_the_incomplete_segment_and_those_from_before_the_connection(server, mode):
+    server.copy(mode)
+    for id in range(3):
+        server.query("SELECT pg_switch_wal()")
+        server.insert(id)
+    server.collect()
+    assert server.replay() == ["0", "1", "2"]
+
+
+def test_a_time_before_a_drop_keeps_the_database_usable(server):
+    server.copy()
+    server.query("CREATE DATABASE doomed")
+    limit = server.insert(1)
+    server.query("DROP DATABASE doomed")
+    server.insert(2)
+    server.collect()
+    assert server.replay(limit) == ["1"]
+    assert server.run("psql", "-XAtc", "SELECT 1", "doomed") == "1\n"
+
+
+def test_a_copy_that_is_ahead_of_the_receiver_keeps_its_commits(server):
+    server.insert(1)
+    server.collect()
+    server.insert(2)
+    server.copy()
+    assert server.replay() == ["1", "2"]
+
+
+def test_a_missing_segment_and_a_time_before_the_base_are_errors(server):
+    early = server.insert(0)
+    server.insert(1)
+    server.copy()
+    for id in (2, 3):
+        server.query("SELECT pg_switch_wal()")
+        server.insert(id)
+    server.collect()[-2].unlink()
+    with pytest.raises(AssertionError, match="missing or damaged"):
+        server.replay()
+    with pytest.raises(AssertionError, match="commit after the requested time"):
+        server.replay(early)
+
+
+def test_a_prepared_transaction_is_replayed_without_the_users_archive_command(server):
+    for setting in ("max_prepared_transactions = 5", f"recovery_end_command = 'touch {server.root}/ran'"):
+        server.query(f"ALTER SYSTEM SET {setting}")
+    server.copy()
+    server.query("BEGIN; INSERT INTO t VALUES (1); PREPARE TRANSACTION 'p'")
+    server.query("COMMIT PREPARED 'p'")
+    server.collect()
+    assert server.replay() == ["1"]
+    assert server.query("SHOW max_prepared_transactions") == ["5"]
+    assert not (server.root / "ran").exists()
+
+
+def test_configuring_again_writes_nothing_and_removing_leaves_nothing(server):
+    role = "SELECT rolpassword FROM pg_authid WHERE rolname = 'cloudless_wal'"
+    password = server.query(role)
+    server.configure()
+    assert (server.query(role), server.query("SHOW wal_keep_size")) == (password, ["512MB"])
+    server.configure("remove")
+    assert server.query(role) == []
+    assert "cloudless" not in (server.data / "pg_hba.conf").read_text()
+    assert "wal_keep_size" not in (server.data / "postgresql.auto.conf").read_text()
+
+
+def test_a_server_whose_commits_would_wait_is_unsuitable(server):
+    server.query("ALTER SYSTEM SET synchronous_standby_names = '*'")
+    server.copy()
+    assert "commits would wait" in server.configure()["obstacle"]
+
+
+def test_the_export_of_a_crashed_copy_needs_no_login_and_loads(server):
+    server.insert(1)
+    server.copy()
+    export = build_script_command(["postgresql_offline", "postgresql_export", "postgresql_login", "postgresql_dump"])
+    server.run(*export, PGDATA=server.root / "copy", DUMP=server.root / "dump", PGUSER="")
+    dump = (server.root / "dump").read_text()
+    server.run(*build_restore_command(POSTGRESQL, 0, check=False), stdin=dump, PGDATA=server.root / "new")
+    assert server.switch("new") == ["1"]
