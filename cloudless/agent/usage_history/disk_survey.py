@@ -36,6 +36,7 @@ REPEAT_PERIOD_S = 6 * 3600.0
 _DIRECTORIES = {
     Usage.PUSHED: ("artifacts", FOLDERS),
     Usage.STORED_BACKUPS: (DIRECTORY_NAME,),
+    Usage.WAL: ("wal",),
     Usage.LOGS: ("retained-logs",),
 }
 

@@ -32,6 +32,7 @@ from cloudless.core.volumes.standby_state import require_no_switch
 from cloudless.core.volumes.task_binding import describe_newer_copy
 from cloudless.errors import Conflict, NotFound
 
+RECENT_MS = 86_400_000
 SNAPSHOTS_MAX = 5
 LABEL_WORKLOADS_MAX = 3
 
@@ -165,3 +166,12 @@ def plan_revert(view: View, group: VolumeGroup, snapshot: UndoSnapshot, order: s
 
 def _find_snapshot(record: VolumeRecord, snapshot_id: str) -> UndoSnapshot | None:
     return next((snapshot for snapshot in record.undo_snapshots if snapshot.id == snapshot_id), None)
+
+
+def warn_about_move(record: VolumeRecord, now_ms: int) -> str:
+    """Return a warning if a move would discard the undo snapshot of a recent release, or ""."""
+    recent = [snapshot for snapshot in record.undo_snapshots if now_ms - snapshot.captured_at_ms < RECENT_MS]
+    if not recent:
+        return ""
+    name = qualified(record.namespace, record.name)
+    return f"moving volume {name} discards its undo snapshot from before {recent[-1].label}"

@@ -78,6 +78,7 @@ function moveNotice({ fault, nodeId, copiedBytes, sizeBytes }) {
 
 function backupPanel(volume, repositories, policy, offer) {
   const nextMs = Number(repositories.find((info) => info.state === "ACTIVE")?.nextBackupAtMs);
+  const periods = repositories.flatMap((info) => info.restorablePeriods ?? []).sort((a, b) => a.fromMs - b.fromMs);
   const running = repositories.flatMap(status.listOperations)
     .filter(([, { phase, requested, completed }]) => phase || Number(requested) > Number(completed));
   const actions = [
@@ -91,10 +92,16 @@ function backupPanel(volume, repositories, policy, offer) {
       ["Schedule", status.describeSchedule(policy)],
       ["Next backup", nextMs && (nextMs > Date.now() ? moment(nextMs) : "Due now")],
       ["Retention", status.describeRetention(policy)]),
+    periods.length > 0 && factList(["Restorable times", periods.map(describePeriod)]),
     warnings(status.listBackupErrors(repositories)),
     warnings([...new Set(repositories.map((info) => info.targetWarning))].filter(Boolean)),
     running.map(([noun, operation]) => status.operationProgress(noun, operation)),
     backupTable(listBackups(repositories), offer));
+}
+
+function describePeriod({ fromMs, untilMs }) {
+  const [from, until] = [fromMs, untilMs].map((ms) => new Date(Number(ms)).toISOString().replace(/\.\d+/, ""));
+  return h("div", {}, `Any second from ${from} to ${until}, with `, h("code", {}, "cloudless backup restore --at"));
 }
 
 function backupTable(rows, offer) {

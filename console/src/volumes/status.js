@@ -17,10 +17,12 @@ export const shortId = (id) => id.slice(0, 8);
 export const joinNames = (volumes) => volumes.map((volume) => volume.name).join(", ");
 export const joinTasks = (volumes) => [...new Set(volumes.flatMap((volume) => volume.taskIds))].join(", ");
 export const describeLag = ({ lagS }) => (lagS === undefined ? "no data yet" : `${duration(Math.ceil(lagS))} behind`);
-export const describeSchedule = (policy) => `${policy.schedule} (${policy.timeZone || "UTC"})`;
+export const describeSchedule = (policy) =>
+  `${policy.hourly ? "Hourly where possible, else " : ""}${policy.schedule} (${policy.timeZone || "UTC"})`;
 
-export function describeRetention({ keepLast, keepDaily, keepWeekly, keepMonthly }) {
-  return `${keepLast} newest, ${keepDaily} daily, ${keepWeekly} weekly, ${keepMonthly} monthly`;
+export function describeRetention({ keepLast, keepDaily, keepWeekly, keepMonthly, hourly }) {
+  const newest = `${keepLast} newest${hourly ? ", 24 hourly" : ""}`;
+  return `${newest}, ${keepDaily} daily, ${keepWeekly} weekly, ${keepMonthly} monthly`;
 }
 
 export function describeFailover({ fromNodeId, toNodeId, completedAtMs, capturedAtMs, displacedId }) {
@@ -37,10 +39,12 @@ export function listOperations({ state, repository }) {
 
 export function listBackupErrors(repositories) {
   return repositories.flatMap((info) => {
-    const { target, damage } = info.repository;
+    const { target, damage, wal } = info.repository;
     const errors = listOperations(info).filter(([, operation]) => operation.error)
       .map(([noun, operation]) => `the last ${noun} in target ${target} failed: ${operation.error}`);
     if (isDamaged(info.repository)) errors.push(`the backups in target ${target} are damaged: ${damage}`);
+    const logError = info.state === "ACTIVE" && (wal?.obstacle || wal?.uploadError || wal?.receiveError);
+    if (logError) errors.push(`the write-ahead log is not being archived: ${logError}`);
     return errors;
   });
 }

@@ -46,6 +46,8 @@ def plan_departure(
         if obstacles := list(_list_obstacles(client, host, contents)):
             raise _refuse(host, obstacles, "add a node, or change these workloads")
         plan.steps.extend(_describe_moves(contents))
+        moves = (volume for volume in predict_drain(client, host.name).volumes if volume.outcome != STAYS)
+        plan.warnings.extend(volume.reason for volume in moves if volume.reason)
         warning = "this host stops serving routes, so first remove its address from the DNS records of {}"
         plan.warnings.extend(format_names(warning, (route.host for route in list_routes(client))))
     else:

@@ -153,6 +153,7 @@ class RollingReboot:
         except Conflict:
             if not is_resumed:  # Otherwise, a coordinator may still be starting. The check is repeated later.
                 raise
+        warnings += [volume.reason for volume in effects.volumes if volume.reason]
         return HostPlan(host.name, steps, warnings)
 
     def _check_quorum(self, target: _Target) -> list[str]:

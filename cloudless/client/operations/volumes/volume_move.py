@@ -5,6 +5,7 @@ from __future__ import annotations
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.volumes.move_progress import describe_move
 from cloudless.client.operations.volumes.volume_lookup import get_volume
+from cloudless.client.progress import warn
 from cloudless.client.transport.rpc_catalog import CANCEL_VOLUME_MOVE, MOVE_VOLUME
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import Conflict, InvalidSpec, UserError
@@ -18,14 +19,14 @@ def move_volume(
     """Start moving a volume and its task to a node. Return the volume, and the task's other volumes that also move."""
     options = WriteOptions(request_id=request_id, if_revision=if_revision)
     request = MoveVolumeRequest(options=options, namespace=namespace, name=name, node_id=node_id)
-    return list(client.call(MOVE_VOLUME, request).volumes)
+    return _send_move(client, request)
 
 
 def dry_run_move(client: Client, namespace: str, name: str, node_id: str) -> list[PersistentVolume]:
     """Validate a move without starting it, and return the volumes that would move."""
     request = MoveVolumeRequest(namespace=namespace, name=name, dry_run_node_id=node_id)
     try:
-        return list(client.call(MOVE_VOLUME, request).volumes)
+        return _send_move(client, request)
     except InvalidSpec as error:
         if not error.message.startswith("node_id"):
             raise
@@ -53,3 +54,10 @@ def wait_moved(client: Client, namespace: str, name: str, node_id: str, timeout_
         return volume.node_id == node_id, None, f"volume {name}: {describe_move(volume)}"
 
     wait_for(poll, timeout_s, f"moved: {name}")
+
+
+def _send_move(client: Client, request: MoveVolumeRequest) -> list[PersistentVolume]:
+    response = client.call(MOVE_VOLUME, request)
+    for warning in response.warnings:
+        warn(warning)
+    return list(response.volumes)

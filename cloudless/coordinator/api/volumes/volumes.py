@@ -28,6 +28,7 @@ from cloudless.core.orchestration.volumes.move_requests import (
     plan_volume_move,
 )
 from cloudless.core.plan import Change
+from cloudless.core.standbys.undo_snapshots import warn_about_move
 from cloudless.core.state import View
 from cloudless.core.text.quantities import format_mb
 from cloudless.core.volumes import lifecycle_operations, trash
@@ -35,6 +36,7 @@ from cloudless.core.volumes.claims import belongs_to_workload
 from cloudless.core.volumes.data_directory_selection import COPY
 from cloudless.core.volumes.names import is_claim, parse_name
 from cloudless.core.volumes.status import VolumeStatus, list_volumes
+from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2
@@ -154,7 +156,10 @@ class VolumeHandlers:
             for moved_name in answer["names"]
             for volume in _find_by_name(self._access.view, namespace, moved_name)
         ]
+        stored = filter(None, (find_volume(view, namespace, moved_name) for moved_name in answer["names"]))
+        leaving = (volume.record for volume in stored if volume.record.node_id != request.node_id)
         return pb.MoveVolumeResponse(
+            warnings=filter(None, (warn_about_move(record, self._access.clock.wall_ms()) for record in leaving)),
             header=self._access.header(revision),
             volumes=[to_volume_message(volume) for volume in volumes if volume.revision],
         )

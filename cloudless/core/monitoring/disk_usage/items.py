@@ -17,6 +17,7 @@ _REMEDIES: dict[str, str] = {
     Usage.POOL_SPACE: "(the pool reuses this space, but never shrinks)",
     Usage.PUSHED: "cloudless image prune -n PROJECT",
     Usage.STORED_BACKUPS: "cloudless backup delete VOLUME --id ID",
+    Usage.WAL: "(deleted after its upload; see `cloudless backup status`)",
     Usage.LOGS: "(logs rotate; lower `logging.options.max-size` to keep less)",
     Usage.DOCKER_VOLUMES: "(see `docker system df -v` on the node)",
     Usage.DOCKER_IMAGES: "(unused images of cloudless expire; see `docker system df` for others)",

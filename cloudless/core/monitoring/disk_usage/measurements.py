@@ -21,6 +21,7 @@ class Usage(StrEnum):
     POOL_SPACE = "pool-free-space"
     PUSHED = "pushed-images"
     STORED_BACKUPS = "stored-backups"
+    WAL = "write-ahead-log"
     LOGS = "logs"
     CONTAINER = "container-files"
     DOCKER_VOLUMES = "docker-volumes"

@@ -18,6 +18,7 @@ from cloudless.core.orchestration.condition_evictions import has_unmanaged_data
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.standbys.drain_moves import is_draining, plan_drain_move
 from cloudless.core.standbys.groups import list_protected_groups
+from cloudless.core.standbys.undo_snapshots import warn_about_move
 from cloudless.core.state.cluster_view import Task, View, list_records
 from cloudless.core.volumes.moves import find_active_moves, switch_to_copies
 from cloudless.core.volumes.names import IMAGE_VOLUME
@@ -112,7 +113,7 @@ def predict_drain(view: View, node_id: str, now_ms: int, *, has_deadline: bool =
     volumes = (record for record in list_records(view, VolumeRecord) if record.node_id == node_id)
     return DrainReport(
         tasks=tuple(sorted(tasks, key=lambda task: (task.namespace, task.workload, task.slot, task.task_id))),
-        volumes=tuple(_describe_volume(run, record) for record in volumes),
+        volumes=tuple(_describe_volume(run, record, now_ms) for record in volumes),
         unavailable_workloads=tuple(list_unavailable_workloads(view, run, stopped)),
         interrupted_workloads=tuple("/".join(ref) for ref in sorted(interrupted)),
         data_warnings=tuple(warning for task in stopped for warning in _warn_about_data(view, run, task)),
@@ -157,10 +158,12 @@ def _explain_obstacle(run: _DrainRun, task: TaskDesired) -> str:
     return next(diagnoses, "") or next(iter(plan.waiting), "")
 
 
-def _describe_volume(run: _DrainRun, record: VolumeRecord) -> VolumeOutcome:
+def _describe_volume(run: _DrainRun, record: VolumeRecord, now_ms: int) -> VolumeOutcome:
     outcome = VolumeOutcome(namespace=record.namespace, name=record.name, node_id=record.node_id, loss_s=0.0)
     if record.id in run.destinations:
-        return replace(outcome, outcome=MOVES, to_node_id=run.destinations[record.id])
+        return replace(
+            outcome, outcome=MOVES, to_node_id=run.destinations[record.id], reason=warn_about_move(record, now_ms)
+        )
     if record.protection is None:
         return replace(outcome, outcome=STAYS, reason="a drain moves only protected volumes")
     return replace(outcome, outcome=STAYS, reason=run.obstacles.get(record.id, "the node's disk is unavailable"))

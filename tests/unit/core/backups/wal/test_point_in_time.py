@@ -1,0 +1,172 @@
+"""A time selects a base backup and a part of the log, and retention keeps both."""
+
+from dataclasses import replace
+
+import pytest
+
+from cloudless.core import keys
+from cloudless.core.backups.recovery.volume_sources import build_recovery_source
+from cloudless.core.backups.restores.backup_selection import Backup
+from cloudless.core.backups.restores.point_in_time import select_point
+from cloudless.core.backups.volumes.base_backups import DAY_MS
+from cloudless.core.backups.volumes.catalog import repository_key
+from cloudless.core.backups.volumes.hourly import apply_hourly
+from cloudless.core.backups.volumes.retention import select_expired
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
+from cloudless.core.backups.volumes.transitions import drop_snapshots
+from cloudless.core.backups.wal import batches, retention, sources, streams
+from cloudless.core.backups.wal.failover import find_failover_stream
+from cloudless.core.backups.wal.periods import list_periods
+from cloudless.core.model import BackupPolicy, NamespaceRecord
+from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
+from cloudless.core.monitoring.problems.wal_problems import find_wal_problems
+from cloudless.errors import Conflict
+from tests.unit.core.backups.restores.restores import NAME, RestoreStage, build_repository, snapshot
+from tests.unit.core.backups.restores.restores_fixtures import LOG
+
+FIRST = WalStream(id="s1", started_at_ms=9_000, archived_until_ms=30_400, end_reason="moved")
+SECOND = WalStream(id="s2", started_at_ms=49_000, archived_until_ms=70_000)
+BACKUPS = (snapshot("old", 1_000), snapshot("a", 10_000), snapshot("b", 20_000), snapshot("c", 50_000))
+
+
+def store(stage, *wal_streams, backups=BACKUPS, **fields):
+    repository = replace(build_repository(stage.volume(NAME), *backups), wal=WalArchive(streams=wal_streams, **fields))
+    stage.cluster.put(repository_key(repository), repository)
+    return repository
+
+
+@pytest.fixture
+def stage():
+    stage = RestoreStage.backed_up()
+    stage.cluster.put(
+        keys.namespace("default"), NamespaceRecord(name="default", wal_volumes=(NAME,), wal_window_s=3600)
+    )
+    store(stage, FIRST, SECOND)
+    return stage
+
+
+def select(stage, at_ms):
+    source = select_point(stage.view, "default", NAME, at_ms, 90_000).source
+    return source.snapshot_id, source.wal_stream_id, source.captured_at_ms
+
+
+def upload(id, first, until_ms, size_bytes=16, stream=SECOND):
+    tags = batches.format_batch_tags(replace(stream, archived_until_ms=until_ms), first, 16)
+    return ResticSnapshot(id=id, time_ms=until_ms, tags=tags, size_bytes=size_bytes)
+
+
+@pytest.mark.parametrize(
+    ("at_ms", "expected"),
+    [
+        (5_999, ("old", "", 1_000)),
+        (19_999, ("a", "s1", 19_999)),
+        (20_999, ("b", "s1", 20_999)),
+        (30_999, ("b", "s1", 30_400)),
+        (80_999, ("c", "s2", 80_999)),
+        (99_999, ("c", "s2", 90_000)),
+    ],
+)
+def test_a_time_selects_the_last_base_of_its_stream(stage, at_ms, expected):
+    assert select(stage, at_ms) == expected
+
+
+def test_a_gap_is_refused_with_the_nearest_times(stage):
+    with pytest.raises(Conflict, match=r"has a gap.*00:00:30Z.*00:00:50Z"):
+        select(stage, 31_999)
+    store(stage, FIRST, SECOND, failing_since_ms=1)
+    with pytest.raises(Conflict, match=r"does not reach.*00:01:10Z"):
+        select(stage, 80_999)
+
+
+@pytest.mark.parametrize(
+    "fault", [{"method": "postgresql"}, {"damage": "lost"}, {"deleting": True}, {"unrequested_at_ms": 1}]
+)
+def test_an_unusable_backup_is_no_base(stage, fault):
+    store(stage, FIRST, backups=(BACKUPS[1], replace(BACKUPS[2], **fault)))
+    assert select(stage, 25_999) == ("a", "s1", 25_999)
+
+
+def test_another_second_of_the_same_base_is_another_restore(stage):
+    for at_ms in (25_999, 22_999, 28_999):
+        assert stage.request(at_ms=at_ms).change
+        stage.finish()
+        assert stage.request(at_ms=at_ms).change is None
+
+
+def test_a_recovery_after_a_restore_does_not_replay_the_mistake(stage):
+    backup = Backup(store(stage, FIRST), BACKUPS[2])
+    assert build_recovery_source(stage.volume(NAME), backup).replays_all
+    stage.request(at_ms=25_999)
+    stage.finish()
+    source = build_recovery_source(stage.volume(NAME), backup)
+    assert (source.replays_all, source.captured_at_ms) == (False, 25_999)
+
+
+def test_a_restore_of_available_data_without_a_time_replays_nothing(stage):
+    stage.request()
+    assert stage.volume(NAME).restore.source.wal_stream_id == ""
+
+
+def test_the_window_stays_restorable_and_its_backups_level_off(stage):
+    policy = BackupPolicy(keep_last=1, keep_daily=0, keep_weekly=0, keep_monthly=0)
+    repository = store(stage, SECOND, backups=(), window_s=7 * 86_400)
+    for now_ms in range(DAY_MS, 30 * DAY_MS, DAY_MS // 4):
+        backups = (*repository.snapshots, snapshot(str(now_ms), now_ms, verified_at_ms=now_ms))
+        repository = store(stage, *repository.wal.streams, backups=backups, window_s=7 * 86_400)
+        repository = retention.expire_streams(repository, stage.view, now_ms)
+        repository = drop_snapshots(repository, select_expired(repository, policy, now_ms))
+        assert (
+            now_ms - 8 * DAY_MS <= list_periods(stage.view, [repository])[0].from_ms <= max(DAY_MS, now_ms - 7 * DAY_MS)
+        )
+    assert len(repository.snapshots) == 9
+
+
+def test_the_log_after_the_newest_verified_backup_never_expires(stage):
+    backups = (snapshot("a", 10_000), snapshot("c", 50_000, verified_at_ms=1))
+    repository = store(stage, FIRST, replace(SECOND, end_reason="deleted"), backups=backups, window_s=3600)
+    assert [stream.id for stream in retention.expire_streams(repository, stage.view, 99 * DAY_MS).wal.streams] == ["s2"]
+
+
+def test_only_the_last_complete_upload_of_each_needed_batch_is_used(stage):
+    listed = [upload("expired", "A", DAY_MS), upload("replaced", "B", 3 * DAY_MS), upload("b", "B", 4 * DAY_MS)]
+    listed += [upload("c", "C", 5 * DAY_MS), upload("incomplete", "C", 6 * DAY_MS, size_bytes=8)]
+    repository = store(stage, replace(SECOND, started_at_ms=2 * DAY_MS))
+    assert retention.select_unneeded(repository, listed) == {"expired", "replaced"}
+    for until_ms, expected in ((3 * DAY_MS, ["b"]), (4 * DAY_MS, ["b", "c"]), (0, ["b", "c"])):
+        selected = batches.select_batches(batches.index_batches(listed)["s2"], 2 * DAY_MS, until_ms)
+        assert [batch.snapshot.id for batch in selected] == expected
+
+
+def test_a_recovery_finds_later_uploads_and_never_continues_a_stream(stage):
+    repository = streams.detach_streams(store(stage, replace(FIRST, end_reason="", node_id="n1")))
+    found = batches.adopt_batches(repository, [upload("x", "A", 40_000, stream=FIRST), upload("y", "A", 80_000)])
+    assert [(stream.archived_until_ms, stream.node_id) for stream in found.wal.streams] == [(40_000, ""), (80_000, "")]
+    assert streams.find_open_stream(found) is None
+    stage.cluster.put(keys.CLUSTER, replace(stage.view.cluster, automation_paused=True))
+    assert not sources.needs_leader(stage.view, found)
+
+
+def test_a_failover_replays_only_the_stream_of_a_single_volume_to_its_node(stage):
+    def find(stage, node_id):
+        store(stage, replace(SECOND, volume_id=stage.volume(NAME).id, node_id="n2"))
+        return find_failover_stream(stage.view, stage.volume(NAME), node_id)
+
+    assert find(stage, "n2")
+    assert not find(stage, "n1")
+    assert not find(RestoreStage.backed_up(volumes=(LOG, replace(LOG, name="data", mount_path="/data"))), "n2")
+
+
+def test_a_lasting_error_and_a_recent_gap_are_problems(stage):
+    repository = streams.record_errors(streams.end_stream(store(stage, SECOND), "behind", 1), 1, upload_error="full")
+    kinds = [[problem.kind for problem in find_wal_problems(stage.view, repository, ms)] for ms in (2, 2 * DAY_MS)]
+    assert kinds == [["wal-gap"], ["wal-stream-failed"]]
+
+
+@pytest.mark.parametrize(
+    ("method", "has_snapshots", "kept"), [("", True, 25), ("live", False, 25), ("", False, 3), ("postgresql", True, 3)]
+)
+def test_only_a_backup_without_a_staging_copy_is_hourly(stage, method, has_snapshots, kept):
+    policy = apply_hourly(BackupPolicy(hourly=True, method=method, keep_daily=0), has_snapshots=has_snapshots)
+    repository = store(stage, backups=[snapshot(str(hour), hour * 3_600_000) for hour in range(1, 41)])
+    assert 40 - len(select_expired(repository, policy, 2 * DAY_MS)) == kept
+    assert policy.schedule == ("0 * * * *" if kept == 25 else "0 3 * * *")
