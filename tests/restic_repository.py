@@ -5,8 +5,9 @@ import json
 import os
 import shlex
 import shutil
+import subprocess
 import sys
-from base64 import b64encode
+from base64 import b64decode, b64encode
 from pathlib import Path
 
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
@@ -64,6 +65,17 @@ def add_snapshot(path, tags):
     blob = {"id": snapshot["tree"], "type": "tree", "offset": 0, "length": 100}
     _save(path / "snapshots", _encrypt(MASTER_KEY, snapshot))
     _save(path / "index", _encrypt(MASTER_KEY, {"packs": [{"id": os.urandom(32).hex(), "blobs": [blob]}]}))
+
+
+def copy_snapshot(path, key_file, snapshot_id, changes):
+    """Add a copy of a real snapshot for each mapping of changed fields."""
+    restic = ["restic", "-r", path, "--password-file", key_file, "--no-lock", "--no-cache", "cat"]
+    master, snapshot = (
+        json.loads(subprocess.check_output([*restic, *what])) for what in (["masterkey"], ["snapshot", snapshot_id])
+    )
+    key = b"".join(map(b64decode, (master["encrypt"], master["mac"]["k"], master["mac"]["r"])))
+    for fields in changes:
+        _save(path / "snapshots", _encrypt(key, snapshot | fields))
 
 
 def _save(directory, content):

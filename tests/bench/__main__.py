@@ -46,7 +46,7 @@ SECTIONS = {
     "volumes": "standby copies and pgbench on a protected volume; needs root, Btrfs and PostgreSQL",
     "hosts": "idle volumes compared with release 0.12, and a slow host compared with Docker Compose; needs root",
 }
-STEPS = {"hosts": ("volumes", "projects", "restart"), "peers": ("one", "many", "list", "failover")}
+STEPS = {"hosts": ("volumes", "projects", "restart", "streaming"), "peers": ("one", "many", "list", "failover")}
 """The steps that can be measured and stored separately."""
 PAGE = ROOT / "docs/reference/performance.md"
 REPORT = ROOT / "docs/results/benchmarks.md"

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import itertools
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -20,11 +22,13 @@ import yaml
 from cloudless.etcd import binary_lookup
 from tests import postgresql
 from tests.bench.bench import Bench
+from tests.faults.apps import image_cache
 from tests.faults.hosts import faults
 from tests.faults.hosts.cluster import IMAGE
 from tests.faults.hosts.host import HostSize
 from tests.faults.rig.scenario import Scenario
 from tests.faults.rig.trial import Trial
+from tests.faults.scorecard.databases.site import DatabaseSite
 from tests.faults.scorecard.testbed import Testbed
 from tests.waiting import wait_until
 
@@ -75,6 +79,21 @@ class HostBench:
         with faults.power_cut(self._hosts[0]):
             wait_until(lambda: all(_accepts_clients(self._hosts[1].address, port) for port in ports), 0.5)
             self._record("recovery", time.monotonic() - started_s)
+
+    def measure_streaming(self) -> None:
+        """Each run lasts a minute, so that it includes an upload."""
+        site = DatabaseSite(self._testbed, 15)
+        site.install("--pitr", "off", scale=10)
+        for window, runs in itertools.groupby(("off", "7d", "7d", "off", "off", "7d")):
+            site.run("protect", "-y", "--pitr", window)
+            site.run("backup", "verify", site.volume, "--wait")  # An automatic verification would disturb the run.
+            for _ in runs:
+                site.query("CHECKPOINT")
+                output = site.run_client("pgbench", "--client=8", f"--time={self._bench.size(60)}")
+                self._record(
+                    "streaming_baseline" if window == "off" else "streaming",
+                    float(re.findall(r"tps = ([\d.]+)", output)[0]),
+                )
 
     def _time_restarts(self, name: str, port: int, restart: Callable[[], object]) -> None:
         host = self._hosts[0]
@@ -155,8 +174,10 @@ def _accepts_clients(address: str, port: int) -> bool:
 
 
 @contextmanager
-def _run_testbed(release: str) -> Iterator[Testbed]:
+def _run_testbed(release: str, *, with_app_images: bool = False) -> Iterator[Testbed]:
     trial = Trial(Scenario(()), Path(tempfile.mkdtemp(prefix="bench-hosts-")), binary_lookup.find().path)
+    if with_app_images:
+        (trial.root / "registry").symlink_to(image_cache.REGISTRY_STORAGE)
     try:
         testbed = Testbed(trial, release, host_size=HostSize(disk_mib=16384, memory_mib=4096))
         testbed.cluster.cli("network", "set", "--encryption", "off")
@@ -168,15 +189,19 @@ def _run_testbed(release: str) -> Iterator[Testbed]:
 
 def main(output: str, scale: str, *steps: str) -> None:
     bench, values = Bench(scale=float(scale)), defaultdict(list)
-    with _run_testbed("") as testbed:
-        current = HostBench(bench, testbed, values)
-        if "volumes" in steps:
-            current.measure_volumes()
-        testbed.images.prepare_shop()
-        if "restart" in steps:
-            current.measure_restart()
-        if "projects" in steps:
-            current.measure_projects()
+    if "streaming" in steps:
+        with _run_testbed("", with_app_images=True) as testbed:
+            HostBench(bench, testbed, values).measure_streaming()
+    if set(steps) - {"streaming"}:
+        with _run_testbed("") as testbed:
+            current = HostBench(bench, testbed, values)
+            if "volumes" in steps:
+                current.measure_volumes()
+            testbed.images.prepare_shop()
+            if "restart" in steps:
+                current.measure_restart()
+            if "projects" in steps:
+                current.measure_projects()
     if "volumes" in steps:
         with _run_testbed("0.12.0") as testbed:
             HostBench(bench, testbed, values).measure_volumes("_baseline")

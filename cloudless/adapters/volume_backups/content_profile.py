@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path, PurePosixPath
 
 from cloudless.adapters.host.database_detection import find_databases
@@ -12,6 +13,7 @@ from cloudless.core.model import VolumeProfile
 from cloudless.core.volumes.database_detection import SQLITE
 from cloudless.errors import BackupError
 
+OTHER_FILES_MAX = 5
 _POSTGRESQL = re.compile(
     r"(base|global|log|pg_\w+)/.*|PG_VERSION|current_logfiles|postmaster\.\w+|backup_(label|manifest)[^/]*"
     r"|[^/]*\.(conf|signal|crt|crl|key|pem)|conf\.d/[^/]+|\.s\.PGSQL\.\d+\.lock"
@@ -51,6 +53,14 @@ def profile_contents(top: Path, deadline_s: float) -> VolumeProfile:
         database_bytes=database_bytes,
         has_other_data=has_other_data or is_partial,
     )
+
+
+def list_other_files(top: Path, kind: str, data_directory: PurePosixPath, deadline_s: float) -> list[str]:
+    """Return the first few files that a dump of the database would lose. Raises OSError or BackupError."""
+    with open_entry(top) as root:
+        paths = (PurePosixPath(*file.parts) for file in list_files(root, deadline_s) if file.status.st_size)
+        others = (str(path) for path in paths if not _belongs_to_database(path, kind, data_directory))
+        return list(islice(others, OTHER_FILES_MAX))
 
 
 def _belongs_to_database(file: PurePosixPath, kind: str, data_directory: PurePosixPath) -> bool:

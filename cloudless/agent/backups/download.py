@@ -35,7 +35,12 @@ from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from cloudless.core.backups.volumes.snapshot_tags import DUMP_FILE, SnapshotTags
 from cloudless.core.model import HeldVolume
 from cloudless.core.volumes.names import is_claim
-from cloudless.errors import BackupError, CorruptBackup, InsufficientDiskSpace, NotFound, RepositoryMissing
+from cloudless.errors import (
+    BackupError,
+    InsufficientDiskSpace,
+    NotFound,
+    TargetUnreachable,
+)
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
 
@@ -152,10 +157,14 @@ class SnapshotDownloader:
         async with abort_if_disk_fills(space), connection as access:
             try:
                 segments = await download_log(Repository(access, work_dir=space.path), wal, space.path)
-            except (CorruptBackup, NotFound, RepositoryMissing) as error:  # These types refer to the base backup.
-                message = f"cannot read the write-ahead log: {error.message}"
-                raise BackupError(message, hint="to restore a backup without its log, select it with --id") from error
-            await replay_log(self._commands.programs, wal.image, tree, segments, wal.until_ms)
+                await replay_log(self._commands.programs, wal.image, tree, segments, wal.until_ms)
+            except (TargetUnreachable, InsufficientDiskSpace):
+                raise
+            except (BackupError, NotFound) as error:  # A more specific type would refer to the base backup.
+                hint = (
+                    "select an earlier time, or restore a backup without its later commits with `backup restore --id`"
+                )
+                raise BackupError(f"cannot use the archived log: {error.message}", hint=hint) from error
 
     async def _check(
         self, request: pb.VerifySnapshotRequest, reader: SnapshotReader, tags: SnapshotTags, progress: Progress

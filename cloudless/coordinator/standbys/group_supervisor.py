@@ -20,6 +20,7 @@ from cloudless.core.standbys.conversion import (
     start_conversion,
 )
 from cloudless.core.standbys.failover import (
+    PREPARATION_S,
     check_primary,
     find_automatic_obstacle,
     is_automatic,
@@ -39,8 +40,6 @@ from cloudless.core.text.qualified_names import qualified
 from cloudless.core.versions import has_reached
 from cloudless.core.volumes.volume_fencing import find_fence_wait
 
-PREPARATION_S = 3.0
-"""How long before the end of the fence the standby is cloned. A snapshot that arrives after that is not promoted."""
 PROGRESS_PERIOD_S = 30.0
 FAILOVER_RETRY_S = 10.0
 CONVERSION_RETRY_S = 60.0

@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core import feature_gates, keys
-from cloudless.core.backups.recovery.volume_sources import select_backup
+from cloudless.core.backups.recovery.volume_sources import build_recovery_source, select_backup
 from cloudless.core.backups.restores.destination import choose_destination, list_related_volumes
 from cloudless.core.backups.restores.disk_space import estimate_missing_bytes
-from cloudless.core.backups.restores.point_in_time import extend_with_log, select_point
+from cloudless.core.backups.restores.point_in_time import select_point
 from cloudless.core.backups.restores.requests import plan_restore
 from cloudless.core.model import RestoreSource, VolumeRecord, VolumeStandby
 from cloudless.core.plan import Change, merge_changes
@@ -129,7 +129,7 @@ def _select_backup(view: View, order: CloneOrder, volume: VolumeRecord, obstacle
 
 def _select_newest(view: View, volume: VolumeRecord, obstacle: str) -> RestoreSource:
     try:
-        return extend_with_log(select_backup(view, volume))
+        return build_recovery_source(volume, select_backup(view, volume))
     except Conflict as error:
         name = qualified(volume.namespace, volume.name)
         raise Conflict(

@@ -22,6 +22,7 @@ from cloudless.core.orchestration.revisions import (
 from cloudless.core.orchestration.runs.status import record_failed_step
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.task_template import same_task_template
+from cloudless.core.volumes.database_versions import find_converted_volume
 from cloudless.errors import Conflict, NotFound
 
 
@@ -94,6 +95,11 @@ def undo(view: View, record: WorkloadRecord, generation: int, now_ms: int) -> Sp
             hint=f"select a generation with `--to GENERATION`; available generations: {_format_history(record)}"
             if record.history
             else "to change the workload, apply a manifest with `cloudless workload apply`",
+        )
+    if converted := find_converted_volume(view, record, revision.spec):
+        raise Conflict(
+            f"generation {target} cannot open volume {converted.record.name}, which has another major version",
+            hint="run `cloudless rollback`, which switches the image and the data together",
         )
     return record_failed_step(view, record, restore_revision(view, record, revision, now_ms, "undone by a user"))
 

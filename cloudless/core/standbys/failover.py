@@ -34,6 +34,8 @@ from cloudless.core.volumes.volume_lookup import find_volume, list_stale_nodes
 from cloudless.errors import Conflict, NotFound
 
 STANDBY_DELAY_MAX_S = 20.0
+PREPARATION_S = 3.0
+"""How long before the end of the fence the standby is cloned. A snapshot that arrives after that is not promoted."""
 
 
 @dataclass(frozen=True, slots=True)

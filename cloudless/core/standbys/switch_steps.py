@@ -20,7 +20,12 @@ from cloudless.core.backups.wal.failover import ReplayResult
 from cloudless.core.model import SwitchKind, SwitchPhase
 from cloudless.core.plan import Change
 from cloudless.core.standbys.conversion import find_restart_obstacle
-from cloudless.core.standbys.failover import check_primary, find_automatic_obstacle, find_failover_obstacle
+from cloudless.core.standbys.failover import (
+    PREPARATION_S,
+    check_primary,
+    find_automatic_obstacle,
+    find_failover_obstacle,
+)
 from cloudless.core.standbys.groups import VolumeGroup, find_directory, is_pooled, list_group_tasks
 from cloudless.core.standbys.pool_failures import find_pool_wait
 from cloudless.core.standbys.standby_choice import check_disk, check_pool
@@ -62,6 +67,9 @@ def plan_switch_step(view: View, group: VolumeGroup, facts: SwitchFacts) -> Swit
     if switch.kind is SwitchKind.CONVERT:
         return _plan_conversion(view, group, facts)
     if pending := {get_switch(record).id for record in group.records if get_switch(record).wal_stream_id}:
+        wait = find_fence_wait(view, group.records, facts.outage, automatic=False)
+        if not switch.automatic and (wait.remaining_s or 0) > PREPARATION_S:  # The receiver may still get commits.
+            return SwitchStep(_set_message(group, wait.message))
         is_replayed = pending.issubset(facts.replays)
         return SwitchStep(record_replays(group, facts.replays)) if is_replayed else SwitchStep(needs_agent=True)
     if not all(find_directory(view, switch.node_id, get_switch(record).id) for record in group.records):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cloudless.core.model import RestoreSource, TaskSpec, VolumeRecord, WorkloadRecord, WorkloadSpec
+from cloudless.core.model import TaskSpec, VolumeRecord, WorkloadRecord, WorkloadSpec
 from cloudless.core.model.storage.wal_archive import DatabaseImage
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.registry_digests import build_reference
@@ -25,5 +25,5 @@ def find_converted_volume(view: View, workload: WorkloadRecord, spec: TaskSpec |
     return next((stored for stored in volumes if is_other_version(stored.record, workload.name, spec)), None)
 
 
-def predates_upgrade(volume: VolumeRecord, source: RestoreSource) -> bool:
-    return volume.other_version is not None and source.captured_at_ms < volume.other_version.switched_at_ms
+def predates_upgrade(volume: VolumeRecord, captured_at_ms: int) -> bool:
+    return volume.other_version is not None and captured_at_ms < volume.other_version.switched_at_ms

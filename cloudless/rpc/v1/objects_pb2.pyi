@@ -2702,6 +2702,7 @@ class VolumeSnapshot(_message.Message):
     HOSTNAMES_FIELD_NUMBER: _builtins.int
     UNREQUESTED_AT_MS_FIELD_NUMBER: _builtins.int
     IMAGES_FIELD_NUMBER: _builtins.int
+    WAL_STREAM_ID_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     captured_at_ms: _builtins.int
     run_id: _builtins.str
@@ -2720,6 +2721,8 @@ class VolumeSnapshot(_message.Message):
     """Set if no node had room for a restore, so the verification read all data but ran no command. Since 0.12."""
     unrequested_at_ms: _builtins.int
     """Set if the cluster did not request this backup: the time at which it was found. Since 0.13."""
+    wal_stream_id: _builtins.str
+    """The stream of the write-ahead log that was open. Since 0.13."""
     @_builtins.property
     def hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The volume's `hostnames` at the time of the backup. Since 0.13."""
@@ -2749,10 +2752,11 @@ class VolumeSnapshot(_message.Message):
         hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         unrequested_at_ms: _builtins.int = ...,
         images: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        wal_stream_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "adopted", b"adopted", "captured_at_ms", b"captured_at_ms", "check_failed", b"check_failed", "damage", b"damage", "deleting", b"deleting", "file_count", b"file_count", "freeze_s", b"freeze_s", "hostnames", b"hostnames", "id", b"id", "images", b"images", "method", b"method", "run_id", b"run_id", "size_bytes", b"size_bytes", "unrequested_at_ms", b"unrequested_at_ms", "verified_at_ms", b"verified_at_ms", "verified_by_reading", b"verified_by_reading", "verified_on", b"verified_on"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "adopted", b"adopted", "captured_at_ms", b"captured_at_ms", "check_failed", b"check_failed", "damage", b"damage", "deleting", b"deleting", "file_count", b"file_count", "freeze_s", b"freeze_s", "hostnames", b"hostnames", "id", b"id", "images", b"images", "method", b"method", "run_id", b"run_id", "size_bytes", b"size_bytes", "unrequested_at_ms", b"unrequested_at_ms", "verified_at_ms", b"verified_at_ms", "verified_by_reading", b"verified_by_reading", "verified_on", b"verified_on", "wal_stream_id", b"wal_stream_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3095,6 +3099,7 @@ class VolumeRestore(_message.Message):
     DISPLACED_ID_FIELD_NUMBER: _builtins.int
     DISPLACED_HOSTNAMES_FIELD_NUMBER: _builtins.int
     UPGRADE_FIELD_NUMBER: _builtins.int
+    DISPLACED_VERSION_FIELD_NUMBER: _builtins.int
     order: _builtins.str
     """Identifies the request. Volumes with the same value switch to their restored data together."""
     id: _builtins.str
@@ -3119,6 +3124,10 @@ class VolumeRestore(_message.Message):
     def upgrade(self) -> Global___DataUpgrade:
         """Set if the new directory is converted from the volume's own data."""
 
+    @_builtins.property
+    def displaced_version(self) -> Global___OtherVersion:
+        """The volume's `other_version` before the restore."""
+
     def __init__(
         self,
         *,
@@ -3134,10 +3143,11 @@ class VolumeRestore(_message.Message):
         displaced_id: _builtins.str = ...,
         displaced_hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         upgrade: Global___DataUpgrade | None = ...,
+        displaced_version: Global___OtherVersion | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["source", b"source", "upgrade", b"upgrade"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["displaced_version", b"displaced_version", "source", b"source", "upgrade", b"upgrade"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "displaced_hostnames", b"displaced_hostnames", "displaced_id", b"displaced_id", "id", b"id", "message", b"message", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "phase", b"phase", "restored_bytes", b"restored_bytes", "source", b"source", "upgrade", b"upgrade"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "displaced_hostnames", b"displaced_hostnames", "displaced_id", b"displaced_id", "displaced_version", b"displaced_version", "id", b"id", "message", b"message", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "phase", b"phase", "restored_bytes", b"restored_bytes", "source", b"source", "upgrade", b"upgrade"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

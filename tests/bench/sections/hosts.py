@@ -12,7 +12,8 @@ import sys
 import tempfile
 
 from tests.bench.bench import Bench, Lacking
-from tests.bench.figures import Figure, at_most, ratio
+from tests.bench.figures import Figure, at_least, at_most, ratio
+from tests.faults.apps import image_cache
 from tests.faults.hosts import root_image
 from tests.faults.rig import sandbox
 
@@ -31,8 +32,11 @@ _MEASUREMENTS = {
     "restart": ("time to restart PostgreSQL on a quarter of a core", "s"),
     "restart_baseline": ("time to restart PostgreSQL on a quarter of a core with Docker Compose", "s"),
     "restart_command": ("time until `compose restart` returns on a quarter of a core", "s"),
+    "streaming": ("pgbench transactions on a protected volume whose log is streamed", "1/s"),
+    "streaming_baseline": ("pgbench transactions on a protected volume without streaming", "1/s"),
 }
 _RATIOS = {
+    "streaming": ("pgbench with a streamed log relative to a standby alone", at_least(0.85)),
     "added_writes": ("disk writes for twenty unchanged volumes relative to release 0.12", at_most(0.05)),
     "restart": ("restart on a quarter of a core relative to Docker Compose", at_most(3)),
 }
@@ -42,7 +46,9 @@ async def measure(bench: Bench) -> list[Figure]:
     if lack := root_image.find_lack() or sandbox.lack():
         raise Lacking(lack)
     root_image.build()
-    steps = filter(bench.wants, ("volumes", "projects", "restart"))
+    steps = filter(bench.wants, ("volumes", "projects", "restart", "streaming"))
+    if bench.wants("streaming"):
+        image_cache.build()
     with tempfile.NamedTemporaryFile() as output:
         command = [sys.executable, "-m", "tests.bench.host_cluster", output.name, str(bench.scale), *steps]
         await asyncio.to_thread(subprocess.run, sandbox.wrap(command), check=True)

@@ -6,10 +6,10 @@ import asyncio
 import os
 import time
 from dataclasses import replace
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 from cloudless.adapters.host.database_detection import find_databases
-from cloudless.adapters.volume_backups.content_profile import profile_contents
+from cloudless.adapters.volume_backups.content_profile import list_other_files, profile_contents
 from cloudless.adapters.volume_backups.staging_space import StagingSpace
 from cloudless.agent.backups.container_command import resolve_source
 from cloudless.agent.backups.operations import Progress
@@ -19,15 +19,12 @@ from cloudless.agent.backups.restored_tree import create_empty
 from cloudless.agent.backups.space_monitor import abort_if_disk_fills
 from cloudless.agent.state.volumes import CLAIM_DATA
 from cloudless.core.backups.volumes.presets import POSTGRESQL
-from cloudless.core.text.quantities import format_size
 from cloudless.core.volumes.names import is_claim
 from cloudless.errors import BackupError
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
 
 SPACE_FACTOR = 2
 """The dump and the new data each need about as much space as the tables."""
-OTHER_BYTES_MAX = 64 << 10
-"""Allows for files such as the shell history in the home directory of the server's user."""
 MEASURE_TIMEOUT_S = 300.0
 STEP_TIMEOUT_S = 86_400.0
 
@@ -73,10 +70,9 @@ async def convert_data(
 
 def _check_contents(top: Path, directory: Path, space: StagingSpace) -> None:
     deadline_s = time.monotonic() + MEASURE_TIMEOUT_S
-    total_bytes, own_bytes = (profile_contents(path, deadline_s).disk_bytes for path in (top, directory))
-    if total_bytes - own_bytes > OTHER_BYTES_MAX:
+    if others := list_other_files(top, POSTGRESQL.title, PurePosixPath(directory.relative_to(top)), deadline_s):
         raise BackupError(
-            f"the volume has {format_size(total_bytes - own_bytes)} outside the data directory, which would be missing",
+            f"the converted volume would lack files that are not part of the database: {', '.join(map(ascii, others))}",
             hint="move these files to another volume, or delete them",
         )
     space.require(SPACE_FACTOR * profile_contents(directory / "base", deadline_s).disk_bytes)

@@ -13,9 +13,9 @@ reject() {
   exit 0
 }
 
-# The password must appear neither in an argument nor in the server's log.
+# The password must appear in no argument, log or statement statistics, because copies of the data can include those.
 run_sql() {
-  run_client psql -XAtqw -v ON_ERROR_STOP=1 \
+  run_client psql -XAtqw -v ON_ERROR_STOP=1 -c 'SET pg_stat_statements.track_utility = off; SET pgaudit.log = none' \
     -c 'SET log_statement = none; SET log_min_duration_statement = -1; SET log_min_error_statement = panic' -f -
 }
 

@@ -138,7 +138,7 @@ def _describe_standbys(proposal: ProtectProjectResponse) -> Iterator[str]:
 
 
 def _describe_databases(plan: ProjectPlan) -> Iterator[str]:
-    window = format_duration(plan.wal_window_s or plan.proposal.wal_window_s)
+    window = format_duration(plan.wal_window_s or plan.proposal.wal_window_s).replace("d0h", "d")
     for database in plan.proposal.databases:
         name = database.volume
         if plan.wal_window_s == 0 and database.is_streamed:

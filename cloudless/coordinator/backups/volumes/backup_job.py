@@ -17,6 +17,7 @@ from cloudless.core.backups.volumes.planner import SAVING_STATE_PHASE
 from cloudless.core.backups.volumes.presets import PRESETS
 from cloudless.core.backups.volumes.snapshot_tags import IN_PLACE_METHOD
 from cloudless.core.backups.volumes.suspicious_backups import sign_run_id
+from cloudless.core.backups.wal.streams import find_open_stream
 from cloudless.core.model import BackupRepository, VolumeSnapshot
 from cloudless.core.state import View
 from cloudless.core.volumes.restore_state import is_data_available
@@ -157,6 +158,7 @@ async def _record_snapshots(
     if volume_ids != [record.volume_id for record in records] or not _METHOD.fullmatch(result.method):
         raise BackupError(f"node {context.job.node_id} did not report a valid snapshot for every volume")
     for record, saved in zip(records, result.snapshots, strict=True):
+        stream = find_open_stream(record)
         snapshot = VolumeSnapshot(
             id=saved.snapshot_id,
             # A node with a wrong clock must not affect retention.
@@ -168,6 +170,7 @@ async def _record_snapshots(
             added_bytes=saved.added_bytes,
             freeze_s=result.freeze_s,
             images=images[record.id],
+            wal_stream_id=stream.id if stream is not None and stream.volume_id == record.volume_id else "",
             hostnames=_get_hostnames(context.view, record),
         )
         policy = catalog.resolve_policy(context.view, record.namespace, record.volume)

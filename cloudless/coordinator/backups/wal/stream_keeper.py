@@ -28,6 +28,7 @@ UNFLUSHED_MS = 1_000
 UNFINISHED_STREAMS_MAX = 2
 """Limits the disk space of the streams that wait for an unavailable target."""
 SAMPLES_MAX = 20
+CLOCK_STEP_MAX_MS = 60_000
 
 
 class StreamKeeper:
@@ -35,6 +36,7 @@ class StreamKeeper:
         self._context = context
         self._samples: deque[pb.WalSource] = deque(maxlen=SAMPLES_MAX)
         self._lock = asyncio.Lock()
+        self._configured_task_id = ""
         self.is_streaming = False
 
     async def run(self) -> None:
@@ -49,7 +51,9 @@ class StreamKeeper:
         context, view = self._context, self._context.view
         stream = streams.find_open_stream(context.record)
         if stream is not None and (reason := sources.explain_end(view, context.record, stream, context.now_ms())):
-            await context.update(streams.end_stream, reason)
+            receiver = view.nodes.get(stream.node_id)
+            is_planned = receiver is not None and receiver.reachable
+            await context.update(streams.end_stream, reason, 0 if is_planned else context.now_ms())
         volume = find_source_volume(view, context.record)
         if volume is None or (task := sources.find_server_task(view, volume)) is None:
             self.is_streaming = False
@@ -90,12 +94,12 @@ class StreamKeeper:
             self._require_capacity(node_id)
             self._samples.clear()
             self.is_streaming = False
-        if not self.is_streaming:
+        if not self.is_streaming or task.id != self._configured_task_id:
             await self._configure(volume, task, node_id, stream.id if stream else "")
         source = self._samples[-1]
         await context.update(streams.update_archive, obstacle=source.obstacle)
-        if source.obstacle or (stream is not None and stream.history != source.history):
-            await self._record_gap(source.obstacle or "the database was recreated or recovered outside cloudless")
+        if reason := source.obstacle or (stream and await self._check_continuity(stream, source)):
+            await self._record_gap(reason)
             return
         image = to_database_image(task.desired.spec)
         if stream is None:
@@ -103,7 +107,19 @@ class StreamKeeper:
             await context.update(streams.start_stream, stream)
         await context.update(streams.update_stream, stream.id, image=image)
         await self._receive(volume, replace(stream, image=image), source)
-        await context.update(streams.request_missing_base, context.now_ms())
+        if self.is_streaming:
+            await context.update(streams.request_missing_base, context.now_ms())
+
+    async def _check_continuity(self, stream: WalStream, source: pb.WalSource) -> str:
+        """Return why the server's log does not continue a stream, or ""."""
+        if stream.history != source.history or any(sample.position > source.position for sample in self._samples):
+            return "the database was recreated or restored outside cloudless"
+        if stream.archived_until_ms > source.time_ms + CLOCK_STEP_MAX_MS:
+            correct_ms = (sample.time_ms for sample in self._samples if sample.time_ms < source.time_ms)
+            until_ms = max(correct_ms, default=source.time_ms)
+            await self._context.update(streams.update_stream, stream.id, archived_until_ms=until_ms)
+            return "the database's clock was set back"
+        return ""
 
     def _require_capacity(self, node_id: str) -> None:
         if sum(stream.node_id == node_id for stream in list_streams(self._context.record)) >= UNFINISHED_STREAMS_MAX:
@@ -129,6 +145,7 @@ class StreamKeeper:
         )
         async with self._context.call(volume.node_id) as agent:
             self._samples.append(await agent.ConfigureWalSource(request))
+        self._configured_task_id = task.id
 
     async def _receive(self, volume: VolumeRecord, stream: WalStream, source: pb.WalSource) -> None:
         context, node = self._context, self._context.view.nodes.get(volume.node_id)
@@ -146,8 +163,8 @@ class StreamKeeper:
             await self._record_gap(f"node {stream.node_id} has lost the received log")
         elif not status.is_streaming and status.needed_segment < source.oldest_segment:
             await self._record_gap(f"the database removed a part of its log before node {stream.node_id} received it")
-        elif status.error:
-            raise BackupError(status.error)
+        if not status.is_streaming and (error := status.error or streams.get_archive(context.record).receive_error):
+            raise BackupError(error)
 
     async def _record_gap(self, reason: str) -> None:
         await self._context.update(streams.end_stream, reason, self._context.now_ms())

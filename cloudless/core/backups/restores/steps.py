@@ -168,6 +168,7 @@ def _use_directory(
 ) -> StoredVolume:
     record = volume.record
     hostnames = restore.displaced_hostnames if restore.phase is RestorePhase.UNDONE else restore.source.hostnames
+    kept_version = None if predates_upgrade(record, restore.source.captured_at_ms) else record.other_version
     switched = replace(
         record,
         id=directory_id,
@@ -178,9 +179,9 @@ def _use_directory(
         move=None,
         switch=None,
         replaced_id="",
-        restore=replace(restore, displaced_hostnames=record.hostnames),
+        restore=replace(restore, displaced_hostnames=record.hostnames, displaced_version=record.other_version),
         hostnames={**record.hostnames, **hostnames},
-        other_version=None if predates_upgrade(record, restore.source) else record.other_version,
+        other_version=restore.displaced_version if restore.phase is RestorePhase.UNDONE else kept_version,
     )
     return replace(volume, record=switched)
 

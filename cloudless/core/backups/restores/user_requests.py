@@ -87,7 +87,7 @@ def decide_restore(
         _require_unused_name(view, options, record)
     for volume_name, selected in backups.items():
         warnings += _check_backup(view, volume_name, selected)
-    if record is not None and predates_upgrade(record, point.source):
+    if record is not None and predates_upgrade(record, point.source.captured_at_ms):
         warnings.append(
             f"volume {name} has changed its major version of PostgreSQL since; deploy that time's image too"
         )

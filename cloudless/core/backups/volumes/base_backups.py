@@ -19,7 +19,8 @@ def list_bases(repository: BackupRepository, stream: WalStream) -> list[VolumeSn
     return [
         snapshot
         for snapshot in repository.snapshots
-        if stream.started_at_ms <= snapshot.captured_at_ms
+        if snapshot.wal_stream_id in ("", stream.id)
+        and stream.started_at_ms <= snapshot.captured_at_ms
         and (not stream.end_reason or snapshot.captured_at_ms <= stream.archived_until_ms)
         and not (is_dump(snapshot.method) or snapshot.method == LIVE_METHOD)
         and not (snapshot.damage or snapshot.deleting or snapshot.check_failed or snapshot.unrequested_at_ms)

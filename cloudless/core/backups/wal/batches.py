@@ -86,6 +86,7 @@ def adopt_batches(repository: BackupRepository, snapshots: Iterable[ResticSnapsh
     for stream_id, batches in index_batches(snapshots).items():
         found = replace(batches[-1].stream, image=image, end_reason="the stream was found in the target")
         known = streams.get(stream_id, found)
-        streams[stream_id] = replace(known, archived_until_ms=max(known.archived_until_ms, found.archived_until_ms))
+        if found.archived_until_ms > known.uploaded_until_ms:
+            streams[stream_id] = replace(known, archived_until_ms=max(known.archived_until_ms, found.archived_until_ms))
     ordered = sorted(streams.values(), key=lambda stream: (not stream.end_reason, stream.started_at_ms))
     return update_archive(repository, streams=tuple(ordered[-STREAMS_MAX:]))

@@ -45,8 +45,8 @@ def list_periods(view: View, repositories: Iterable[BackupRepository]) -> list[W
 
 def find_base_stream(repository: BackupRepository, snapshot: VolumeSnapshot) -> WalStream | None:
     """Return the stream whose archived log continues after a backup."""
-    later = (stream for stream in list_streams(repository) if stream.archived_until_ms > snapshot.captured_at_ms)
-    return next((stream for stream in later if snapshot in list_bases(repository, stream)), None)
+    later = [stream for stream in list_streams(repository) if stream.archived_until_ms > snapshot.captured_at_ms]
+    return next((stream for stream in reversed(later) if snapshot in list_bases(repository, stream)), None)
 
 
 def is_growing(view: View, period: WalPeriod) -> bool:

@@ -52,8 +52,12 @@ def start_stream(repository: BackupRepository, stream: WalStream) -> BackupRepos
     """Add a stream and request its base backup, unless a stream is open."""
     if find_open_stream(repository) is not None:
         return repository
-    started = update_archive(repository, streams=(*list_streams(repository), stream)[-STREAMS_MAX:])
-    return add_request(started, Operation.BACKUP)
+    earlier = list_streams(repository)
+    kept = (other for other in earlier if other.archived_until_ms or other.node_id)
+    started = update_archive(repository, streams=(*kept, stream)[-STREAMS_MAX:])
+    # A receiver that never works must neither displace the earlier streams nor cause one backup after another.
+    is_futile = earlier and not earlier[-1].archived_until_ms and get_archive(repository).receive_error
+    return started if is_futile else add_request(started, Operation.BACKUP)
 
 
 def end_stream(repository: BackupRepository, reason: str, gap_at_ms: int = 0) -> BackupRepository:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
@@ -18,6 +19,7 @@ from cloudless.core.state.cluster_view import Node, View
 from cloudless.core.state.releases import list_released_services
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.database_versions import find_converted_volume, to_database_image
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_copies, monotonic_timestamp_ms
 from cloudless.errors import Conflict
@@ -32,7 +34,7 @@ def plan_upgrade_switch(view: View, volume: StoredVolume, applied: Iterable[Work
             f"nothing was deployed, because volume {volume.record.name} was not converted for this image",
             hint="run `cloudless up --upgrade-data` again",
         )
-    images = (upgrade.old.image, *_list_current_images(view, volume.record, workload))
+    images = (upgrade.old.image, *_list_current_images(view, volume.record, workload, upgrade.old.major))
     left = OtherVersion(
         workload=workload.name,
         major=upgrade.old.major,
@@ -48,6 +50,15 @@ def describe_rollback_switch(view: View, restored: WorkloadRecord) -> Iterator[s
             f"volume {volume.record.name} would return to its PostgreSQL {other.major} data from "
             f"{format_backup_time(other.switched_at_ms)}, and all later writes would remain only in a copy"
         )
+        return
+    tagged = _read_tagged_major(restored.spec.image)
+    for record in (stored.record for stored in list_stored_volumes(view, restored.namespace)):
+        if (
+            (other := record.other_version)
+            and other.workload == restored.name
+            and tagged not in ("", other.current_major)
+        ):
+            yield f"image {restored.spec.image} cannot read the PostgreSQL {other.current_major} data in {record.name}"
 
 
 def plan_rollback_switch(view: View, restored: WorkloadRecord, now_ms: int) -> Change | None:
@@ -56,9 +67,15 @@ def plan_rollback_switch(view: View, restored: WorkloadRecord, now_ms: int) -> C
     if volume is None or (other := volume.record.other_version) is None:
         return None
     require_restorable(view, restored.namespace, [volume.record.name])
-    images = tuple(_list_current_images(view, volume.record, restored))
+    images = tuple(_list_current_images(view, volume.record, restored, other.current_major))
     left = replace(other, major=other.current_major, current_major=other.major, images=images)
     return _switch(view, volume, other.directory_id, left, now_ms)
+
+
+def _read_tagged_major(reference: str) -> str:
+    """Return "" unless the image is one whose tags start with the version of PostgreSQL."""
+    match = re.search(r"(?:(?:^|/)postg(?:res|is):|[:-]pg)(\d\d)\b", reference)
+    return match[1] if match else ""
 
 
 def _is_same_tag(spec: WorkloadSpec, image: DatabaseImage) -> bool:
@@ -66,12 +83,16 @@ def _is_same_tag(spec: WorkloadSpec, image: DatabaseImage) -> bool:
     return (spec.image.partition("@")[0], spec.image_digest) == (image.reference.partition("@")[0], image.digest)
 
 
-def _list_current_images(view: View, volume: VolumeRecord, following: WorkloadRecord) -> list[DatabaseImage]:
+def _list_current_images(
+    view: View, volume: VolumeRecord, following: WorkloadRecord, major: str
+) -> list[DatabaseImage]:
     """Return the released images of a service that belong to the volume's current data."""
     released = (record for record in list_released_services(view, volume.namespace) if record.name == following.name)
     excluded = (to_database_image(following.spec), *(volume.other_version.images if volume.other_version else ()))
     return [
-        image for image in dict.fromkeys(to_database_image(record.spec) for record in released) if image not in excluded
+        image
+        for image in dict.fromkeys(to_database_image(record.spec) for record in released)
+        if image not in excluded and _read_tagged_major(image.reference) in ("", major)
     ]
 
 

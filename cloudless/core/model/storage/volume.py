@@ -155,6 +155,7 @@ class VolumeRestore(Evolving):
     message: str = ""
     displaced_id: str = ""
     displaced_hostnames: Mapping[str, str] = field(default_factory=dict)
+    displaced_version: OtherVersion | None = None
     upgrade: DataUpgrade | None = None
     """If set, the new directory is converted from the volume's own data instead of being read from a backup."""
 

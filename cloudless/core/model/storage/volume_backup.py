@@ -132,6 +132,8 @@ class VolumeSnapshot(Evolving):
     hostnames: Mapping[str, str] = field(default_factory=dict)
     unrequested_at_ms: int = 0
     images: Mapping[str, str] = field(default_factory=dict)
+    wal_stream_id: str = ""
+    """The stream that was open. The times alone are ambiguous if the clocks of two nodes differ."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any
 
 from tests.faults.hosts.host import HostSize
-from tests.faults.scorecard.databases import host_loss, restores, upgrades
+from tests.faults.scorecard.databases import costs, host_loss, restores, upgrades
 from tests.faults.scorecard.row import Score
 from tests.faults.scorecard.testbed import Testbed
 
@@ -46,6 +46,19 @@ DATABASE_ROWS = {
         "Synapse's database goes from 15 to 18, and the client, the leader or the agent is killed at each step",
         "no acknowledged write lost",
         upgrades.measure_upgrades,
+    ),
+    "pg-large": DatabaseRow(
+        "A 10 GB database is restored from an archive that lists a synthesized week of uploads",
+        "the agent's usual memory",
+        costs.measure_large_restore,
+        host_count=1,
+        host_size=HostSize(disk_mib=30720, memory_mib=4096),
+    ),
+    "pg-idle": DatabaseRow(
+        "The traffic of a small database to an S3 target is counted",
+        "no request while idle",
+        costs.measure_idle_cost,
+        host_count=1,
     ),
 }
 _SECTION = """

@@ -54,11 +54,17 @@ class DatabaseSite(Project):
         )
 
     def install(self, *protect_options: str, scale: int = 2) -> None:
+        self.deploy(scale)
+        self.add_target()
+        self.run("protect", "-y", *protect_options)
+
+    def deploy(self, scale: int) -> None:
         self.run("up")
         retry(lambda: self.query("CREATE TABLE commits (id int PRIMARY KEY)"))
         self.run_client("pgbench", "--initialize", "--init-steps=dtGp", f"--scale={scale}")
+
+    def add_target(self) -> None:
         self.testbed.add_backup_target("offsite", "--save-key", str(self.directory.with_name("recovery.key")))
-        self.run("protect", "-y", *protect_options)
 
     def run_client(self, program: str, *arguments: str) -> str:
         result = subprocess.run(self._build_command(program, *arguments), capture_output=True, text=True, check=False)

@@ -223,10 +223,16 @@ class ClusterRecovery:
             reason = f"list the write-ahead log of volume {record.volume}"
             return catalog.plan_repository_update(view, [adopt_batches(current, listed)], reason)
 
-        with suppress(RepositoryMissing):
+        try:
             async with self._repositories.open(to_wal_repository(record)) as repository:
                 listed = await repository.list_snapshots()
-            await self._write(plan)
+        except RepositoryMissing:
+            return
+        except BackupError as error:
+            command = f"cloudless backup restore {qualified(record.namespace, record.volume)} --id ID"
+            error.hint = f"repeat the recovery, or give up the commits since the last backup with `{command}`"
+            raise
+        await self._write(plan)
 
     def _plan_listing(self, record: BackupRepository, listed: Sequence[ResticSnapshot], view: View) -> Change | None:
         if (current := catalog.find_repository(view, record.namespace, record.id)) is None:
