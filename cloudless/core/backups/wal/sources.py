@@ -54,7 +54,7 @@ def needs_leader(view: View, repository: BackupRepository) -> bool:
 
 
 def find_obstacle(view: View, volume: VolumeRecord, target_name: str) -> str:
-    """Return why the cluster's settings prevent streaming, or "". The agent checks those of the server."""
+    """Return why the cluster's settings prevent streaming, or "". The agent checks the server's settings."""
     if is_captured_alone(catalog.resolve_policy(view, volume.namespace, volume.name)):
         command = f"cloudless backup enable {qualified(volume.namespace, volume.name)} --method snapshot"
         return f"a log can be replayed only onto a consistent backup of the files; run `{command}`"

@@ -9,6 +9,7 @@ from cloudless.coordinator.api.standbys import volume_undo
 from cloudless.coordinator.standbys.release_gate import DELAY_MAX_S
 from cloudless.core.model import SwitchPhase
 from cloudless.core.orchestration.status_summary import explain_workload
+from cloudless.core.standbys.undo_snapshots import warn_about_move
 from cloudless.errors import Conflict, NotFound
 from cloudless.rpc.v1 import volume_undo_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
@@ -155,3 +156,11 @@ async def test_a_group_can_be_reverted_repeatedly_and_keeps_the_replaced_data(mo
             assert [cluster.pools.origins[id] for id in cluster.group.ids] == [snapshot.id] * 2
             await cluster.wait_for_standby("n3")
         assert len(cluster.pools.directories["n1"]) == 3 * 2
+
+
+@virtually
+async def test_a_move_warns_about_the_snapshot_of_a_release_from_the_last_day():
+    async with protected_cluster() as cluster:
+        await release(cluster, "v1")
+        assert "undo snapshot from before app generation 1" in warn_about_move(cluster.volume, CLOCK.wall_ms())
+        assert warn_about_move(cluster.volume, CLOCK.wall_ms() + 86_400_000) == ""

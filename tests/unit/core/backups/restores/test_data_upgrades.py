@@ -98,3 +98,14 @@ def test_a_rollback_without_the_old_data_is_refused(stage):
     stage.hold(stage.volume(NAME).node_id)
     with pytest.raises(Conflict, match="no longer exists"):
         plan_rollback_switch(stage.view, stage.with_image(OLD), stage.now_ms)
+
+
+def test_an_undone_restore_of_older_data_keeps_the_rollback_available(stage):
+    stage.convert()
+    stage.switch()
+    stage.go_on()
+    other = stage.volume(NAME).other_version
+    stage.request()
+    stage.finish()
+    assert stage.volume(NAME).other_version is None
+    assert stage.volume(NAME).restore.displaced_version == other

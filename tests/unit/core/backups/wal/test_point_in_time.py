@@ -17,7 +17,7 @@ from cloudless.core.backups.volumes.transitions import drop_snapshots
 from cloudless.core.backups.wal import batches, retention, sources, streams
 from cloudless.core.backups.wal.failover import find_failover_stream
 from cloudless.core.backups.wal.periods import list_periods
-from cloudless.core.model import BackupPolicy, NamespaceRecord
+from cloudless.core.model import BackupPolicy, ExecutorKind, NamespaceRecord
 from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
 from cloudless.core.monitoring.problems.wal_problems import find_wal_problems
 from cloudless.errors import Conflict
@@ -37,7 +37,7 @@ def store(stage, *wal_streams, backups=BACKUPS, **fields):
 
 @pytest.fixture
 def stage():
-    stage = RestoreStage.backed_up()
+    stage = RestoreStage.backed_up(executor=ExecutorKind.DOCKER, image="postgres:18")
     stage.cluster.put(
         keys.namespace("default"), NamespaceRecord(name="default", wal_volumes=(NAME,), wal_window_s=3600)
     )
@@ -170,3 +170,15 @@ def test_only_a_backup_without_a_staging_copy_is_hourly(stage, method, has_snaps
     repository = store(stage, backups=[snapshot(str(hour), hour * 3_600_000) for hour in range(1, 41)])
     assert 40 - len(select_expired(repository, policy, 2 * DAY_MS)) == kept
     assert policy.schedule == ("0 * * * *" if kept == 25 else "0 3 * * *")
+
+
+def test_a_base_of_another_stream_is_not_used_although_its_clock_was_behind(stage):
+    store(stage, FIRST, backups=(BACKUPS[1], replace(BACKUPS[2], wal_stream_id="s2")))
+    assert select(stage, 25_999) == ("a", "s1", 25_999)
+
+
+def test_streams_that_never_work_do_not_displace_the_archive(stage):
+    repository = store(stage, FIRST, receive_error="unreachable")
+    for number in range(streams.STREAMS_MAX):
+        repository = streams.end_stream(streams.start_stream(repository, WalStream(id=f"new{number}")), "behind")
+    assert [stream.id for stream in repository.wal.streams] == ["s1", f"new{streams.STREAMS_MAX - 1}"]
