@@ -123,6 +123,8 @@ class Deployment:
         self.uploads: list[PushedArtifact] = []
         self.is_submitted = False
         self.upgrades_data = False
+        self.convertible_volumes: set[str] = set()
+        """The volumes that need `--upgrade-data`, according to the database check."""
         self.upgrade_orders: dict[str, str] = {}
         """The volumes whose converted data the apply switches to."""
         self._choice = choice

@@ -49,6 +49,11 @@ def find_volume_warnings(
     )
 
 
+def omit_moved_mounts(warnings: Iterable[str], volumes: Collection[str]) -> list[str]:
+    """Omit the warnings that the files of these volumes appear at another path."""
+    return [warning for warning in warnings if not any(_describe_remapping(name) in warning for name in volumes)]
+
+
 def replaces_tasks(changed_fields: Collection[str]) -> bool:
     """Return whether changing the given manifest fields causes the workload's tasks to be replaced."""
     return any(path.partition(".")[0] not in _NON_TEMPLATE_FIELDS for path in changed_fields)
@@ -108,10 +113,13 @@ def _warn_about_moved_mounts(after: Collection[Volume], before: Collection[Volum
             is_deeper = posixpath.normpath(new.mount_path) == inner
             advice = f"set `subPath: {old_directory}`" if is_deeper else f"keep `mountPath: {old.mount_path}`"
             yield (
-                f"spec.volumes: the path {inner} now maps to a different directory of volume "
-                f"{new.claim or new.name}, so new tasks will not find the existing files; to keep using the files, "
-                f"{advice}"
+                f"spec.volumes: the path {inner} {_describe_remapping(new.claim or new.name)}; to keep using the "
+                f"files, {advice}"
             )
+
+
+def _describe_remapping(volume: str) -> str:
+    return f"now maps to a different directory of volume {volume}, so new tasks will not find the existing files"
 
 
 def _locate(volume: Volume, path: str) -> str:

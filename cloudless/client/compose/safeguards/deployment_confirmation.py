@@ -26,6 +26,7 @@ from cloudless.core.compose.releases.services import get_service_name
 from cloudless.core.compose.safeguards.empty_values import find_empty_values
 from cloudless.core.compose.safeguards.passwords import find_changed_passwords
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
+from cloudless.core.manifest.warnings import omit_moved_mounts
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.rpc import codec
@@ -46,13 +47,14 @@ def review_deployment(
     The `renewed` services get empty anonymous volumes on request.
     """
     require_no_hidden_volume(deployment)
-    warn_about_services({service: _list_lasting_warnings(result) for service, result in dry_run.items()})
+    actions = {service: result.action for service, result in dry_run.items()}
+    risks = list(find_risks(deployment, actions, renewed))
+    warn_about_services({service: _list_lasting_warnings(deployment, result) for service, result in dry_run.items()})
     report_effects(deployment)
     values, secret_risks = check_values(deployment, values)
-    actions = {service: result.action for service, result in dry_run.items()}
     if assume_yes:
         deployment.review.accept(*RiskKind)
-    deployment.review.confirm([*find_risks(deployment, actions, renewed), *secret_risks])
+    deployment.review.confirm([*risks, *secret_risks])
     if not assume_yes:
         confirm_large_copy(deployment)
     return values
@@ -68,13 +70,14 @@ def review_after_build(deployment: Deployment, renewed: Sequence[str] = ()) -> N
 def find_risks(deployment: Deployment, actions: Mapping[str, str], renewed: Sequence[str] = ()) -> Iterator[Risk]:
     """Yield all risks except replaced secrets. `actions` has the dry run's action for each service to be applied."""
     yield from _find_new_directory(deployment, actions)
-    stranded = find_stranded_data(collect_volume_inputs(deployment))
+    database_risks = [] if deployment.preview else find_database_risks(deployment, renewed=renewed)
+    stranded = find_stranded_data(collect_volume_inputs(deployment), deployment.convertible_volumes)
     for data in filter(None, (*stranded, find_abandoned_checkout(deployment))):
         yield Risk(RiskKind.DETACHED_DATA, data.problem, data.remedy, data.volumes)
     if deployment.preview:
         return
     yield from _find_variable_risks(deployment, actions.keys())
-    yield from find_database_risks(deployment, renewed=renewed)
+    yield from database_risks
     changes_manifests = any(action != "unchanged" for action in actions.values())
     is_one_off = actions.keys() != deployment.conversion.manifests.keys()
     if is_one_off and not changes_manifests and not deployment.builds:
@@ -102,10 +105,11 @@ def _find_variable_risks(deployment: Deployment, services: Iterable[str]) -> Ite
     yield from find_changed_passwords(deployment.project.inputs, manifests, deployed)
 
 
-def _list_lasting_warnings(result: ApplyResult) -> list[str]:
-    """Omit the warnings about outdated values, which `up` resolves itself."""
+def _list_lasting_warnings(deployment: Deployment, result: ApplyResult) -> list[str]:
+    """Omit the warnings about outdated values and the layout of converted data, which `up` resolves itself."""
     resolved = ReasonCode.OUTDATED_VALUES.select(result.warnings, result.reason_codes)
-    return [message for message in result.warnings if message not in resolved]
+    lasting = [message for message in result.warnings if message not in resolved]
+    return omit_moved_mounts(lasting, deployment.convertible_volumes)
 
 
 def report_effects(deployment: Deployment) -> None:

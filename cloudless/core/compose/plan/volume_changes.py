@@ -58,11 +58,13 @@ class StrandedData:
         return f"{self.problem}; {self.remedy}"
 
 
-def find_stranded_data(inputs: VolumeInputs) -> list[StrandedData]:
+def find_stranded_data(inputs: VolumeInputs, converted: Collection[str] = ()) -> list[StrandedData]:
+    """The `converted` volumes get the layout of their new image from a major upgrade."""
     stranded = [*_find_unrecorded_renames(inputs), *_find_volumes_of_other_projects(inputs)]
     for service, manifest in inputs.desired.conversion.manifests.items():
         stranded += _find_changed_mounts(inputs, service, manifest)
-        stranded += _find_relocated_image_paths(inputs, service, manifest)
+        relocated = _find_relocated_image_paths(inputs, service, manifest)
+        stranded += (data for data in relocated if any(name not in converted for _, name in data.volumes))
     return stranded
 
 
