@@ -39,6 +39,7 @@ from cloudless.rpc.v1 import (
     agent_pb2,
     agent_snapshot_pb2,
     agent_usage_pb2,
+    agent_wal_pb2,
     artifact_pb2,
     node_storage_pb2,
 )
@@ -61,6 +62,7 @@ OF_AGENTS.append(artifact_pb2.DESCRIPTOR.services_by_name["AgentArtifactService"
 OF_AGENTS.append(agent_backup_pb2.DESCRIPTOR.services_by_name["AgentBackupService"])
 OF_AGENTS.append(node_storage_pb2.DESCRIPTOR.services_by_name["AgentStorageService"])
 OF_AGENTS.append(agent_snapshot_pb2.DESCRIPTOR.services_by_name["AgentSnapshotService"])
+OF_AGENTS.append(agent_wal_pb2.DESCRIPTOR.services_by_name["AgentWalService"])
 OF_AGENTS.append(agent_usage_pb2.DESCRIPTOR.services_by_name["AgentUsageService"])
 OF_ALL = [*health_pb2.DESCRIPTOR.services_by_name.values(), *reflection_pb2.DESCRIPTOR.services_by_name.values()]
 BY_ID = {
@@ -176,6 +178,7 @@ async def serving(cluster, folder):
 
         node = build(IdentityKind.AGENT, "n1")
         authorizer = CoordinatorAuthorizer(lambda: enrolled)
+        authorizer.is_wal_receiver = lambda node_id: node_id == "m1"
         authorizer.has_snapshot_offer = lambda node_id: node_id == "m1"
         agent = GrpcServer("127.0.0.1:0", "n1", credentials=lambda: node, authorizer=authorizer)
         for service in OF_AGENTS:

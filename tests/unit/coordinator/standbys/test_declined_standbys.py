@@ -19,7 +19,7 @@ async def test_declined_standbys_stay_off_until_they_are_requested(field, is_rem
     async with serving() as (cluster, api):
         members = SimpleNamespace(views=lambda: build_members(("n1", "n2", "n3")))
         handlers = ProjectProtectionHandlers(
-            SimpleNamespace(access=api.access, members=members, planner=None, dns_check=None)
+            SimpleNamespace(access=api.access, members=members, planner=None, dns_check=None, dialer=None)
         )
         await cluster.cluster.put(keys.CLUSTER, replace(cluster.view.cluster, feature_level="0.12"))
 

@@ -246,7 +246,9 @@ async def test_a_project_is_protected_only_after_the_upgrade_and_remembers_its_e
 
     async with serving() as (cluster, api):
         members = SimpleNamespace(views=lambda: build_members(("n1", "n2", "n3")))
-        context = SimpleNamespace(access=api.access, members=members, planner=SimpleNamespace(make=plan_inline))
+        context = SimpleNamespace(
+            access=api.access, dialer=None, members=members, planner=SimpleNamespace(make=plan_inline)
+        )
         context.dns_check = RouteDnsCheck(clock=CLOCK, get_view=lambda: cluster.view)
         handlers = ProjectProtectionHandlers(context)
         await cluster.cluster.put(keys.CLUSTER, replace(cluster.view.cluster, feature_level="0.11"))

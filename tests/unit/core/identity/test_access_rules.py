@@ -59,7 +59,7 @@ FOR_AGENTS = {
     "cloudless.rpc.v1.ArtifactService/FetchArtifact", "cloudless.rpc.v1.ArtifactService/ReportArtifacts",
     "cloudless.rpc.v1.ArtifactService/ListRegistryImages",
     "cloudless.rpc.v1.NodeStorageService/RelayRepositoryOperation",
-    "cloudless.rpc.v1.AgentSnapshotService/SendSnapshot",
+    "cloudless.rpc.v1.AgentSnapshotService/SendSnapshot", "cloudless.rpc.v1.AgentWalService/RelayWal",
 }  # fmt: skip
 
 

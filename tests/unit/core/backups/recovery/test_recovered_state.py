@@ -14,6 +14,7 @@ from cloudless.core.backups.recovery.volume_sources import (
     plan_volume_recovery,
     select_backup,
 )
+from cloudless.core.model import RestoreSource
 from cloudless.core.monitoring.problems.recovery_problems import find_recovery_problems
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.volumes.displacement_events import add_displacement_events
@@ -219,7 +220,8 @@ def test_failovers_of_the_original_cluster_are_not_reported_again():
 
 def test_the_restore_event_does_not_offer_data_on_a_lost_host():
     stage = recover(DataStage.holding())
-    volume = replace(stage.volume(), id="new", node_id="n0", restore=Mock(id="new", source=Mock(snapshot_id="s1")))
+    source = RestoreSource(repository_id="r1", volume=stage.volume().name, snapshot_id="s1")
+    volume = replace(stage.volume(), id="new", node_id="n0", restore=Mock(id="new", source=source))
     change = Change(puts=(PutRecord(keys.volume("default", volume.name), volume),))
     event = add_displacement_events(stage.cluster.machine, change, 1).puts[-1].record
     assert event.message == "restored from backup s1 on node n0"

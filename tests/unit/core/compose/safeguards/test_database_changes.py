@@ -159,7 +159,7 @@ def test_a_service_may_stop_mounting_the_database_of_another_service():
 
 
 def test_the_remedy_names_the_new_path_of_the_data():
-    risk, _ = check(postgres(16, mount()), postgres(16, mount(path="/pg")), stored())
+    risk = check(postgres(16, mount()), postgres(16, mount(path="/pg")), stored()).risk
     assert risk.problem.startswith("service db would start without the PostgreSQL 16 data in volume data")
     assert risk.remedy.endswith("set PGDATA to /pg")
 
