@@ -124,7 +124,7 @@ class Deployment:
         self.is_submitted = False
         self.upgrades_data = False
         self.convertible_volumes: set[str] = set()
-        """The volumes that need `--upgrade-data`, according to the database check."""
+        """The volumes that `--upgrade-data` will convert, according to the database check."""
         self.upgrade_orders: dict[str, str] = {}
         """The volumes whose converted data the apply switches to."""
         self._choice = choice

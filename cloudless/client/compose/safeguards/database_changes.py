@@ -43,7 +43,8 @@ def find_database_risks(deployment: Deployment, *, is_built: bool = False, renew
         return []
     request = _build_request(deployment, selected, unbuilt=() if is_built else built)
     response = request_database_check(deployment.client, request)
-    deployment.convertible_volumes.update(risk.volume for risk in response.risks if risk.can_upgrade)
+    if deployment.upgrades_data:
+        deployment.convertible_volumes.update(risk.volume for risk in response.risks if risk.can_upgrade)
     risks = [risk for risk in response.risks if not (deployment.upgrades_data and risk.can_upgrade)]
     for risk in risks:
         if deployment.upgrades_data and risk.kind == RiskKind.DATABASE_VERSION:
