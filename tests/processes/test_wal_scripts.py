@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from cloudless.agent.api.wal import SOURCE_ADDRESS
 from cloudless.agent.backups.postgresql.spool import Spool
 from cloudless.agent.backups.presets import build_restore_command, build_script_command
 from cloudless.core.backups.volumes.presets import POSTGRESQL
@@ -173,6 +174,33 @@ def test_configuring_again_writes_nothing_and_removing_leaves_nothing(server):
     assert server.query(role) == []
     assert "cloudless" not in (server.data / "pg_hba.conf").read_text()
     assert "wal_keep_size" not in (server.data / "postgresql.auto.conf").read_text()
+
+
+def test_only_the_receivers_rule_applies_to_the_agents_address_and_replaces_an_earlier_one(server):
+    rules = server.data / "pg_hba.conf"
+    rules.write_text(rules.read_text().replace("127.0.0.0/30", "127.0.0.1/32"))
+    server.configure()
+    assert rules.read_text().count("cloudless_wal") == 1
+    matching = f"family(address::inet) = 4 AND host(inet '{SOURCE_ADDRESS}' & netmask::inet) = address"
+    found = server.query(f"SELECT database, user_name, auth_method FROM pg_hba_file_rules WHERE {matching}")
+    assert found == ["{replication}|{cloudless_wal}|scram-sha-256"]
+
+
+def test_a_rule_with_tabs_and_crlf_is_recognized_and_removed(server):
+    rules = server.data / "pg_hba.conf"
+    edited = rules.read_bytes().replace(b" ", b"\t").replace(b"\n", b"\r\n")
+    rules.write_bytes(edited)
+    server.configure()
+    assert rules.read_bytes() == edited
+    server.configure("remove")
+    assert rules.read_bytes() == edited.partition(b"\n")[2]
+
+
+@pytest.mark.parametrize("text", ["# empty\n", "host all\n"])
+def test_rules_that_the_server_cannot_load_are_not_activated(server, text):
+    (server.data / "pg_hba.conf").write_text(text)
+    assert "an error or no rules" in server.configure()["obstacle"]
+    assert (server.data / "pg_hba.conf").read_text() == text
 
 
 def test_a_server_whose_commits_would_wait_is_unsuitable(server):

@@ -28,8 +28,9 @@ _RESET_ON_CLOSE, _FINISH_ON_CLOSE = struct.pack("ii", 1, 0), struct.pack("ii", 0
 
 
 async def forward_connection(
-    runner: TaskRunner, requests: AsyncIterator[pb.ForwardPortRequest]
+    runner: TaskRunner, requests: AsyncIterator[pb.ForwardPortRequest], source_address: str = ""
 ) -> AsyncGenerator[pb.ForwardPortResponse, None]:
+    """With `source_address`, the task sees the connection as coming from that loopback address."""
     start = (await read_start_message(requests)).start
     task = runner.tasks.get(start.task_id)
     target = runner.starter.find_probe_target(task) if task is not None else None
@@ -42,7 +43,7 @@ async def forward_connection(
     if start.dry_run:
         yield started
         return
-    with await _connect(task.id, task.pid, target.host, port) as connection:
+    with await _connect(task.id, task.pid, target.host, port, source_address) as connection:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
         yield started
@@ -73,7 +74,9 @@ async def _send_to_task(requests: AsyncIterator[pb.ForwardPortRequest], connecti
     connection.shutdown(socket.SHUT_RD)  # This ends the pending read without sending anything to the task.
 
 
-async def _connect(task_id: str, pid: int, node_address: str, port: ForwardedPort) -> socket.socket:
+async def _connect(
+    task_id: str, pid: int, node_address: str, port: ForwardedPort, source_address: str
+) -> socket.socket:
     """Connect to the port on the task's loopback interface, or else at the node's address. Raises Conflict."""
     candidates: list[tuple[socket.socket, tuple[str, int]]] = []
     if port.isolated:
@@ -93,6 +96,8 @@ async def _connect(task_id: str, pid: int, node_address: str, port: ForwardedPor
         for candidate, address in candidates:
             candidate.setblocking(False)
             with suppress(OSError):
+                if source_address:
+                    candidate.bind((source_address, 0))
                 async with asyncio.timeout(CONNECT_TIMEOUT_S):
                     await asyncio.get_running_loop().sock_connect(candidate, address)
                 return candidate.dup()

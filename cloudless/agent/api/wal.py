@@ -23,6 +23,8 @@ from cloudless.rpc.v1.agent_wal_pb2_grpc import AgentWalServiceStub
 from cloudless.rpc.v1.exec_pb2 import ForwardPortRequest, ForwardPortResponse, ForwardStart
 
 SERVICE = pb.DESCRIPTOR.services_by_name["AgentWalService"]
+SOURCE_ADDRESS = "127.0.0.2"
+"""The official images trust 127.0.0.1, which would let the receiver's node log in as any role."""
 BATCH_DELAY_S = 0.1
 """Commits are forwarded together, so that each one does not cost a message and a flush."""
 
@@ -70,7 +72,7 @@ class AgentWal:
             async for request in requests:
                 yield ForwardPortRequest(data=request.data)
 
-        async with aclosing(forward_connection(self._runner, convert_requests())) as responses:
+        async with aclosing(forward_connection(self._runner, convert_requests(), SOURCE_ADDRESS)) as responses:
             async for response in responses:
                 self._sources.get_grant(first.volume_id, first.secret)
                 yield response

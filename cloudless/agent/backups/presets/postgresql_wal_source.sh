@@ -3,7 +3,9 @@
 mode=$1 stream=$2
 shift 2
 read -r secret
-rule='host replication cloudless_wal 127.0.0.1/32 scram-sha-256'
+# The agent connects from 127.0.0.2, and this script from 127.0.0.1.
+rule='host replication cloudless_wal 127.0.0.0/30 scram-sha-256'
+rule_pattern='^[[:space:]]*host[[:space:]]+replication[[:space:]]+cloudless_wal[[:space:]]'
 owns_setting='cloudless has set wal_keep_size'
 export PGOPTIONS='-c search_path=pg_catalog -c default_transaction_read_only=off -c synchronous_commit=local
   -c password_encryption=scram-sha-256 -c statement_timeout=10s'
@@ -41,9 +43,9 @@ check_server() {
 write_rules() {
   as_owner sh -ec '
     cp -p pg_hba.conf pg_hba.conf.new
-    { [ -z "$1" ] || echo "$1"; grep -aFvx "$2" pg_hba.conf; } >pg_hba.conf.new
+    { [ -z "$1" ] || echo "$1"; grep -aEv "$2" pg_hba.conf; } >pg_hba.conf.new
     sync pg_hba.conf.new
-    mv pg_hba.conf.new pg_hba.conf' sh "$1" "$rule"
+    mv pg_hba.conf.new pg_hba.conf' sh "$1" "$rule_pattern"
 }
 
 can_stream() (
@@ -52,8 +54,12 @@ can_stream() (
 ) >/dev/null 2>&1
 
 add_access() {
-  rules=$(query 'SHOW hba_file')
-  if ! as_owner grep -qFx "$rule" "$rules"; then
+  has_rule=$(query "SELECT count(*) > 0 FROM pg_hba_file_rules WHERE database = '{replication}'
+    AND user_name = '{cloudless_wal}' AND address = '127.0.0.0'")
+  if [ "$has_rule" != t ]; then
+    rules=$(query 'SHOW hba_file')
+    is_valid=$(query 'SELECT bool_and(error IS NULL) FROM pg_hba_file_rules')
+    [ "$is_valid" = t ] || reject "$rules has an error or no rules; see the view pg_hba_file_rules"
     [ "$rules" -ef pg_hba.conf ] || reject "add this line at the start of $rules: $rule"
     write_rules "$rule"
   elif can_stream; then
@@ -89,7 +95,7 @@ END
 }
 
 remove_preparations() {
-  if as_owner grep -qsFx "$rule" pg_hba.conf; then write_rules ''; fi
+  if as_owner grep -Eqs "$rule_pattern" pg_hba.conf; then write_rules ''; fi
   run_sql >/dev/null <<END
 SELECT 'ALTER SYSTEM RESET wal_keep_size' WHERE current_setting('wal_keep_size', true) = '512MB'
   AND shobj_description(to_regrole('cloudless_wal'), 'pg_authid') = '$owns_setting' \gexec

@@ -153,7 +153,7 @@ def _describe_databases(plan: ProjectPlan) -> Iterator[str]:
             yield f"{name}: to restore any second, and to lose fewer writes in a failure, add --pitr 7d."
     if any(other.volume in plan.wal_volumes and not other.is_streamed for other in plan.proposal.databases):
         yield "This needs no restart. It adds the role cloudless_wal and two configuration lines:"
-        yield "  pg_hba.conf: host replication cloudless_wal 127.0.0.1/32 scram-sha-256"
+        yield "  pg_hba.conf: host replication cloudless_wal 127.0.0.0/30 scram-sha-256"
         yield "  postgresql.auto.conf: wal_keep_size = '512MB'"
         yield "The log uses up to 512 MB more in the volume, and up to 8 GB on a node while the target is unavailable."
         yield "The target receives the new log every minute. To decline, add --pitr off."

@@ -3,6 +3,7 @@
 import random
 import time
 
+from cloudless.agent.api.wal import SOURCE_ADDRESS
 from tests.faults.scorecard.databases.host_loss import cut_power
 from tests.faults.scorecard.databases.site import DatabaseSite, format_second
 from tests.faults.scorecard.row import Score
@@ -16,6 +17,7 @@ _CONFLICT = 5
 def measure_restores(major: int, testbed: Testbed, score: Score) -> None:
     site = DatabaseSite(testbed, major)
     site.install()
+    assert site.query("SELECT client_addr FROM pg_stat_replication") == [SOURCE_ADDRESS]
     history = _History(site)
     phases = history.create()
     seconds = [
