@@ -47,6 +47,8 @@ class ReasonCode(StrEnum):
     MEMBER_REMOVAL_BLOCKED = "member-removal-blocked"
     OUTDATED_VALUES = "outdated-values"
     """Tasks use outdated versions of secrets or configs."""
+    MOUNT_MOVED = "mount-moved"
+    """The files of a volume, which is the subject, would appear at another path."""
     IMAGE_NOT_UPDATED = "image-not-updated"
     """The pull of a start or restart has failed."""
 

@@ -93,6 +93,17 @@ class ServiceSelection:
     scale: Mapping[str, int] = field(default_factory=dict)
 
 
+@dataclass(slots=True)
+class DataUpgrades:
+    """The state of `up --upgrade-data`."""
+
+    is_requested: bool = False
+    convertible_volumes: set[str] = field(default_factory=set)
+    """The volumes that need a conversion and support one, according to the database check."""
+    orders: dict[str, str] = field(default_factory=dict)
+    """The ID of the started conversion for each volume. The apply switches to its result."""
+
+
 class Deployment:
     """A converted Compose project together with the cluster state needed to deploy it.
 
@@ -122,11 +133,7 @@ class Deployment:
         self.release = 0
         self.uploads: list[PushedArtifact] = []
         self.is_submitted = False
-        self.upgrades_data = False
-        self.convertible_volumes: set[str] = set()
-        """The volumes that `--upgrade-data` will convert, according to the database check."""
-        self.upgrade_orders: dict[str, str] = {}
-        """The volumes whose converted data the apply switches to."""
+        self.data_upgrades = DataUpgrades()
         self._choice = choice
         self.update_secrets = choice.update_secrets
         resolve_preview(client, choice)

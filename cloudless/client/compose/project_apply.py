@@ -88,7 +88,7 @@ def _submit(
         images=images,
         source=codec.to_message(deployment.source, ReleaseSource),
         if_newest_release=deployment.reviewed_release,
-        upgrade_orders=deployment.upgrade_orders,
+        upgrade_orders=deployment.data_upgrades.orders,
     )
     if deployment.reviewed_release is not None:
         options.if_newest_digests.extend(upload.digest for upload in deployment.uploads)

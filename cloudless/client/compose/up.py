@@ -101,7 +101,7 @@ def deploy_project(
 
 def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverHook) -> dict[str, ApplyResult]:
     client, namespace = deployment.client, deployment.namespace
-    deployment.upgrades_data = options.upgrade_data
+    deployment.data_upgrades.is_requested = options.upgrade_data
     if not options.assume_yes:
         offer_bind_mounts(deployment)
     report_conversion_notes(deployment.conversion)

@@ -58,6 +58,7 @@ from cloudless.core.manifest import (
     to_manifest,
 )
 from cloudless.core.manifest.defaults import recorded_level
+from cloudless.core.manifest.warnings import find_moved_mounts
 from cloudless.core.manifest_completion import CompletedManifest, complete_manifest
 from cloudless.core.model import WorkloadMode, WorkloadRecord
 from cloudless.core.monitoring.problems.problem_list import select_for_workload
@@ -273,6 +274,8 @@ class WorkloadHandlers:
                 result.starts_rollout = bool(before and after and before.rollout_generation != after.rollout_generation)
             result.warnings.extend(writers.get(ref, ()))
             result.warnings.extend(find_spec_warnings(view, before, manifest.spec, result.changed_fields))
+            for moved in find_moved_mounts(manifest.spec.volumes, before.spec.volumes if before else ()):
+                result.reason_codes[moved.message] = moved.code
             result.warnings.extend(
                 describe_missing_dependencies(view, manifest.namespace, manifest.spec.after, applied)
             )

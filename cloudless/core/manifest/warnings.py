@@ -6,6 +6,7 @@ import posixpath
 from collections.abc import Callable, Collection, Iterable, Iterator
 
 from cloudless.core.model import ExecutorKind, Volume, WorkloadMode, WorkloadSpec
+from cloudless.core.reason_codes import Reason, ReasonCode
 from cloudless.core.tasks.network_drives import is_single_writer
 
 _NON_TEMPLATE_FIELDS = frozenset(
@@ -45,13 +46,8 @@ def find_volume_warnings(
     return (
         *_warn_about_lost_data(after, before),
         *_warn_about_unmounted_volumes(after, before, list_names),
-        *_warn_about_moved_mounts(after, before),
+        *(warning.message for warning in find_moved_mounts(after, before)),
     )
-
-
-def omit_moved_mounts(warnings: Iterable[str], volumes: Collection[str]) -> list[str]:
-    """Omit the warnings that the files of these volumes appear at another path."""
-    return [warning for warning in warnings if not any(_describe_remapping(name) in warning for name in volumes)]
 
 
 def replaces_tasks(changed_fields: Collection[str]) -> bool:
@@ -96,7 +92,7 @@ def _warn_about_unmounted_volumes(
         )
 
 
-def _warn_about_moved_mounts(after: Collection[Volume], before: Collection[Volume]) -> Iterator[str]:
+def find_moved_mounts(after: Collection[Volume], before: Collection[Volume]) -> Iterator[Reason]:
     """Warn when a volume's mount path moves to a parent or child directory. The existing files then appear at a
     different path.
     """
@@ -112,14 +108,12 @@ def _warn_about_moved_mounts(after: Collection[Volume], before: Collection[Volum
         if old_directory != new_directory:
             is_deeper = posixpath.normpath(new.mount_path) == inner
             advice = f"set `subPath: {old_directory}`" if is_deeper else f"keep `mountPath: {old.mount_path}`"
-            yield (
-                f"spec.volumes: the path {inner} {_describe_remapping(new.claim or new.name)}; to keep using the "
-                f"files, {advice}"
+            name = new.claim or new.name
+            yield Reason(
+                f"spec.volumes: the path {inner} now maps to a different directory of volume {name}, so new tasks will "
+                f"not find the existing files; to keep using the files, {advice}",
+                ReasonCode.MOUNT_MOVED.with_subject(name),
             )
-
-
-def _describe_remapping(volume: str) -> str:
-    return f"now maps to a different directory of volume {volume}, so new tasks will not find the existing files"
 
 
 def _locate(volume: Volume, path: str) -> str:

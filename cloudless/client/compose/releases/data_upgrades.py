@@ -31,7 +31,7 @@ Statuses = dict[str, pb.ContinueDataUpgradeResponse]
 @contextmanager
 def upgrade_data(deployment: Deployment, *, assume_yes: bool) -> Iterator[None]:
     """The `with` block must promptly apply the manifests. If it does not, the old versions restart."""
-    orders = deployment.upgrade_orders = _start(deployment)
+    orders = deployment.data_upgrades.orders = _start(deployment)
     if not orders:
         report("note: no database needs a conversion")
         yield
@@ -63,7 +63,7 @@ def _start(deployment: Deployment) -> dict[str, str]:
 def _wait(deployment: Deployment, *, convert: bool) -> Statuses:
     def poll() -> tuple[bool, Statuses, str]:
         statuses = {}
-        for name, order in deployment.upgrade_orders.items():
+        for name, order in deployment.data_upgrades.orders.items():
             request = pb.ContinueDataUpgradeRequest(
                 namespace=deployment.namespace, name=name, order=order, convert=convert
             )
@@ -89,7 +89,7 @@ def _confirm(deployment: Deployment, statuses: Statuses, *, assume_yes: bool) ->
 
 def _cancel(deployment: Deployment) -> None:
     """A volume that has switched no longer has the request. Any other request also expires by itself."""
-    for name, order in deployment.upgrade_orders.items():
+    for name, order in deployment.data_upgrades.orders.items():
         with suppress(CloudlessError), deployment.hooks.ignore_interrupts():
             if get_volume(deployment.client, deployment.namespace, name).volume.restore.order == order:
                 cancel_restore(deployment.client, deployment.namespace, name)

@@ -43,11 +43,11 @@ def find_database_risks(deployment: Deployment, *, is_built: bool = False, renew
         return []
     request = _build_request(deployment, selected, unbuilt=() if is_built else built)
     response = request_database_check(deployment.client, request)
-    if deployment.upgrades_data:
-        deployment.convertible_volumes.update(risk.volume for risk in response.risks if risk.can_upgrade)
-    risks = [risk for risk in response.risks if not (deployment.upgrades_data and risk.can_upgrade)]
+    upgrades = deployment.data_upgrades
+    upgrades.convertible_volumes.update(risk.volume for risk in response.risks if risk.can_upgrade)
+    risks = [risk for risk in response.risks if not (upgrades.is_requested and risk.can_upgrade)]
     for risk in risks:
-        if deployment.upgrades_data and risk.kind == RiskKind.DATABASE_VERSION:
+        if upgrades.is_requested and risk.kind == RiskKind.DATABASE_VERSION:
             raise Conflict(risk.problem, hint=risk.remedy)
     discarded = {manifests[service]["metadata"]["name"] for service in renewed if service in manifests}
     found = [

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 
 from cloudless.client.compose.conversion_notes import warn_about_services
 from cloudless.client.compose.deployment import Deployment
@@ -21,12 +22,11 @@ from cloudless.client.compose.safeguards.folder_deletions import describe_folder
 from cloudless.client.compose.safeguards.secret_replacements import check_values
 from cloudless.client.compose.safeguards.stranded_data import collect_volume_inputs
 from cloudless.client.progress import report, warn
-from cloudless.core.compose.plan.volume_changes import describe_adoptions, find_stranded_data
+from cloudless.core.compose.plan.volume_changes import StrandedData, describe_adoptions, find_stranded_data
 from cloudless.core.compose.releases.services import get_service_name
 from cloudless.core.compose.safeguards.empty_values import find_empty_values
 from cloudless.core.compose.safeguards.passwords import find_changed_passwords
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
-from cloudless.core.manifest.warnings import omit_moved_mounts
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.rpc import codec
@@ -71,8 +71,7 @@ def find_risks(deployment: Deployment, actions: Mapping[str, str], renewed: Sequ
     """Yield all risks except replaced secrets. `actions` has the dry run's action for each service to be applied."""
     yield from _find_new_directory(deployment, actions)
     database_risks = [] if deployment.preview else find_database_risks(deployment, renewed=renewed)
-    stranded = find_stranded_data(collect_volume_inputs(deployment), deployment.convertible_volumes)
-    for data in filter(None, (*stranded, find_abandoned_checkout(deployment))):
+    for data in filter(None, (*_find_unconverted_data(deployment), find_abandoned_checkout(deployment))):
         yield Risk(RiskKind.DETACHED_DATA, data.problem, data.remedy, data.volumes)
     if deployment.preview:
         return
@@ -84,6 +83,17 @@ def find_risks(deployment: Deployment, actions: Mapping[str, str], renewed: Sequ
         return
     yield from find_private_override(deployment, changes_manifests=changes_manifests)
     yield from find_older_commit(deployment, deployment.history.releases)
+
+
+def _find_unconverted_data(deployment: Deployment) -> Iterator[StrandedData]:
+    """A new major version may need another mount path. The remedy is then the conversion, and not the old path."""
+    inputs, upgrades = collect_volume_inputs(deployment), deployment.data_upgrades
+    lasting = find_stranded_data(inputs, upgrades.convertible_volumes)
+    yield from lasting
+    if upgrades.convertible_volumes and not upgrades.is_requested:
+        for data in find_stranded_data(inputs):
+            if data not in lasting:
+                yield replace(data, remedy="`cloudless up --upgrade-data` also moves the data to the new path")
 
 
 def _find_new_directory(deployment: Deployment, actions: Mapping[str, str]) -> Iterator[Risk]:
@@ -106,10 +116,11 @@ def _find_variable_risks(deployment: Deployment, services: Iterable[str]) -> Ite
 
 
 def _list_lasting_warnings(deployment: Deployment, result: ApplyResult) -> list[str]:
-    """Omit the warnings about outdated values and the layout of converted data, which `up` resolves itself."""
+    """Omit the warnings about outdated values and the layout of convertible data, which `up` handles itself."""
     resolved = ReasonCode.OUTDATED_VALUES.select(result.warnings, result.reason_codes)
-    lasting = [message for message in result.warnings if message not in resolved]
-    return omit_moved_mounts(lasting, deployment.convertible_volumes)
+    moved = ReasonCode.MOUNT_MOVED.select(result.warnings, result.reason_codes)
+    convertible = deployment.data_upgrades.convertible_volumes
+    return [message for message in result.warnings if message not in resolved and moved.get(message) not in convertible]
 
 
 def report_effects(deployment: Deployment) -> None:

@@ -73,7 +73,10 @@ def get_upgrading(view: View, namespace: str, name: str, order: str) -> StoredVo
     if stored is None or restore is None or restore.order != order or restore.upgrade is None:
         raise Conflict(f"the upgrade of volume {name} has ended", hint="run `cloudless ps` to see which version runs")
     if restore.phase is RestorePhase.FAILED:
-        raise Conflict(f"volume {name} was not upgraded and is unchanged: {restore.message}")
+        raise Conflict(
+            f"volume {name} was not upgraded and is unchanged: {restore.message}",
+            hint="resolve the cause, and run `cloudless up --upgrade-data` again",
+        )
     return stored
 
 

@@ -4,18 +4,33 @@ from unittest.mock import Mock
 
 import pytest
 
-from cloudless.client.compose.safeguards import database_changes
+from cloudless.client.compose.deployment import DataUpgrades
+from cloudless.client.compose.safeguards import database_changes, deployment_confirmation
+from cloudless.core.compose.plan.volume_changes import VolumeInputs
+from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.rpc.v1.database_check_pb2 import CheckDatabasesResponse
+from tests.unit.core.compose.plan.states import desire, observe
 
 
-@pytest.mark.parametrize(("upgrades_data", "exempt", "risk_count"), [(False, set(), 1), (True, {"data"}, 0)])
-def test_a_volume_is_exempt_only_with_the_flag(monkeypatch, upgrades_data, exempt, risk_count):
-    monkeypatch.setattr(database_changes, "_may_have_data", lambda deployment: True)
+@pytest.mark.parametrize(("is_requested", "kinds"), [(False, ["detached-data", "database-version"]), (True, [])])
+def test_a_moved_mount_needs_the_flag_and_all_remedies_name_it(monkeypatch, tmp_path, is_requested, kinds):
+    inputs = VolumeInputs(
+        observed=observe(desire(tmp_path, {"db": {"volumes": ["data:/pg/data"]}})),
+        desired=desire(tmp_path, {"db": {"volumes": ["data:/pg"]}}),
+        record=ProjectRecord(),
+        volumes=["data"],
+        claims={},
+        list_reported_paths=lambda workload: ["/pg/data"],
+    )
+    for module in (database_changes, deployment_confirmation):
+        monkeypatch.setattr(module, "collect_volume_inputs", lambda deployment: inputs)
     monkeypatch.setattr(database_changes, "_build_request", Mock())
-    monkeypatch.setattr(database_changes, "omit_stranded_data", lambda found, inputs: found)
-    deployment = Mock(builds=[], upgrades_data=upgrades_data, convertible_volumes=set())
-    deployment.conversion.manifests = {"db": {}}
-    risk = {"kind": "database-version", "volume": "data", "can_upgrade": True}
+    monkeypatch.setattr(deployment_confirmation, "find_abandoned_checkout", Mock(return_value=None))
+    monkeypatch.setattr(deployment_confirmation, "_find_variable_risks", Mock(return_value=[]))
+    deployment = Mock(builds=[], origin_warning="", preview=None, data_upgrades=DataUpgrades(is_requested))
+    deployment.conversion, deployment.observed = inputs.desired.conversion, inputs.observed
+    risk = {"kind": "database-version", "volume": "data", "can_upgrade": True, "remedy": "add --upgrade-data"}
     deployment.client.call.return_value = CheckDatabasesResponse(risks=[risk])
-    assert len(database_changes.find_database_risks(deployment)) == risk_count
-    assert deployment.convertible_volumes == exempt
+    risks = list(deployment_confirmation.find_risks(deployment, {}))
+    assert [risk.kind for risk in risks] == kinds
+    assert all("--upgrade-data" in risk.remedy for risk in risks)

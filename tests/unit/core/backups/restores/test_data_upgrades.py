@@ -1,6 +1,7 @@
 """The data of a major upgrade switches only together with the image."""
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
@@ -14,6 +15,9 @@ from cloudless.core.compose.releases.data_switches import (
 from cloudless.core.model import ClusterRecord
 from cloudless.core.model.storage.data_upgrade import DatabaseVersion, DataUpgrade
 from cloudless.core.model.storage.wal_archive import DatabaseImage
+from cloudless.core.orchestration import rollout_operations
+from cloudless.core.standbys.undo_snapshots import plan_revert
+from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import Conflict
 from tests.unit.core.backups.restores.restores import NAME, RestoreStage
 
@@ -109,3 +113,14 @@ def test_an_undone_restore_of_older_data_keeps_the_rollback_available(stage):
     stage.finish()
     assert stage.volume(NAME).other_version is None
     assert stage.volume(NAME).restore.displaced_version == other
+
+
+def test_neither_the_image_nor_the_data_can_be_reverted_alone(stage, monkeypatch):
+    stage.convert()
+    stage.switch()
+    monkeypatch.setattr(rollout_operations, "find_revision", Mock(return_value=stage.with_image(OLD)))
+    with pytest.raises(Conflict, match="another major version"):
+        rollout_operations.undo(stage.view, stage.with_image(NEW), 99, stage.now_ms)
+    group = Mock(volumes=[find_volume(stage.view, "default", NAME)])
+    with pytest.raises(Conflict, match="another major version"):
+        plan_revert(stage.view, group, Mock(captured_at_ms=stage.now_ms - 1), "revert", stage.now_ms)

@@ -8,7 +8,7 @@ from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.plan.down import DownSelection, plan_down
 from cloudless.core.compose.plan.volume_changes import VolumeInputs, find_stranded_data
 from cloudless.core.compose.project_record import ProjectRecord
-from cloudless.core.manifest.warnings import find_volume_warnings, omit_moved_mounts
+from cloudless.core.manifest.warnings import find_moved_mounts
 from tests.unit.core.compose.plan.states import desire, observe
 
 FACTS = DeploymentFacts(volumes=frozenset({"data", "imported"}))
@@ -51,5 +51,4 @@ def test_a_converted_volume_may_move_to_the_path_of_its_new_image(tmp_path):
     inputs = replace(inputs, list_reported_paths=lambda workload: ["/pg/data"])
     assert [len(find_stranded_data(inputs, [name])) for name in ("other", "data")] == [1, 0]
     after, before = (project.services["db"].record.spec.volumes for project in (observe(desired), observed))
-    warnings = find_volume_warnings(after, before, lambda volume: [volume.claim])
-    assert [len(omit_moved_mounts(warnings, [name])) for name in ("other", "data")] == [1, 0]
+    assert [warning.code for warning in find_moved_mounts(after, before)] == ["mount-moved/data"]
