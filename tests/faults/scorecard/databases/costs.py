@@ -24,10 +24,13 @@ from tests.faults.scorecard.databases.site import DatabaseSite, format_second
 from tests.faults.scorecard.row import Score
 from tests.faults.scorecard.testbed import Testbed
 from tests.restic_repository import copy_snapshot
+from tests.waiting import wait_until
 
 SCALE_FOR_10_GB = 640
 UPLOADS_PER_WEEK = 7 * 24 * 60
 AGENT_GROWTH_MB_MAX = 10
+QUIET_S = 70
+"""Any remaining change of the log is uploaded within this time."""
 
 
 def measure_large_restore(testbed: Testbed, score: Score) -> None:
@@ -82,7 +85,8 @@ def measure_idle_cost(testbed: Testbed, score: Score) -> None:
         site.query("VACUUM ANALYZE")
         site.run("protect", "-y", "--backup-to", "s3://backups/shop", "--endpoint", endpoint, "--save-key", str(key))
         site.query("CHECKPOINT")
-        time.sleep(90)
+        site.wait_for_archive()
+        wait_until(lambda: time.monotonic() - proxy.active_at_s > QUIET_S, 1, 600)
         (info,) = testbed.cluster.find_json("backup", "status")["repositories"]
         location = f"s3:{endpoint}/backups/shop/{info['path']}-wal"
         archive = Repository(replace(access, location=location, password=key.read_text().strip()))
@@ -115,11 +119,13 @@ class _CountingProxy(socketserver.ThreadingTCPServer):
         super().__init__((GATEWAY, 0), socketserver.BaseRequestHandler)
         self._port, self._lock = port, threading.Lock()
         self.counts = Counter()
+        self.active_at_s = time.monotonic()
 
     def finish_request(self, client, address) -> None:
         with socket.create_connection((GATEWAY, self._port)) as server, suppress(ConnectionError):
             while data := (source := select.select([client, server], [], [])[0][0]).recv(1 << 16):
                 (server if source is client else client).sendall(data)
                 with self._lock:
+                    self.active_at_s = time.monotonic()
                     self.counts["sent" if source is client else "received"] += len(data)
                     self.counts["requests"] += data.count(b" HTTP/1.1\r\n")

@@ -1,12 +1,12 @@
 """Measure the commits that a failover and a recovery lose."""
 
-import math
 import random
 import statistics
 import time
 
 from tests.faults.hosts.cluster import SSH_OPTIONS
 from tests.faults.scorecard.databases.site import DatabaseSite
+from tests.faults.scorecard.databases.web_site import WebSite
 from tests.faults.scorecard.row import Score
 from tests.faults.scorecard.testbed import Testbed
 from tests.waiting import wait_until
@@ -22,30 +22,31 @@ def cut_power(site: DatabaseSite) -> tuple[float, float]:
     site.run("cluster", "transfer-leader", host.name)
     started_s = time.time()
     with site.under_load():
+        wait_until(lambda: site.find_success(started_s), 0.5, 60)
         time.sleep(random.uniform(5, 15))
         cut_s = time.time()
         host.cut_power()
-        wait_until(lambda: _list_acknowledgments(site, cut_s + 5), 0.5, 180)
+        wait_until(lambda: site.find_success(cut_s + 5), 0.5, 180)
     lost = site.list_lost(started_s)
     host.switch_on()
     host.wait_until_booted()
     testbed.wait_for_nodes()
     site.wait_for_standby()
     loss_s = max(cut_s, lost[-1].acknowledged_s) - lost[0].sent_s if lost else 0.0
-    outage_s = _list_acknowledgments(site, cut_s + 5)[0] - cut_s
+    outage_s = site.find_success(cut_s + 5) - cut_s
     print(f"    lost {len(lost)} commits ({loss_s:.2f} s), unavailable for {outage_s:.1f} s", flush=True)
     return loss_s, outage_s
 
 
 def measure_failovers(testbed: Testbed, score: Score) -> None:
-    site = DatabaseSite(testbed, 15)
+    site = WebSite(testbed, 15)
     site.install("--pitr", "off")
     base_losses_s, base_outages_s = zip(*(cut_power(site) for _ in range(BASELINE_CUTS)), strict=True)
     site.run("protect", "-y", "--pitr", "7d")
     losses_s, outages_s = zip(*(cut_power(site) for _ in range(CUTS)), strict=True)
     baseline_s, score.lost_s = statistics.median(base_outages_s), round(max(losses_s), 2)
     score.notes.append(
-        f"At most {score.lost_s} s of commits were lost, and writes resumed after {min(outages_s):.1f} to "
+        f"At most {score.lost_s} s of commits were lost, and the site returned after {min(outages_s):.1f} to "
         f"{max(outages_s):.1f} s (median {statistics.median(outages_s):.1f} s). Without streaming, {BASELINE_CUTS} "
         f"cuts lost up to {max(base_losses_s):.1f} s, with a median outage of {baseline_s:.1f} s."
     )
@@ -74,7 +75,3 @@ def measure_recovery(testbed: Testbed, score: Score) -> None:
     score.notes.append(f"{score.lost_s} s of commits were lost.")
     if score.lost_s >= RECOVERY_LOSS_MAX_S:
         score.missed_goals.append("The recovery lost too many commits.")
-
-
-def _list_acknowledgments(site: DatabaseSite, after_s: float) -> list[float]:
-    return [at_s for _, at_s in site.commits.copy().values() if after_s < at_s < math.inf]

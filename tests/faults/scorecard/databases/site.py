@@ -5,7 +5,7 @@ import math
 import subprocess
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
@@ -40,7 +40,7 @@ class DatabaseSite(Project):
         self.commits: dict[int, Commit] = {}
         super().__init__(testbed, "shop")
 
-    def copy_files(self) -> None:
+    def build_services(self) -> dict[str, Any]:
         database = {
             "image": self.image,
             "restart": "always",
@@ -48,9 +48,12 @@ class DatabaseSite(Project):
             "ports": [f"{PORT}:5432"],
             "volumes": [f"db-data:{MOUNT_PATHS[self.major]}"],
         }
+        return {"db": database}
+
+    def copy_files(self) -> None:
         self.directory.mkdir()
         (self.directory / "compose.yaml").write_text(
-            yaml.safe_dump({"services": {"db": database}, "volumes": {"db-data": None}})
+            yaml.safe_dump({"services": self.build_services(), "volumes": {"db-data": None}})
         )
 
     def install(self, *protect_options: str, scale: int = 2) -> None:
@@ -121,11 +124,18 @@ class DatabaseSite(Project):
             host.run("docker rm -fv clone")
             self.run("volume", "delete", f"shop/at-{second}", "--purge", "-y")
 
+    def list_clients(self) -> list[Callable[[threading.Event], None]]:
+        return [self._write, self._run_pgbench]
+
+    def find_success(self, after_s: float) -> float | None:
+        """Return the first time after `after_s` at which a user of the site was served."""
+        return next((at_s for _, at_s in self.commits.copy().values() if after_s < at_s < math.inf), None)
+
     @contextmanager
     def under_load(self) -> Iterator[None]:
         stop = threading.Event()
         with ThreadPoolExecutor() as pool:
-            clients = [pool.submit(client, stop) for client in (self._write, self._run_pgbench)]
+            clients = [pool.submit(client, stop) for client in self.list_clients()]
             try:
                 yield
             finally:
