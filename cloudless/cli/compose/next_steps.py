@@ -42,6 +42,8 @@ def _build_program(deployment: Deployment) -> str:
 
 
 def _lacks_backups(deployment: Deployment) -> bool:
+    if deployment.data_upgrades.orders:  # Converted data has no backup yet, even in a protected project.
+        return False
     try:
         volumes = list_volumes(deployment.client, deployment.namespace)
     except CloudlessError:  # The deployment has succeeded, so a suggestion must not make the command fail.

@@ -151,7 +151,8 @@ def _format_activity(info: pb.BackupRepositoryInfo) -> str:
     for noun, operation in operations:
         if operation.phase:
             percent = f" {100 * operation.done_bytes // operation.total_bytes}%" if operation.total_bytes else ""
-            return f"{noun}: {operation.phase}{percent}{' (last attempt failed)' if operation.error else ''}"
+            activity = noun if noun == operation.phase else f"{noun}: {operation.phase}"
+            return f"{activity}{percent}{' (last attempt failed)' if operation.error else ''}"
     notes = [f"{noun} failed" for noun, operation in operations if operation.error]
     notes += ["log not archived"] if _get_wal_error(info) else []
     notes += ["damaged"] if _is_damaged(repository) else []

@@ -45,13 +45,14 @@ def parse_namespace(view: View, project: str, name: str) -> str:
 def renew_preview(view: View, project: str, name: str, actor: str, now_ms: int, *, with_data: bool) -> PreviewRecord:
     """Return the record of a preview that is about to be deployed. Raises InvalidSpec or Conflict."""
     namespace, settings = parse_namespace(view, project, name), get_settings(view, project)
-    enable = f"an admin must run `cloudless preview enable {project} --domain {settings.domain or 'DOMAIN'}`"
+    options = f"--domain {settings.domain or 'DOMAIN'}" + (" --volume VOLUME" if with_data else "")
+    enable = f"an admin must run `cloudless preview enable {project} {options}`"
     if not settings.enabled:
         raise Conflict(f"previews are not enabled for project {project}", hint=enable)
     if view.cluster is not None and view.cluster.automation_paused:
         raise Conflict("a restored cluster has no previews until it is resumed", hint="run `cloudless cluster resume`")
     if with_data and not (settings.volumes or settings.secrets):
-        raise Conflict(f"previews of project {project} may not copy data", hint=f"{enable} with --volume")
+        raise Conflict(f"previews of project {project} may not copy data", hint=enable)
     preview = find_preview(view, namespace) or PreviewRecord(
         namespace=namespace,
         project=project,

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core import feature_gates
-from cloudless.core.backups.volumes.catalog import is_paused
+from cloudless.core.backups.volumes.catalog import is_paused, list_repositories
 from cloudless.core.backups.volumes.placement import Assignment, list_assignments
 from cloudless.core.backups.volumes.requests import explain_missing_volume
 from cloudless.core.backups.wal import sources
@@ -18,6 +18,7 @@ from cloudless.core.state.cluster_view import View, feature_level_of, require_le
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.durations import format_age
 from cloudless.core.versions import has_reached
+from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.database_detection import POSTGRESQL
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import FieldViolation, InvalidSpec
@@ -67,14 +68,16 @@ def describe_restorable(view: View, namespace: str, now_ms: int) -> Iterator[str
         periods = list_periods(view, filter(None, [entry.repository]))
         if periods and not _explain_unprotected(view, entry):
             since, age = format_backup_time(periods[-1].from_ms), format_age(periods[-1].until_ms, now_ms)
-            yield f"volume {entry.volume.name} can be restored to any second from {since} until {age} ago"
+            text = f"volume {entry.volume.name} can be restored to any second from {since} until {age} ago"
+            has_earlier = len(list_periods(view, list_repositories(view, namespace, entry.volume.name))) > 1
+            yield f"{text}; `cloudless backup status` lists earlier periods" if has_earlier else text
 
 
 def list_database_gaps(view: View, namespace: str, now_ms: int) -> Iterator[str]:
     for entry in _list_databases(view, namespace, {}, now_ms):
         if reason := _explain_unprotected(view, entry):
             yield f"volume {entry.volume.name} has no point-in-time recovery: {reason}"
-        elif entry.volume.protection is not None:
+        elif entry.volume.protection is not None and len(list(list_stored_volumes(view, namespace))) > 1:
             yield describe_replay(view, entry.volume)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from cloudless.core.backups.wal.failover import expects_replay
 from cloudless.core.cluster.membership.member_status import MemberView
 from cloudless.core.model import ImagePullPolicy
 from cloudless.core.model.storage.standby_download import STANDBY_DOWNLOAD_FAILED
@@ -128,8 +129,12 @@ def _assess_volume(view: View, volume: VolumeOutcome) -> Finding:
 
 def _describe_failovers(view: View, volumes: Sequence[VolumeOutcome]) -> Iterator[Finding]:
     stored = (find_volume(view, volume.namespace, volume.name) for volume in volumes)
-    if settings := [volume.record.protection for volume in stored if volume and volume.record.protection]:
+    records = [volume.record for volume in stored if volume]
+    if settings := [record.protection for record in records if record.protection]:
         names, downtime_s = ", ".join(volume.name for volume in volumes), max(map(estimate_downtime_s, settings))
         usual_s, worst_s = max(other.interval_s for other in settings), max(map(compute_max_loss_s, settings))
         yield YES, f"these volumes fail over after about {downtime_s} s: {names}"
-        yield YES, f"about {usual_s:g} s of writes are lost, and {worst_s} s in the worst case"
+        loss = f"about {usual_s:g} s of writes are lost, and {worst_s} s in the worst case"
+        if replayed := ", ".join(record.name for record in records if expects_replay(view, record)):
+            loss = f"{replayed} usually loses less than a second, because its log is replayed; otherwise, {loss}"
+        yield YES, loss

@@ -73,8 +73,10 @@ def _assess_target(view: View, namespace: str, target: BackupTargetRecord, now_m
         guarantee = f"a compromised server cannot delete the file versions in target {target.name}"
         yield YES, f"{guarantee}, unless the credentials may change the bucket's settings"
     age = format_age(recovery.recovery_point_ms, now_ms)
-    yield result, f"`cloudless cluster create --restore` would lose the changes of the last {age}"
-    yield from ((YES, text) for text in describe_restorable(view, namespace, now_ms))
+    restorable = list(describe_restorable(view, namespace, now_ms))
+    exception = ", except for the archived database commits" if restorable else ""
+    yield result, f"`cloudless cluster create --restore` would lose the changes of the last {age}{exception}"
+    yield from ((YES, text) for text in restorable)
 
 
 def _assess_workloads(view: View, namespace: str) -> Iterator[Finding]:

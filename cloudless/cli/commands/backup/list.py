@@ -36,8 +36,9 @@ def list_(volume: str | None) -> None:
 def status(volume: str | None) -> None:
     """Show what you could recover now, and the schedule, progress and errors of the backups.
 
-    RECOVERY-POINT is the time of the oldest data that a recovery from the target would restore. With VOLUME, other
-    volumes are ignored.
+    RECOVERY-POINT is the time of the oldest data that a recovery from the target would restore, including the cluster
+    state. A database with an archived log gets all commits up to the end of its last period. With VOLUME, other volumes
+    are ignored.
     """
     from cloudless.cli.output.formats import show_list, show_plain
     from cloudless.cli.output.recovery_status import RECOVERY, list_notes

@@ -14,7 +14,8 @@ def selection_options(command: Any) -> Any:
     return click.option(
         "--at",
         metavar="TIME",
-        help="Use the newest backup up to TIME, such as '2026-03-01 14:30' (UTC), or 2h for two hours ago.",
+        help="Use the newest backup up to TIME, such as '2026-03-01 14:30' (UTC), or 2h for two hours ago. "
+        "A restore of PostgreSQL also replays its archived log up to TIME.",
     )(command)
 
 

@@ -53,7 +53,7 @@ def _run_steps(client: Client, plan: ProjectPlan, timeout_s: float) -> None:
         _wait_for_services(client, namespace, [*unready, *later], min(timeout_s, RESTART_TIMEOUT_S))
     # This request triggers the upload, so the stored state contains no unfinished conversion.
     _store_settings(client, plan, no_standbys=bool(plan.proposal.obstacle))
-    if plan.wal_volumes:
+    if plan.wal_volumes or any(database.is_streamed for database in plan.proposal.databases):
         _wait_for_streams(client, namespace, timeout_s)
     _wait_for_upload(client, plan, timeout_s)
 

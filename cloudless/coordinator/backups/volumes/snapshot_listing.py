@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from cloudless.coordinator.backups.volumes.job_context import JobContext
+from cloudless.coordinator.backups.volumes.repositories import Repositories
 from cloudless.coordinator.backups.volumes.repository_steps import run_listing
 from cloudless.coordinator.backups.volumes.target_probe import PROBE_PATH
 from cloudless.core.backups.volumes import catalog, transitions
@@ -12,6 +13,7 @@ from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.backups.volumes.suspicious_backups import mark_unrequested
 from cloudless.core.model import BackupRepository
 from cloudless.core.reason_codes import ReasonCode
+from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 from cloudless.errors import RepositoryMissing, TargetUnreachable
 
@@ -42,22 +44,19 @@ async def _list_snapshots(context: JobContext, record: BackupRepository) -> list
         except RepositoryMissing:
             listed = []
             if expected_ids:
-                await _require_target_data(context, record)
+                await require_target_data(context.view, context.dependencies.repositories, record)
                 if await repository.exists():
                     listed = await repository.list_snapshots(expected_ids)
     return listed
 
 
-async def _require_target_data(context: JobContext, record: BackupRepository) -> None:
+async def require_target_data(view: View, repositories: Repositories, record: BackupRepository) -> None:
     """A server whose disk is not mounted reports every repository as missing, including the test repository."""
-    target = catalog.find_target(context.view, record.target)
-    if (
-        target is not None
-        and not await context.dependencies.repositories.open_path(target, PROBE_PATH, generation=0).exists()
-    ):
+    target = catalog.find_target(view, record.target)
+    if target is not None and not await repositories.open_path(target, PROBE_PATH, generation=0).exists():
         name = qualified(record.namespace, record.volume)
         command = f"delete {name} --id {record.id}"
-        command = command if catalog.can_prune(context.view, target.name) else f"target delete {target.name} --force"
+        command = command if catalog.can_prune(view, target.name) else f"target delete {target.name} --force"
         raise TargetUnreachable(
             f"{ReasonCode.TARGET_DATA_MISSING.marker} {target.name} are not at {target.url}",
             hint=f"check that the server's disk is mounted; if the data is lost, run `cloudless backup {command}`",

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from cloudless.adapters.restic.repository import Repository
 from cloudless.coordinator.backups.volumes.agent_calls import read_result
+from cloudless.coordinator.backups.volumes.snapshot_listing import require_target_data
 from cloudless.coordinator.backups.wal.context import WalContext
 from cloudless.coordinator.backups.wal.stream_keeper import StreamKeeper
 from cloudless.core.backups.volumes import catalog
@@ -134,8 +135,23 @@ class Archiver:
         if not self._is_initialized:
             if target := catalog.find_target(view, archive.target):
                 await self._repositories.require_newest(target, catalog.get_generation(view))
+            await self._detect_deletion(archive)
             await self._repositories.initialize(archive)
             self._is_initialized = True
+
+    async def _detect_deletion(self, archive: BackupRepository) -> None:
+        """A new repository must not continue the streams of a missing one, because it lacks their earlier segments."""
+        context = self._context
+        if not any(stream.archived_until_ms for stream in list_streams(context.record)):
+            return
+        async with self._repositories.open(archive) as repository:
+            if await repository.exists():
+                return
+            await require_target_data(context.view, self._repositories, context.record)
+            if await repository.exists():  # The target's disk has just returned.
+                return
+        await context.update(retention.exclude_all, context.now_ms())
+        raise BackupError("the archive was deleted from the target, so a new one is being started")
 
     def _compute_keep_s(self) -> float:
         context = self._context

@@ -8,12 +8,16 @@ from typing import NamedTuple
 
 from cloudless.core.backups.restores.backup_selection import Backup, select_newest
 from cloudless.core.backups.volumes import catalog
+from cloudless.core.backups.volumes.base_backups import DAY_MS
 from cloudless.core.backups.wal.periods import WalPeriod, find_base_stream, is_growing, list_periods
 from cloudless.core.backups.wal.sources import get_window_s
 from cloudless.core.model import RestoreSource
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.errors import Conflict
+
+FUTURE_MAX_MS = 120_000
+"""Allows for the end of the current minute, and for the error of the client's clock."""
 
 
 class RestorePoint(NamedTuple):
@@ -27,6 +31,8 @@ class RestorePoint(NamedTuple):
 def select_point(view: View, namespace: str, name: str, at_ms: int, now_ms: int) -> RestorePoint:
     """Outside the log's window, select the newest backup up to `at_ms`. Raises NotFound, or Conflict in a gap."""
     periods = list_periods(view, catalog.list_repositories(view, namespace, name))
+    if periods:
+        _require_past(name, at_ms, now_ms)
     target_ms = min(at_ms, now_ms)
     earlier = [period for period in periods if period.from_ms <= target_ms]
     if earlier and is_growing(view, earlier[-1]):
@@ -56,6 +62,16 @@ def extend_with_log(backup: Backup, at_ms: int = 0) -> RestoreSource:
         return backup.source
     until_ms = min(at_ms or stream.archived_until_ms, stream.archived_until_ms)
     return replace(backup.source, wal_stream_id=stream.id, captured_at_ms=until_ms, replays_all=not at_ms)
+
+
+def _require_past(name: str, at_ms: int, now_ms: int) -> None:
+    """A future time is usually a local time. A date alone means the end of its day, and selects the present."""
+    is_date = (at_ms + 1) % DAY_MS == 0
+    if at_ms > now_ms + FUTURE_MAX_MS and not is_date:
+        raise Conflict(
+            f"cannot restore volume {name} to a future time; it is now {format_backup_time(now_ms)}",
+            hint="give the time in UTC, append your offset such as +01:00, or give an age such as 20m",
+        )
 
 
 def _build_point(period: WalPeriod, at_ms: int) -> RestorePoint:

@@ -6,11 +6,14 @@ from typing import NamedTuple
 
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.placement import find_capture_group
-from cloudless.core.backups.wal.streams import find_open_stream
+from cloudless.core.backups.wal.streams import find_open_stream, get_archive
 from cloudless.core.model import VolumeRecord
 from cloudless.core.model.storage.wal_archive import WalStream
+from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.state.cluster_view import View
+from cloudless.core.tasks.image_volume_paths import is_mounted
 from cloudless.core.volumes.names import IMAGE_VOLUME, parse_name
+from cloudless.core.volumes.standby_state import find_standby
 
 
 class ReplayResult(NamedTuple):
@@ -29,6 +32,14 @@ def find_failover_stream(view: View, volume: VolumeRecord, node_id: str) -> WalS
     return None
 
 
+def expects_replay(view: View, volume: VolumeRecord) -> bool:
+    """Return whether the standby's node is receiving a log that a failover would replay."""
+    standby = find_standby(view, volume)
+    stream = find_failover_stream(view, volume, standby.node_id) if standby is not None else None
+    archives = map(get_archive, catalog.list_repositories(view, volume.namespace, volume.name))
+    return any(stream in archive.streams and not archive.receive_error for archive in archives)
+
+
 def describe_replay(view: View, volume: VolumeRecord) -> str:
     if names := _list_companions(view, volume):
         return f"a failover does not replay the log of {volume.name}, because it must match volume {', '.join(names)}"
@@ -38,15 +49,26 @@ def describe_replay(view: View, volume: VolumeRecord) -> str:
 
 
 def _list_companions(view: View, volume: VolumeRecord) -> list[str]:
-    """Return the other volumes of the database's task, except for image volumes without data."""
+    """Return the other volumes of the database's task, except for image volumes that are empty or not mounted."""
     node = view.nodes.get(volume.node_id)
     held = node.info.volumes if node is not None and node.info is not None else ()
     with_data = {
         other.name for other in held if other.namespace == volume.namespace and (other.has_data or other.database)
     }
     others = sorted(find_capture_group(view, volume) - {volume.name})
-    return [name for name in others if name in with_data or not _is_image_volume(name)]
+    return [
+        name
+        for name in others
+        if (parsed := parse_name(name)) is None
+        or parsed.volume != IMAGE_VOLUME
+        or (name in with_data and _may_mount_image_volume(view, volume.namespace, parsed.workload))
+    ]
 
 
-def _is_image_volume(name: str) -> bool:
-    return (parsed := parse_name(name)) is not None and parsed.volume == IMAGE_VOLUME
+def _may_mount_image_volume(view: View, namespace: str, workload: str) -> bool:
+    """The volume may be left over from an earlier release, in which a `VOLUME` path had no mount."""
+    tasks = sorted(tasks_of(view, namespace, workload), key=lambda task: task.desired_create_revision, reverse=True)
+    for task in tasks:
+        if task.observed is not None and (paths := task.observed.declared_paths):
+            return not all(is_mounted(task.desired.spec, path) for path in paths)
+    return True

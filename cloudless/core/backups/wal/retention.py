@@ -60,6 +60,14 @@ def exclude_damaged(repository: BackupRepository, damaged: Iterable[WalBatch], n
     return repository
 
 
+def exclude_all(repository: BackupRepository, now_ms: int) -> BackupRepository:
+    """End all periods of a deleted archive. A stream remains until its receiver has deleted its files."""
+    reason = "its repository was deleted from the target"
+    received = (stream for stream in list_streams(end_stream(repository, reason)) if stream.node_id)
+    emptied = tuple(replace(stream, started_at_ms=now_ms, archived_until_ms=0) for stream in received)
+    return update_archive(repository, streams=emptied, gap=reason, gap_at_ms=now_ms)
+
+
 def select_unneeded(repository: BackupRepository, snapshots: Sequence[ResticSnapshot]) -> set[str]:
     """Return the IDs of the uploads that have been replaced or have expired."""
     index = index_batches(snapshots)

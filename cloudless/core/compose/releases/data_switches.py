@@ -48,7 +48,8 @@ def describe_rollback_switch(view: View, restored: WorkloadRecord) -> Iterator[s
     if (volume := find_converted_volume(view, restored, restored.spec)) and (other := volume.record.other_version):
         yield (
             f"volume {volume.record.name} would return to its PostgreSQL {other.major} data from "
-            f"{format_backup_time(other.switched_at_ms)}, and all later writes would remain only in a copy"
+            f"{format_backup_time(other.switched_at_ms)}, and all later writes would remain only in copy "
+            f"{volume.record.id}"
         )
         return
     tagged = _read_tagged_major(restored.spec.image)

@@ -11,7 +11,6 @@ from cloudless.core.model import NODE_LABEL, ReleaseSummary, Volume, WorkloadRec
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.image_volume_paths import find_enclosing_mount, is_mounted
-from cloudless.core.volumes.database_versions import find_converted_volume
 from cloudless.core.volumes.names import build_volume_name
 from cloudless.core.volumes.volume_lookup import find_volume
 
@@ -70,13 +69,10 @@ def _describe_hidden_image_paths(view: View, existing: WorkloadRecord, restored:
     """Describe the restored mounts that would hide the data at a `VOLUME` path of the service's image."""
     service, before, after = f"service {get_service_name(restored)}", existing.spec, restored.spec
     has_image_volume = existing.name in list_image_volume_users(view, existing.namespace)
-    reports = (task.observed for task in tasks_of(view, existing.namespace, existing.name) if task.observed)
-    paths = sorted({path for report in reports for path in report.declared_paths})
-    converted = find_converted_volume(view, restored, after)
-    for path in (path for path in paths if not is_mounted(before, path)):
+    tasks = tasks_of(view, existing.namespace, existing.name)
+    paths = [(task.desired.spec, path) for task in tasks if task.observed for path in task.observed.declared_paths]
+    for path in sorted({path for spec, path in paths if not is_mounted(spec, path) and not is_mounted(before, path)}):
         old, new = find_enclosing_mount(before, path), find_enclosing_mount(after, path)
-        if converted is not None and old is not None and old.volume.claim == converted.record.name:
-            continue  # The data returns to the earlier layout too.
         is_nested = new is not None and (old is None or len(new.volume.mount_path) > len(old.volume.mount_path))
         if (is_mounted(after, path) or is_nested) and (old is not None or has_image_volume):
             yield f"{service} would get a mount that hides the existing data at {path}, a VOLUME path of its image"

@@ -29,6 +29,7 @@ def measure_restores(major: int, testbed: Testbed, score: Score) -> None:
         ids, has_doomed = site.inspect_clone(second)
         history.require_exact(ids, second)
         assert has_doomed == (second < history.dropped_s), f"the dropped database is wrong at {format_second(second)}"
+    history.require_exact(site.inspect_preview(seconds[0]), seconds[0])
     gap = format_second(site.list_periods()[1][0] - 5)
     assert "nearest possible" in site.run("backup", "restore", site.volume, "--at", gap, "-y", exit_code=_CONFLICT)
     site.run("backup", "restore", site.volume, "--undo", "-y", "--wait")

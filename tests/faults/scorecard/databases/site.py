@@ -124,6 +124,15 @@ class DatabaseSite(Project):
             host.run("docker rm -fv clone")
             self.run("volume", "delete", f"shop/at-{second}", "--purge", "-y")
 
+    def inspect_preview(self, second: int) -> set[int]:
+        """Return the commits in a preview."""
+        self.run("preview", "enable", self.name, "--domain", "preview.test", "--volume", "db-data")
+        self.run("up", "--preview", "rescue", "--with-data", "--at", format_second(second))
+        query = ("psql", "-U", "app", "-XAtc", "SELECT id FROM commits")
+        output = retry(lambda: self.run("exec", "--preview", "rescue", "-T", "db", *query))
+        self.run("down", "--preview", "rescue")
+        return {int(line) for line in output.splitlines() if line.isdigit()}
+
     def list_clients(self) -> list[Callable[[threading.Event], None]]:
         return [self._write, self._run_pgbench]
 
