@@ -149,6 +149,7 @@ def _describe_databases(plan: ProjectPlan) -> Iterator[str]:
             yield f"{name}: stream the write-ahead log, so that you can restore any second of the last {window}."
             if note := database.failover_note:
                 yield f"{note[0].upper()}{note[1:]}."
+                yield "A database whose log is replayed usually loses less than a second."
         else:
             yield f"{name}: to restore any second, and to lose fewer writes in a failure, add --pitr 7d."
     if any(other.volume in plan.wal_volumes and not other.is_streamed for other in plan.proposal.databases):
@@ -171,7 +172,5 @@ def _describe_costs(proposal: ProtectProjectResponse) -> Iterator[str]:
     yield (
         f"A failover loses about {proposal.interval_s:g} s of writes, and {proposal.max_loss_s:g} s in the worst case."
     )
-    if any(database.failover_note for database in proposal.databases):
-        yield "A database whose log is replayed usually loses less than a second."
     if any(standby.action == "protect" for standby in proposal.standbys):
         yield "To leave a volume without a standby, add --exclude VOLUME."

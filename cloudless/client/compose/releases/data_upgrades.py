@@ -37,6 +37,7 @@ def upgrade_data(deployment: Deployment, *, assume_yes: bool) -> Iterator[None]:
         yield
         return
     try:
+        old_ids = {name: get_volume(deployment.client, deployment.namespace, name).volume.id for name in orders}
         with report_step("rehearsal of the upgrade"):
             statuses = _wait(deployment, convert=False)
         _confirm(deployment, statuses, assume_yes=assume_yes)
@@ -49,7 +50,7 @@ def upgrade_data(deployment: Deployment, *, assume_yes: bool) -> Iterator[None]:
     for name, status in statuses.items():
         report(
             f"volume {name} now has PostgreSQL {status.new_major} data; `cloudless rollback` returns to the old data, "
-            f"until you delete the copy that `cloudless volume get {qualified(deployment.namespace, name)}` lists"
+            f"until you run `cloudless volume delete {qualified(deployment.namespace, name)} --id {old_ids[name]}`"
         )
 
 

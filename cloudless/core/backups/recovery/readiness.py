@@ -11,6 +11,7 @@ from cloudless.core.backups.restores.backup_selection import Backup, explain_ski
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.commands import get_command_workload
 from cloudless.core.backups.volumes.presets import is_dump
+from cloudless.core.backups.wal.streams import get_archive
 from cloudless.core.model import BackupRepository, BackupTargetRecord, StateBackupStatus, VolumeRecord
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.cluster_view import View
@@ -146,6 +147,8 @@ def _find_repository_fault(backup: Backup) -> str:
         is_missing = ReasonCode.TARGET_DATA_MISSING.matches(operation.error, operation.reason_code)
         if is_missing and operation.finished_at_ms >= seen_at_ms:
             return "its repository was not found in the target"
+    if ReasonCode.TARGET_DATA_MISSING.matches(get_archive(repository).upload_error, ""):
+        return "its archived log was not found in the target"
     return ""
 
 

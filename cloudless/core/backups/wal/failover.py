@@ -9,7 +9,6 @@ from cloudless.core.backups.volumes.placement import find_capture_group
 from cloudless.core.backups.wal.streams import find_open_stream, get_archive
 from cloudless.core.model import VolumeRecord
 from cloudless.core.model.storage.wal_archive import WalStream
-from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.image_volume_paths import is_mounted
 from cloudless.core.volumes.names import IMAGE_VOLUME, parse_name
@@ -67,8 +66,8 @@ def _list_companions(view: View, volume: VolumeRecord) -> list[str]:
 
 def _may_mount_image_volume(view: View, namespace: str, workload: str) -> bool:
     """The volume may be left over from an earlier release, in which a `VOLUME` path had no mount."""
-    tasks = sorted(tasks_of(view, namespace, workload), key=lambda task: task.desired_create_revision, reverse=True)
-    for task in tasks:
+    tasks = (view.tasks[id] for id in view.tasks_of(namespace, workload))
+    for task in sorted(tasks, key=lambda task: task.desired_create_revision, reverse=True):
         if task.observed is not None and (paths := task.observed.declared_paths):
             return not all(is_mounted(task.desired.spec, path) for path in paths)
     return True

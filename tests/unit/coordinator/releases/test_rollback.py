@@ -344,6 +344,18 @@ async def test_a_mount_that_hides_an_image_volume_must_be_accepted(tmp_path, mou
 
 
 @virtually
+async def test_a_path_that_only_the_earlier_image_declares_and_mounts_hides_nothing(tmp_path):
+    async with run_shop(tmp_path) as shop:
+        await shop.up(build_manifest("db", volumes=mount("data", "/pg/data")))
+        await shop.up(build_manifest("db", volumes=mount("data", "/pg")))
+        assert len(shop.view.tasks) == 2
+        for task in list(shop.view.tasks.values()):
+            paths = (task.desired.spec.volumes[0].mount_path,)
+            await shop.put(keys.task_observed(task.id), replace(task.observed, declared_paths=paths))
+        assert not (await shop.roll_back(dry_run=True)).volume_changes
+
+
+@virtually
 async def test_the_dry_run_of_an_oversized_rollback_fails(tmp_path, monkeypatch):
     async with run_shop(tmp_path) as shop:
         await shop.up(build_manifest("web", env={"LARGE": "x" * 5000}))

@@ -1,9 +1,15 @@
 """The summary claims that a project survives a failure only if nothing that the project needs is lost."""
 
+from dataclasses import replace
+
 import pytest
 
 from cloudless.core import keys, model
 from cloudless.core.backups.recovery.state_backups import is_backup_due
+from cloudless.core.backups.volumes.catalog import list_repositories, repository_key
+from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
+from cloudless.core.reason_codes import ReasonCode
+from cloudless.core.volumes.standby_state import find_standby
 from tests.harness.builders import build_workload
 from tests.unit.core.monitoring.what_if.scenario import DATA, NOW_MS
 from tests.unit.core.protection.project import SAVED_MS, Project
@@ -108,3 +114,22 @@ def test_protect_retries_a_failed_upload_once():
     assert is_backup_due(project.machine, project.status, NOW_MS)
     project.back_up(failures=10, error="refused", attempted_at_ms=SAVED_MS + 2)
     assert not is_backup_due(project.machine, project.status, NOW_MS)
+
+
+def build_streamed(**archive):
+    project = build_protected()
+    (repository,) = list_repositories(project.machine)
+    node_id = find_standby(project.machine, project.volume).node_id
+    stream = WalStream(id="s1", volume_id=project.volume.id, node_id=node_id)
+    project.put(repository_key(repository), replace(repository, wal=WalArchive(streams=(stream,), **archive)))
+    return project
+
+
+@pytest.mark.parametrize(("error", "loss"), [("", "data usually loses less than a second"), ("stopped", "about ")])
+def test_only_a_working_receiver_reduces_the_expected_loss(error, loss):
+    assert build_streamed(receive_error=error).summarize().failures[1].details[-1].startswith(loss)
+
+
+def test_an_upload_of_the_log_that_finds_an_empty_target_limits_the_result():
+    project = build_streamed(upload_error=f"{ReasonCode.TARGET_DATA_MISSING.marker} shop are not at s3://bucket/shop")
+    assert "its archived log was not found" in project.survives("all-hosts")

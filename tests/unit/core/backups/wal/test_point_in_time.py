@@ -21,7 +21,7 @@ from cloudless.core.model import BackupPolicy, ExecutorKind, NamespaceRecord
 from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
 from cloudless.core.monitoring.problems.wal_problems import find_wal_problems
 from cloudless.errors import Conflict
-from tests.unit.core.backups.restores.restores import NAME, RestoreStage, build_repository, snapshot
+from tests.unit.core.backups.restores.restores import DATA, NAME, RestoreStage, build_repository, snapshot
 from tests.unit.core.backups.restores.restores_fixtures import LOG
 
 FIRST = WalStream(id="s1", started_at_ms=9_000, archived_until_ms=30_400, end_reason="moved")
@@ -182,3 +182,23 @@ def test_streams_that_never_work_do_not_displace_the_archive(stage):
     for number in range(streams.STREAMS_MAX):
         repository = streams.end_stream(streams.start_stream(repository, WalStream(id=f"new{number}")), "behind")
     assert [stream.id for stream in repository.wal.streams] == ["s1", f"new{streams.STREAMS_MAX - 1}"]
+
+
+def test_a_future_time_is_refused_but_todays_date_selects_the_present(stage):
+    with pytest.raises(Conflict, match=r"future time; it is now 1970-01-01T00:01:30Z.*UTC"):
+        select(stage, 3_659_999)
+    assert select(stage, DAY_MS - 1) == ("c", "s2", 90_000)
+
+
+@pytest.mark.parametrize(("paths", "replays"), [((), False), (("/other",), False), ((DATA.mount_path,), True)])
+def test_an_image_volume_with_data_prevents_the_replay_only_while_it_may_be_mounted(stage, paths, replays):
+    volume = stage.volume(NAME)
+    leftover = replace(volume, name="web.image-volumes.0", id="leftover")
+    stage.cluster.put(keys.volume("default", leftover.name), leftover)
+    info = stage.view.nodes[volume.node_id].info
+    held = replace(info.volumes[0], name=leftover.name, id=leftover.id, has_data=True)
+    stage.cluster.put(keys.node_info(info.id), replace(info, volumes=(*info.volumes, held)))
+    for task in list(stage.view.tasks.values()):
+        stage.cluster.put(keys.task_observed(task.id), replace(task.observed, declared_paths=paths))
+    store(stage, replace(SECOND, volume_id=volume.id, node_id="n2"))
+    assert bool(find_failover_stream(stage.view, volume, "n2")) == replays

@@ -1,0 +1,36 @@
+"""A log is never continued in a new repository, which would lack its earlier segments."""
+
+from contextlib import nullcontext
+from dataclasses import replace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from cloudless.coordinator.backups.wal.archiver import Archiver
+from cloudless.coordinator.backups.wal.context import WalContext
+from cloudless.core.backups.volumes.catalog import repository_key
+from cloudless.core.backups.wal.periods import list_periods
+from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
+from cloudless.errors import CloudlessError
+from tests.harness.virtual_time import virtually
+from tests.unit.core.backups.restores.restores import NAME, RestoreStage, build_repository, snapshot
+
+
+@pytest.mark.parametrize(("is_mounted", "error", "period_count"), [(False, "disk is mounted", 1), (True, "deleted", 0)])
+@virtually
+async def test_a_missing_archive_ends_its_periods_only_if_the_target_is_present(is_mounted, error, period_count):
+    stage = RestoreStage.backed_up()
+    stream = WalStream(id="s1", node_id=stage.volume(NAME).node_id, archived_until_ms=5_000)
+    record = replace(build_repository(stage.volume(NAME), snapshot("base")), wal=WalArchive(streams=(stream,)))
+    stage.cluster.put(repository_key(record), record)
+    repositories = Mock(require_newest=AsyncMock())
+    repositories.open.return_value = nullcontext(Mock(exists=AsyncMock(return_value=False)))
+    repositories.open_path.return_value.exists = AsyncMock(return_value=is_mounted)
+    dependencies = Mock(replica=stage.cluster, repositories=repositories, clock=Mock(wall_ms=lambda: 9_000))
+    jobs = Mock(commit=AsyncMock(side_effect=lambda change: not stage.cluster.commit([change])))
+    context = WalContext(dependencies, jobs, "default", record.id)
+    with pytest.raises(CloudlessError, match=error):
+        await Archiver(context, AsyncMock()).upload()
+    repositories.initialize.assert_not_called()
+    assert len(list_periods(stage.view, [context.record])) == period_count
+    assert bool(context.record.wal.gap) == bool(context.record.wal.streams[0].end_reason) == is_mounted
