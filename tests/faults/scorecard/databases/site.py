@@ -126,7 +126,7 @@ class DatabaseSite(Project):
 
     def inspect_preview(self, second: int) -> set[int]:
         """Return the commits in a preview."""
-        self.run("preview", "enable", self.name, "--domain", "preview.test", "--volume", "db-data")
+        self.run("preview", "enable", self.name, "--domain", "preview.test", "--volume", "db-data", "-y")
         self.run("up", "--preview", "rescue", "--with-data", "--at", format_second(second))
         query = ("psql", "-U", "app", "-XAtc", "SELECT id FROM commits")
         output = retry(lambda: self.run("exec", "--preview", "rescue", "-T", "db", *query))
