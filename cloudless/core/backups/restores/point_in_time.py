@@ -65,9 +65,9 @@ def extend_with_log(backup: Backup, at_ms: int = 0) -> RestoreSource:
 
 
 def _require_past(name: str, at_ms: int, now_ms: int) -> None:
-    """A future time is usually a local time. A date alone means the end of its day, and selects the present."""
-    is_date = (at_ms + 1) % DAY_MS == 0
-    if at_ms > now_ms + FUTURE_MAX_MS and not is_date:
+    """A future time is usually a local time. Today's date means the end of the day, and selects the present."""
+    is_end_of_today = at_ms + 1 == (now_ms // DAY_MS + 1) * DAY_MS
+    if at_ms > now_ms + FUTURE_MAX_MS and not is_end_of_today:
         raise Conflict(
             f"cannot restore volume {name} to a future time; it is now {format_backup_time(now_ms)}",
             hint="give the time in UTC, append your offset such as +01:00, or give an age such as 20m",

@@ -187,6 +187,8 @@ def test_streams_that_never_work_do_not_displace_the_archive(stage):
 def test_a_future_time_is_refused_but_todays_date_selects_the_present(stage):
     with pytest.raises(Conflict, match=r"future time; it is now 1970-01-01T00:01:30Z.*UTC"):
         select(stage, 3_659_999)
+    with pytest.raises(Conflict, match="future time"):
+        select(stage, 2 * DAY_MS - 1)
     assert select(stage, DAY_MS - 1) == ("c", "s2", 90_000)
 
 
