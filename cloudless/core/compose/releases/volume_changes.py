@@ -76,7 +76,9 @@ def _describe_hidden_image_paths(view: View, existing: WorkloadRecord, restored:
         is_nested = new is not None and (old is None or len(new.volume.mount_path) > len(old.volume.mount_path))
         if (is_mounted(after, path) or is_nested) and (old is not None or has_image_volume):
             yield f"{service} would get a mount that hides the existing data at {path}, a VOLUME path of its image"
-    if has_image_volume and not paths:  # A stopped service may have no tasks left that report the paths.
+    # A stopped service may have no current task left that reports the paths.
+    current = (task for task in tasks if task.desired.task_generation == existing.task_generation)
+    if has_image_volume and not any(task.observed and task.observed.declared_paths for task in current):
         for path in sorted({volume.mount_path for volume in after.volumes} - {v.mount_path for v in before.volumes}):
             yield f"{service} would get a mount at {path}, which may hide the data at a VOLUME path of its image"
 

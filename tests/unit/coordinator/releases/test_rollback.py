@@ -356,6 +356,19 @@ async def test_a_path_that_only_the_earlier_image_declares_and_mounts_hides_noth
 
 
 @virtually
+async def test_the_report_of_an_earlier_task_does_not_rule_out_hidden_data(tmp_path):
+    async with run_shop(tmp_path) as shop:
+        await shop.up(build_manifest("db", volumes=mount("old", "/data")))
+        await shop.up(build_manifest("db"))
+        volume, name = shop.view.entries_of(VolumeRecord)["shop", "old"].record, f"db.{IMAGE_VOLUME}.0"
+        await shop.put(keys.volume("shop", name), replace(volume, name=name, id="image-volume"))
+        earlier = next(task for task in shop.view.tasks.values() if task.desired.spec.volumes)
+        await shop.put(keys.task_observed(earlier.id), replace(earlier.observed, declared_paths=("/data",)))
+        with pytest.raises(Conflict, match="may hide the data"):
+            await shop.roll_back()
+
+
+@virtually
 async def test_the_dry_run_of_an_oversized_rollback_fails(tmp_path, monkeypatch):
     async with run_shop(tmp_path) as shop:
         await shop.up(build_manifest("web", env={"LARGE": "x" * 5000}))
