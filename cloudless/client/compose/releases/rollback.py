@@ -161,7 +161,7 @@ def _build_confirmation(namespace: str, problems: Sequence[str]) -> Confirmation
     return Confirmation(
         namespace=namespace,
         problem="\n".join(problems),
-        remedy="select another release, or revert only the other changes in the Compose file and run `cloudless up`",
+        remedy="select another release, or revert the other services in the Compose file and run `cloudless up`",
         question="Roll back anyway? No data will be deleted.",
         abandons_data=True,
     )
