@@ -19,7 +19,7 @@ _END = "<!-- End of the generated list. -->\n"
 _INCIDENTS = {
     "slow-start": "A good release needs 20 seconds to start",
     "crash": "A bad release of a service without volumes crashes",
-    "power-cut": "The database's server loses power, with automatic failover",
+    "power-cut": "The database's server loses power, with automatic failover but no streamed log",
     "reboot-all": "All three servers reboot in turn, with automatic failover",
     "upgrade": "cloudless is upgraded",
 }
@@ -38,7 +38,9 @@ def write_readme(result: Result) -> None:
 def update_readme(readme: str, result: Result, scores: dict[str, Any]) -> str:
     """Replace the block between the README's markers. Anything that was not measured is omitted."""
     table = "\n".join(_format_scores(scores))
-    text = textwrap.fill(" ".join(_format_headlines(result)), WIDTH, break_on_hyphens=False)
+    text = textwrap.fill(
+        " ".join([*_format_streaming(scores), *_format_headlines(result)]), WIDTH, break_on_hyphens=False
+    )
     before, _, rest = readme.partition(_START)
     return f"{before}{_START}\n{table}\n\n{text}\n\n{rest[rest.index(_END) :]}"
 
@@ -54,6 +56,13 @@ def _format_scores(scores: dict[str, Any]) -> Iterator[str]:
         failing = "unknown" if score["failed_s"] is None else f"{score['failed_s']} s"
         lost = "unknown" if score["lost_writes"] is None else "{lost_writes} of {acknowledged_writes}".format_map(score)
         yield f"| {incident}{warning} | {failing} | {lost} |"
+
+
+def _format_streaming(scores: dict[str, Any]) -> Iterator[str]:
+    score = scores.get("pg-power-cuts", {}).get("score", {})
+    if score.get("lost_s") is not None:
+        warning = " (**goal missed**)" if score["missed_goals"] else ""
+        yield f"With PostgreSQL's log streamed, the power cuts lost at most {score['lost_s']} s of commits{warning}."
 
 
 def _format_headlines(result: Result) -> Iterator[str]:

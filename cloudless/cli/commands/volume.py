@@ -73,7 +73,8 @@ def get(name: str) -> None:
     if options.output in ("json", "yaml"):
         return show_plain(options, to_plain(response))
     show_list(options, VOLUMES, [*([response.volume] if response.HasField("volume") else []), *response.copies])
-    details = [*describe_protection(response.volume), *map(describe_copy, response.copies)]
+    copies = (describe_copy(response.volume, copy) for copy in response.copies)
+    details = [*describe_protection(response.volume), *copies]
     if options.output != "name" and details:
         click.echo()
         show_fields(options, details)

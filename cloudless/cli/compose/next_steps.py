@@ -10,6 +10,7 @@ from cloudless.cli.options.global_options import current
 from cloudless.cli.options.unsupported_options import is_given
 from cloudless.client.compose.deployed_project import list_volumes
 from cloudless.client.compose.deployment import Deployment
+from cloudless.client.operations.backups.volumes.backups import list_backups
 from cloudless.errors import CloudlessError
 
 
@@ -42,10 +43,11 @@ def _build_program(deployment: Deployment) -> str:
 
 
 def _lacks_backups(deployment: Deployment) -> bool:
-    if deployment.data_upgrades.orders:  # Converted data has no backup yet, even in a protected project.
-        return False
     try:
         volumes = list_volumes(deployment.client, deployment.namespace)
+        if not volumes or any(volume.last_backup_at_ms for volume in volumes.values()):
+            return False
+        # Restored or converted data has no backup yet, even in a protected project.
+        return not any(policy.enabled for policy in list_backups(deployment.client, deployment.namespace).policies)
     except CloudlessError:  # The deployment has succeeded, so a suggestion must not make the command fail.
         return False
-    return bool(volumes) and not any(volume.last_backup_at_ms for volume in volumes.values())

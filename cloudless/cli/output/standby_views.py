@@ -88,8 +88,13 @@ def describe_protection(volume: PersistentVolume) -> Iterator[tuple[str, str]]:
         yield "Failed over", f"{route} at {_format_time(failover.completed_at_ms)}\n{loss}"
 
 
-def describe_copy(copy: PersistentVolume) -> tuple[str, str]:
-    return "Copy", f"{copy.id} on node {copy.node_id}, created at {_format_time(copy.created_at_ms)}"
+def describe_copy(volume: PersistentVolume, copy: PersistentVolume) -> tuple[str, str]:
+    text = f"{copy.id} on node {copy.node_id}, created at {_format_time(copy.created_at_ms)}"
+    if copy.id == volume.other_version.directory_id:
+        text += f"\nhas the data of PostgreSQL {volume.other_version.major}"
+    elif copy.id == volume.restore.displaced_id:
+        text += "\nwas in use until the last restore or undo"
+    return "Copy", text
 
 
 def _format_time(at_ms: int) -> str:

@@ -54,7 +54,14 @@ def describe_periods(response: pb.ListVolumeBackupsResponse) -> list[str]:
         for info in response.repositories
         for period in info.restorable_periods
     ]
-    return ["", "`backup restore --at` can restore any second in these periods:", *sorted(lines)] if lines else []
+    receivers = [
+        f"Node {stream.node_id} receives the log of {qualified(info.repository.namespace, info.repository.volume)}."
+        for info in response.repositories
+        for stream in info.repository.wal.streams
+        if not stream.end_reason and not info.repository.wal.receive_error
+    ]
+    heading = "`backup restore --at` can restore any second in these periods:"
+    return ["", heading, *sorted(lines), *sorted(receivers)] if lines else []
 
 
 def _get_wal_error(info: pb.BackupRepositoryInfo) -> str:

@@ -24,6 +24,7 @@ from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import FieldViolation, InvalidSpec
 
 _STARTING = "its stream and base backup are starting"
+_STOPPING = "streaming was turned off, but the role cloudless_wal has not been removed yet"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,14 +82,18 @@ def list_database_gaps(view: View, namespace: str, now_ms: int) -> Iterator[str]
             yield describe_replay(view, entry.volume)
 
 
-def list_starting_streams(view: View, namespace: str, now_ms: int) -> list[str]:
-    """Return the streamed volumes that can be expected to become restorable without a user."""
+def list_pending_streams(view: View, namespace: str, now_ms: int) -> list[str]:
+    """Return the volumes whose streaming can be expected to start or stop without a user."""
     entries = _list_databases(view, namespace, {}, now_ms)
-    return [entry.volume.name for entry in entries if _explain_unprotected(view, entry) == _STARTING]
+    return [entry.volume.name for entry in entries if _explain_unprotected(view, entry) in (_STARTING, _STOPPING)]
 
 
 def _explain_unprotected(view: View, entry: Assignment) -> str:
     volume, repository = entry.volume, entry.repository
+    if repository is not None and sources.needs_cleanup(view, repository):
+        is_running = sources.find_server_task(view, volume) is not None
+        obstacle = get_archive(repository).receive_error if is_running else "the database is not running"
+        return f"{_STOPPING}: {obstacle}" if obstacle else _STOPPING
     if not sources.get_window_s(view, volume.namespace, volume.name):
         return f"run `cloudless protect {volume.namespace} --pitr 7d`"
     if repository is None or not entry.policy.enabled or is_paused(view):

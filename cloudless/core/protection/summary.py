@@ -17,7 +17,7 @@ from cloudless.core.network.encryption.tunnel_status import get_tunnel
 from cloudless.core.network.external_access.routes import list_routes
 from cloudless.core.network.settings import encryption_of
 from cloudless.core.protection.backup_deletion import list_deletion_risks
-from cloudless.core.protection.databases import list_database_gaps, list_starting_streams
+from cloudless.core.protection.databases import list_database_gaps, list_pending_streams
 from cloudless.core.protection.outcomes import (
     CRASH,
     NO,
@@ -43,7 +43,7 @@ class ProtectionSummary:
     unprotected: tuple[str, ...]
     upload: str
     unready_workloads: tuple[str, ...]
-    starting_streams: tuple[str, ...]
+    pending_streams: tuple[str, ...]
 
 
 def summarize_protection(
@@ -64,7 +64,7 @@ def summarize_protection(
             *_list_external_dependencies(list_project_workloads(view, namespace)),
             "files that a container writes outside its volumes are lost with the container",
         ),
-        starting_streams=tuple(list_starting_streams(view, namespace, now_ms)),
+        pending_streams=tuple(list_pending_streams(view, namespace, now_ms)),
         upload=assess_upload(view, namespace),
         unready_workloads=tuple(list_unready(view, namespace)),
     )

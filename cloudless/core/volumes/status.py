@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from cloudless.core.model import VolumeFailover, VolumeMove, VolumeProtection, VolumeRecord, VolumeRestore, VolumeSwitch
+from cloudless.core.model.storage.data_upgrade import OtherVersion
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.volumes.data_directory_selection import COPY
 from cloudless.core.volumes.network_drive_volumes import DriveVolume, list_drive_volumes
@@ -40,6 +41,7 @@ class VolumeStatus:
     protection: VolumeProtection | None = None
     switch: VolumeSwitch | None = None
     failovers: tuple[VolumeFailover, ...] = ()
+    other_version: OtherVersion | None = None
 
 
 def list_volumes(view: View) -> list[VolumeStatus]:
@@ -96,6 +98,7 @@ def describe_volume(view: View, record: VolumeRecord, revision: int) -> VolumeSt
         protection=record.protection,
         switch=record.switch,
         failovers=record.failovers,
+        other_version=record.other_version,
     )
 
 

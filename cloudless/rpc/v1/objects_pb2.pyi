@@ -8767,6 +8767,7 @@ class WalArchive(_message.Message):
     PRUNED_AT_MS_FIELD_NUMBER: _builtins.int
     CHECKED_AT_MS_FIELD_NUMBER: _builtins.int
     PRUNING_ERROR_FIELD_NUMBER: _builtins.int
+    UPLOAD_REASON_CODE_FIELD_NUMBER: _builtins.int
     window_s: _builtins.float
     is_configured: _builtins.bool
     """The database may have the role and the settings for streaming."""
@@ -8783,6 +8784,8 @@ class WalArchive(_message.Message):
     pruned_at_ms: _builtins.int
     checked_at_ms: _builtins.int
     pruning_error: _builtins.str
+    upload_reason_code: _builtins.str
+    """The reason code of `upload_error`."""
     @_builtins.property
     def streams(self) -> _containers.RepeatedCompositeFieldContainer[Global___WalStream]: ...
     def __init__(
@@ -8801,10 +8804,11 @@ class WalArchive(_message.Message):
         pruned_at_ms: _builtins.int = ...,
         checked_at_ms: _builtins.int = ...,
         pruning_error: _builtins.str = ...,
+        upload_reason_code: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["checked_at_ms", b"checked_at_ms", "failing_since_ms", b"failing_since_ms", "gap", b"gap", "gap_at_ms", b"gap_at_ms", "is_configured", b"is_configured", "obstacle", b"obstacle", "pruned_at_ms", b"pruned_at_ms", "pruning_error", b"pruning_error", "receive_error", b"receive_error", "streams", b"streams", "upload_count", b"upload_count", "upload_error", b"upload_error", "window_s", b"window_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["checked_at_ms", b"checked_at_ms", "failing_since_ms", b"failing_since_ms", "gap", b"gap", "gap_at_ms", b"gap_at_ms", "is_configured", b"is_configured", "obstacle", b"obstacle", "pruned_at_ms", b"pruned_at_ms", "pruning_error", b"pruning_error", "receive_error", b"receive_error", "streams", b"streams", "upload_count", b"upload_count", "upload_error", b"upload_error", "upload_reason_code", b"upload_reason_code", "window_s", b"window_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

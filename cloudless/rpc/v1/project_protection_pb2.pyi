@@ -255,7 +255,7 @@ class CheckProtectionResponse(_message.Message):
     UNPROTECTED_FIELD_NUMBER: _builtins.int
     UPLOAD_FIELD_NUMBER: _builtins.int
     UNREADY_WORKLOADS_FIELD_NUMBER: _builtins.int
-    STARTING_STREAMS_FIELD_NUMBER: _builtins.int
+    PENDING_STREAMS_FIELD_NUMBER: _builtins.int
     upload: _builtins.str
     """"stored", "pending" or "failing": whether the target has the project's current settings, secrets, images and
     folders. Empty if there is no target.
@@ -273,8 +273,8 @@ class CheckProtectionResponse(_message.Message):
         """The services that should be running but have no ready task."""
 
     @_builtins.property
-    def starting_streams(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The volumes whose write-ahead log will be restorable shortly. Since 0.13."""
+    def pending_streams(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The volumes whose log streaming is being set up or removed. Since 0.13."""
 
     def __init__(
         self,
@@ -284,11 +284,11 @@ class CheckProtectionResponse(_message.Message):
         unprotected: _abc.Iterable[_builtins.str] | None = ...,
         upload: _builtins.str = ...,
         unready_workloads: _abc.Iterable[_builtins.str] | None = ...,
-        starting_streams: _abc.Iterable[_builtins.str] | None = ...,
+        pending_streams: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["failures", b"failures", "header", b"header", "starting_streams", b"starting_streams", "unprotected", b"unprotected", "unready_workloads", b"unready_workloads", "upload", b"upload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failures", b"failures", "header", b"header", "pending_streams", b"pending_streams", "unprotected", b"unprotected", "unready_workloads", b"unready_workloads", "upload", b"upload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

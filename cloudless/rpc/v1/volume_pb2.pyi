@@ -46,6 +46,7 @@ class PersistentVolume(_message.Message):
     STANDBY_FIELD_NUMBER: _builtins.int
     SWITCH_FIELD_NUMBER: _builtins.int
     FAILOVERS_FIELD_NUMBER: _builtins.int
+    OTHER_VERSION_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     """WORKLOAD.VOLUME.SLOT, or WORKLOAD.VOLUME if all tasks share it, or the plain name of a claim."""
@@ -99,6 +100,10 @@ class PersistentVolume(_message.Message):
     def failovers(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.VolumeFailover]:
         """The failovers that no user has acknowledged."""
 
+    @_builtins.property
+    def other_version(self) -> _objects_pb2.OtherVersion:
+        """The copy that a major upgrade of PostgreSQL, or its rollback, has left. Since 0.13."""
+
     def __init__(
         self,
         *,
@@ -122,10 +127,11 @@ class PersistentVolume(_message.Message):
         standby: Global___StandbyStatus | None = ...,
         switch: _objects_pb2.VolumeSwitch | None = ...,
         failovers: _abc.Iterable[_objects_pb2.VolumeFailover] | None = ...,
+        other_version: _objects_pb2.OtherVersion | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target", "_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "_last_backup_at_ms", b"_last_backup_at_ms", "_last_verified_at_ms", b"_last_verified_at_ms", "_protection", b"_protection", "_standby", b"_standby", "_switch", b"_switch", "backup_target", b"backup_target", "deleted_at_ms", b"deleted_at_ms", "expires_at_ms", b"expires_at_ms", "last_backup_at_ms", b"last_backup_at_ms", "last_verified_at_ms", b"last_verified_at_ms", "move", b"move", "protection", b"protection", "restore", b"restore", "standby", b"standby", "switch", b"switch"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target", "_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "_last_backup_at_ms", b"_last_backup_at_ms", "_last_verified_at_ms", b"_last_verified_at_ms", "_other_version", b"_other_version", "_protection", b"_protection", "_standby", b"_standby", "_switch", b"_switch", "backup_target", b"backup_target", "deleted_at_ms", b"deleted_at_ms", "expires_at_ms", b"expires_at_ms", "last_backup_at_ms", b"last_backup_at_ms", "last_verified_at_ms", b"last_verified_at_ms", "move", b"move", "other_version", b"other_version", "protection", b"protection", "restore", b"restore", "standby", b"standby", "switch", b"switch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target", "_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "_last_backup_at_ms", b"_last_backup_at_ms", "_last_verified_at_ms", b"_last_verified_at_ms", "_protection", b"_protection", "_standby", b"_standby", "_switch", b"_switch", "backup_target", b"backup_target", "created_at_ms", b"created_at_ms", "deleted_at_ms", b"deleted_at_ms", "drive", b"drive", "expires_at_ms", b"expires_at_ms", "failovers", b"failovers", "id", b"id", "last_backup_at_ms", b"last_backup_at_ms", "last_verified_at_ms", b"last_verified_at_ms", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "protection", b"protection", "restore", b"restore", "revision", b"revision", "standby", b"standby", "state", b"state", "switch", b"switch", "task_ids", b"task_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target", "_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "_last_backup_at_ms", b"_last_backup_at_ms", "_last_verified_at_ms", b"_last_verified_at_ms", "_other_version", b"_other_version", "_protection", b"_protection", "_standby", b"_standby", "_switch", b"_switch", "backup_target", b"backup_target", "created_at_ms", b"created_at_ms", "deleted_at_ms", b"deleted_at_ms", "drive", b"drive", "expires_at_ms", b"expires_at_ms", "failovers", b"failovers", "id", b"id", "last_backup_at_ms", b"last_backup_at_ms", "last_verified_at_ms", b"last_verified_at_ms", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "other_version", b"other_version", "protection", b"protection", "restore", b"restore", "revision", b"revision", "standby", b"standby", "state", b"state", "switch", b"switch", "task_ids", b"task_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__backup_target: _TypeAlias = _typing.Literal["backup_target"]  # noqa: Y015
     _WhichOneofArgType__backup_target: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target"]  # noqa: Y015
@@ -137,6 +143,8 @@ class PersistentVolume(_message.Message):
     _WhichOneofArgType__last_backup_at_ms: _TypeAlias = _typing.Literal["_last_backup_at_ms", b"_last_backup_at_ms"]  # noqa: Y015
     _WhichOneofReturnType__last_verified_at_ms: _TypeAlias = _typing.Literal["last_verified_at_ms"]  # noqa: Y015
     _WhichOneofArgType__last_verified_at_ms: _TypeAlias = _typing.Literal["_last_verified_at_ms", b"_last_verified_at_ms"]  # noqa: Y015
+    _WhichOneofReturnType__other_version: _TypeAlias = _typing.Literal["other_version"]  # noqa: Y015
+    _WhichOneofArgType__other_version: _TypeAlias = _typing.Literal["_other_version", b"_other_version"]  # noqa: Y015
     _WhichOneofReturnType__protection: _TypeAlias = _typing.Literal["protection"]  # noqa: Y015
     _WhichOneofArgType__protection: _TypeAlias = _typing.Literal["_protection", b"_protection"]  # noqa: Y015
     _WhichOneofReturnType__standby: _TypeAlias = _typing.Literal["standby"]  # noqa: Y015
@@ -153,6 +161,8 @@ class PersistentVolume(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__last_backup_at_ms) -> _WhichOneofReturnType__last_backup_at_ms | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__last_verified_at_ms) -> _WhichOneofReturnType__last_verified_at_ms | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__other_version) -> _WhichOneofReturnType__other_version | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__protection) -> _WhichOneofReturnType__protection | None: ...
     @_typing.overload

@@ -258,3 +258,21 @@ def test_streaming_starts_only_with_the_first_run_or_on_request(cluster, is_firs
     assert request.wal_volumes == (["db"] if window_s else [])
     assert ("role cloudless_wal" in result.output) == bool(window_s)
     assert "fsync is off" in result.output
+
+
+def test_streaming_stops_even_if_the_backup_fails(cluster):
+    cluster.responses["PROTECT_PROJECT"].databases.add(volume="db", is_streamed=True)
+    cluster.responses["PROTECT_PROJECT"].standbys[0].action = "keep"
+    cluster.responses["LIST_VOLUME_BACKUPS"].repositories[0].repository.verification.error = "unreachable"
+    assert protect(cluster, "-y", "--pitr", "off").exit_code == 9
+    request = cluster.written["PROTECT_PROJECT"]
+    assert (request.HasField("wal_window_s"), request.wal_window_s, request.no_standbys) == (True, 0, False)
+
+
+@pytest.mark.parametrize(("flags", "activity"), [((), "creating the base"), (("--pitr", "off"), "removing the role")])
+def test_a_later_run_waits_for_a_pending_stream(cluster, flags, activity):
+    cluster.responses["PROTECT_PROJECT"].databases.add(volume="db", is_streamed=True)
+    cluster.responses["CHECK_PROTECTION"].pending_streams.append("db")
+    result = protect(cluster, "-y", "--wait-timeout", "0.2", *flags)
+    assert result.exit_code != 0
+    assert activity in result.stderr

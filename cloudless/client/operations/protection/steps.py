@@ -41,10 +41,13 @@ def protect_project(client: Client, plan: ProjectPlan, timeout_s: float) -> None
 
 def _run_steps(client: Client, plan: ProjectPlan, timeout_s: float) -> None:
     namespace, standbys = plan.namespace, [other for other in plan.proposal.standbys if other.action != "skip"]
-    if (
-        plan.exclude or plan.proposal.obstacle
-    ):  # Otherwise, an earlier setting would convert volumes after their backup.
+    is_streamed = any(database.is_streamed for database in plan.proposal.databases)
+    if plan.exclude or plan.proposal.obstacle:
+        # Otherwise, an earlier setting would convert volumes after their backup.
         _store_settings(client, plan, no_standbys=True)
+    elif is_streamed and plan.wal_window_s == 0:
+        # Streaming must stop even if the backup fails.
+        _store_settings(client, plan, no_standbys=any(other.action == "protect" for other in standbys))
     verified = _back_up_volumes(client, plan, timeout_s)
     unready = check_protection(client, namespace, skip_hosts=True).unready_workloads
     for stage in sorted({standby.stage for standby in standbys}):
@@ -53,8 +56,8 @@ def _run_steps(client: Client, plan: ProjectPlan, timeout_s: float) -> None:
         _wait_for_services(client, namespace, [*unready, *later], min(timeout_s, RESTART_TIMEOUT_S))
     # This request triggers the upload, so the stored state contains no unfinished conversion.
     _store_settings(client, plan, no_standbys=bool(plan.proposal.obstacle))
-    if plan.wal_volumes or any(database.is_streamed for database in plan.proposal.databases):
-        _wait_for_streams(client, namespace, timeout_s)
+    if plan.wal_volumes or is_streamed:
+        _wait_for_streams(client, plan, timeout_s)
     _wait_for_upload(client, plan, timeout_s)
 
 
@@ -122,15 +125,17 @@ def _protect_group(client: Client, namespace: str, name: str, verified: Collecti
     protect_volume(client, namespace, name, settings)
 
 
-def _wait_for_streams(client: Client, namespace: str, timeout_s: float) -> None:
+def _wait_for_streams(client: Client, plan: ProjectPlan, timeout_s: float) -> None:
     """A stream that fails ends the wait too. The summary then gives the reason."""
+    namespace, is_removal = plan.namespace, plan.wal_window_s == 0
+    activity = "removing the role and the settings" if is_removal else "creating the base backup"
 
     def poll() -> tuple[bool, None, str]:
-        names = check_protection(client, namespace, skip_hosts=True).starting_streams
-        return not names, None, f"creating the base backup of {', '.join(names)}"
+        names = check_protection(client, namespace, skip_hosts=True).pending_streams
+        return not names, None, f"{activity} of {', '.join(names)}"
 
-    with report_step("setup of the write-ahead log"):
-        wait_for(poll, timeout_s, f"streamed: the databases of project {namespace}")
+    with report_step("removal of log streaming" if is_removal else "setup of the write-ahead log"):
+        wait_for(poll, timeout_s, f"configured: the databases of project {namespace}")
 
 
 def _wait_for_upload(client: Client, plan: ProjectPlan, timeout_s: float) -> None:

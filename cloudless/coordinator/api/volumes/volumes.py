@@ -265,6 +265,7 @@ def _add_standbys(view: View, messages: list[pb.PersistentVolume], now_ms: int) 
 
 
 def to_volume_message(volume: VolumeStatus) -> pb.PersistentVolume:
+    other_version = volume.other_version
     return pb.PersistentVolume(
         namespace=volume.namespace,
         name=volume.name,
@@ -282,4 +283,5 @@ def to_volume_message(volume: VolumeStatus) -> pb.PersistentVolume:
         protection=codec.to_message(volume.protection, objects_pb2.VolumeProtection) if volume.protection else None,
         switch=codec.to_message(volume.switch, objects_pb2.VolumeSwitch) if volume.switch else None,
         failovers=[codec.to_message(failover, objects_pb2.VolumeFailover) for failover in volume.failovers],
+        other_version=codec.to_message(other_version, objects_pb2.OtherVersion) if other_version else None,
     )

@@ -51,7 +51,7 @@ class Archiver:
                 continue
             due_at_s = clock.monotonic_s() + UPLOAD_PERIOD_S
             async with self._repositories.lock(streams.to_wal_repository(context.record)):
-                has_succeeded = await context.attempt("upload_error", self.upload())
+                has_succeeded = await context.attempt("upload_error", self.upload(), code_field="upload_reason_code")
                 if retention.is_pruning_due(context.view, context.record, context.now_ms()):
                     await context.attempt("pruning_error", self.prune())
 
@@ -142,16 +142,20 @@ class Archiver:
     async def _detect_deletion(self, archive: BackupRepository) -> None:
         """A new repository must not continue the streams of a missing one, because it lacks their earlier segments."""
         context = self._context
+        if await self._exists(archive):
+            return
+        if not await self._exists(context.record):  # The first upload must not go to an empty mount point either.
+            await require_target_data(context.view, self._repositories, context.record)
         if not any(stream.archived_until_ms for stream in list_streams(context.record)):
             return
-        async with self._repositories.open(archive) as repository:
-            if await repository.exists():
-                return
-            await require_target_data(context.view, self._repositories, context.record)
-            if await repository.exists():  # The target's disk has just returned.
-                return
+        if await self._exists(archive):  # The target's disk has just returned.
+            return
         await context.update(retention.exclude_all, context.now_ms())
         raise BackupError("the archive was deleted from the target, so a new one is being started")
+
+    async def _exists(self, record: BackupRepository) -> bool:
+        async with self._repositories.open(record) as repository:
+            return await repository.exists()
 
     def _compute_keep_s(self) -> float:
         context = self._context

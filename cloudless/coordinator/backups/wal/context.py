@@ -66,17 +66,20 @@ class WalContext:
                 return
         raise Unavailable("cannot store the status of the write-ahead log")
 
-    async def attempt(self, error_field: str, work: Awaitable[None]) -> bool:
+    async def attempt(self, error_field: str, work: Awaitable[None], *, code_field: str = "") -> bool:
         """Store or clear the error of some work, and return whether it has succeeded."""
-        message = ""
+        message, reason_code = "", ""
         try:
             await work
         except CloudlessError as error:
-            message = str(error)
+            message, reason_code = str(error), error.reason_code
         except Exception as error:  # A bug must be reported like any other failure.
             logger.opt(exception=error).error("the work on a write-ahead log failed unexpectedly")
             message = f"internal error: {error!r}"
-        await self.update(record_errors, self.now_ms(), **{error_field: message})
+        fields = {error_field: message}
+        if code_field:
+            fields[code_field] = reason_code
+        await self.update(record_errors, self.now_ms(), **fields)
         return not message
 
     @asynccontextmanager

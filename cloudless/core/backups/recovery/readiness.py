@@ -147,7 +147,8 @@ def _find_repository_fault(backup: Backup) -> str:
         is_missing = ReasonCode.TARGET_DATA_MISSING.matches(operation.error, operation.reason_code)
         if is_missing and operation.finished_at_ms >= seen_at_ms:
             return "its repository was not found in the target"
-    if ReasonCode.TARGET_DATA_MISSING.matches(get_archive(repository).upload_error, ""):
+    archive = get_archive(repository)
+    if ReasonCode.TARGET_DATA_MISSING.matches(archive.upload_error, archive.upload_reason_code):
         return "its archived log was not found in the target"
     return ""
 

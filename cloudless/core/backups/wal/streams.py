@@ -74,7 +74,9 @@ def detach_streams(repository: BackupRepository) -> BackupRepository:
         return repository
     ended = list_streams(end_stream(repository, "the cluster was recovered"))
     streams = tuple(replace(stream, node_id="") for stream in ended)
-    return update_archive(repository, streams=streams, receive_error="", upload_error="", failing_since_ms=0)
+    return update_archive(
+        repository, streams=streams, receive_error="", upload_error="", upload_reason_code="", failing_since_ms=0
+    )
 
 
 def request_missing_base(repository: BackupRepository, now_ms: int) -> BackupRepository:

@@ -52,6 +52,7 @@ class WalArchive(Evolving):
     obstacle: str = ""
     receive_error: str = ""
     upload_error: str = ""
+    upload_reason_code: str = ""
     failing_since_ms: int = 0
     gap: str = ""
     gap_at_ms: int = 0

@@ -28,6 +28,8 @@ def cloudless(coordinator, cluster):
 
 
 def test_up_returns_with_the_url_and_the_next_step(cloudless, coordinator, cluster, monkeypatch):
+    backups = rpc_catalog.LIST_VOLUME_BACKUPS.response()
+    coordinator.answer(rpc_catalog.LIST_VOLUME_BACKUPS, lambda _: backups)
     assert "For HTTPS" in cloudless("up").stderr
     monkeypatch.setattr(status, "read_addresses", lambda *_: ["10.0.0.1:81", "https://shop.example.com"])
     lines = cloudless("up -n staging").stderr.splitlines()
@@ -35,6 +37,9 @@ def test_up_returns_with_the_url_and_the_next_step(cloudless, coordinator, clust
     assert f"--coordinator {coordinator.address} --namespace staging protect shop --backup-to" in lines[-1]
     assert not any("For HTTPS" in line for line in lines)
     assert asked(coordinator, rpc_catalog.READ_LOGS) == []
+    policy = backups.policies.add(enabled=True)
+    assert "protect shop --check" in cloudless("up -n staging").stderr
+    policy.enabled = False
     cluster.volumes["staging", "data"].last_backup_at_ms = 1
     assert "protect shop --check" in cloudless("up -d -n staging").stderr
     assert "Next:" not in cloudless("compose up -d -n staging").stderr

@@ -131,5 +131,15 @@ def test_only_a_working_receiver_reduces_the_expected_loss(error, loss):
 
 
 def test_an_upload_of_the_log_that_finds_an_empty_target_limits_the_result():
-    project = build_streamed(upload_error=f"{ReasonCode.TARGET_DATA_MISSING.marker} shop are not at s3://bucket/shop")
+    project = build_streamed(upload_error="missing", upload_reason_code=ReasonCode.TARGET_DATA_MISSING)
     assert "its archived log was not found" in project.survives("all-hosts")
+
+
+@pytest.mark.parametrize("is_configured", [True, False])
+def test_the_summary_reports_a_role_that_awaits_its_removal(is_configured):
+    project = build_streamed(is_configured=is_configured)
+    project.put(keys.CLUSTER, model.ClusterRecord(id="c1", feature_level="0.13"))
+    (repository,) = list_repositories(project.machine)
+    project.put(repository_key(repository), replace(repository, profile=model.VolumeProfile(database="PostgreSQL")))
+    (gap,) = (line for line in project.summarize().unprotected if "point-in-time" in line)
+    assert ("has not been removed yet" in gap) == is_configured

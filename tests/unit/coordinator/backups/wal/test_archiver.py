@@ -16,11 +16,9 @@ from tests.harness.virtual_time import virtually
 from tests.unit.core.backups.restores.restores import NAME, RestoreStage, build_repository, snapshot
 
 
-@pytest.mark.parametrize(("is_mounted", "error", "period_count"), [(False, "disk is mounted", 1), (True, "deleted", 0)])
-@virtually
-async def test_a_missing_archive_ends_its_periods_only_if_the_target_is_present(is_mounted, error, period_count):
+def build_context(*, is_mounted, archived_until_ms):
     stage = RestoreStage.backed_up()
-    stream = WalStream(id="s1", node_id=stage.volume(NAME).node_id, archived_until_ms=5_000)
+    stream = WalStream(id="s1", node_id=stage.volume(NAME).node_id, archived_until_ms=archived_until_ms)
     record = replace(build_repository(stage.volume(NAME), snapshot("base")), wal=WalArchive(streams=(stream,)))
     stage.cluster.put(repository_key(record), record)
     repositories = Mock(require_newest=AsyncMock())
@@ -28,9 +26,24 @@ async def test_a_missing_archive_ends_its_periods_only_if_the_target_is_present(
     repositories.open_path.return_value.exists = AsyncMock(return_value=is_mounted)
     dependencies = Mock(replica=stage.cluster, repositories=repositories, clock=Mock(wall_ms=lambda: 9_000))
     jobs = Mock(commit=AsyncMock(side_effect=lambda change: not stage.cluster.commit([change])))
-    context = WalContext(dependencies, jobs, "default", record.id)
+    return WalContext(dependencies, jobs, "default", record.id)
+
+
+@pytest.mark.parametrize(("is_mounted", "error", "period_count"), [(False, "disk is mounted", 1), (True, "deleted", 0)])
+@virtually
+async def test_a_missing_archive_ends_its_periods_only_if_the_target_is_present(is_mounted, error, period_count):
+    context = build_context(is_mounted=is_mounted, archived_until_ms=5_000)
     with pytest.raises(CloudlessError, match=error):
         await Archiver(context, AsyncMock()).upload()
-    repositories.initialize.assert_not_called()
-    assert len(list_periods(stage.view, [context.record])) == period_count
+    context.dependencies.repositories.initialize.assert_not_called()
+    assert len(list_periods(context.view, [context.record])) == period_count
     assert bool(context.record.wal.gap) == bool(context.record.wal.streams[0].end_reason) == is_mounted
+
+
+@virtually
+async def test_the_first_upload_creates_no_repository_on_an_unmounted_disk():
+    context = build_context(is_mounted=False, archived_until_ms=0)
+    upload = Archiver(context, AsyncMock()).upload()
+    assert not await context.attempt("upload_error", upload, code_field="upload_reason_code")
+    assert context.record.wal.upload_reason_code == "target-data-missing"
+    context.dependencies.repositories.initialize.assert_not_called()

@@ -1,0 +1,27 @@
+"""The lines below the tables of `volume get` and `backup status`."""
+
+import pytest
+
+from cloudless.cli.output.standby_views import describe_copy
+from cloudless.cli.output.volume_backup_views import describe_periods
+from cloudless.rpc.v1.volume_backup_pb2 import ListVolumeBackupsResponse
+from cloudless.rpc.v1.volume_pb2 import PersistentVolume
+
+
+@pytest.mark.parametrize(
+    ("copy_id", "origin"),
+    [("a", "has the data of PostgreSQL 15"), ("b", "was in use until the last restore or undo"), ("c", "")],
+)
+def test_a_copy_is_shown_with_its_origin(copy_id, origin):
+    volume = PersistentVolume(other_version={"directory_id": "a", "major": "15"}, restore={"displaced_id": "b"})
+    _, text = describe_copy(volume, PersistentVolume(id=copy_id, node_id="h1"))
+    assert text.partition("\n")[2] == origin
+
+
+@pytest.mark.parametrize(("error", "lines"), [("", ["Node h2 receives the log of shop/db."]), ("stopped", [])])
+def test_only_a_working_receiver_is_named(error, lines):
+    wal = {"streams": [{"node_id": "h1", "end_reason": "moved"}, {"node_id": "h2"}], "receive_error": error}
+    response = ListVolumeBackupsResponse()
+    info = response.repositories.add(repository={"namespace": "shop", "volume": "db", "wal": wal})
+    info.restorable_periods.add(from_ms=1000, until_ms=2000)
+    assert describe_periods(response)[3:] == lines
