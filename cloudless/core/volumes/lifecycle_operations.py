@@ -153,7 +153,11 @@ def delete(
     (data,) = selected
     # A removed node never reports that its tasks have stopped.
     if data.node_id in view.nodes or any(task.wanted for task in find_tasks_using(view, data.id, data.node_id)):
-        _require_unused(view, name, data.id, data.node_id, "deleted")
+        # A rollback or an undo can have activated the copy since its ID was printed.
+        command = f"cloudless volume get {qualified(namespace, name)}"
+        is_current = volume_id and data.state != COPY
+        hint = f"ID {data.id} is the volume's current data; run `{command}` to list its copies" if is_current else ""
+        _require_unused(view, name, data.id, data.node_id, "deleted", hint)
     change = schedule_deletion(
         view, {data.id: data.node_id}, change, retain=not purge and trash.has_trash(view, data.node_id)
     )
@@ -223,10 +227,10 @@ def _require_unused_if_reachable(view: View, record: VolumeRecord, action: str) 
         _require_unused(view, record.name, record.id, record.node_id, action)
 
 
-def _require_unused(view: View, name: str, volume_id: str, node_id: str, action: str) -> None:
+def _require_unused(view: View, name: str, volume_id: str, node_id: str, action: str, hint: str = "") -> None:
     users: Sequence[str] = [task.id for task in find_tasks_using(view, volume_id, node_id)]
     if users:
         raise Conflict(
             f"volume {name} cannot be {action} while it is in use by task {', '.join(users[:3])} on node {node_id}",
-            hint="scale down or delete the workload first",
+            hint=hint or "scale down or delete the workload first",
         )

@@ -48,6 +48,8 @@ def _run_steps(client: Client, plan: ProjectPlan, timeout_s: float) -> None:
     elif is_streamed and plan.wal_window_s == 0:
         # Streaming must stop even if the backup fails.
         _store_settings(client, plan, no_standbys=any(other.action == "protect" for other in standbys))
+    if is_streamed and plan.wal_window_s == 0:
+        report("log streaming is turned off")
     verified = _back_up_volumes(client, plan, timeout_s)
     unready = check_protection(client, namespace, skip_hosts=True).unready_workloads
     for stage in sorted({standby.stage for standby in standbys}):
