@@ -105,3 +105,13 @@ def test_an_undo_needs_the_feature_level_and_a_restore(level, error):
     stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
     with pytest.raises(Conflict, match=error):
         undo(stage)
+
+
+def test_deleting_the_reactivated_copy_does_not_suggest_stopping_its_workload():
+    stage, _ = restore()
+    copy_id = stage.volume().restore.displaced_id
+    undo(stage)
+    stage.finish()
+    with pytest.raises(Conflict) as raised:
+        delete(stage.view, *REF, stage.now_ms, volume_id=copy_id)
+    assert raised.value.hint.startswith(f"ID {copy_id} is the volume's current data")
