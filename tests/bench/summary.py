@@ -111,10 +111,15 @@ SUMMARY = (
             ("All ten projects, after a power cut of their host and the leader", "recovery"),
             ("A restart on a host with a quarter of a core", "restart", "restart_baseline"),
         )),
+        Table(("pgbench on a protected volume", "With a streamed log", "Without"), (
+            ("Transactions", "streaming", "streaming_baseline"),
+        )),
     ), method=(
         "Each idle figure is extrapolated from one minute, shortly after the deployment and without encryption. It "
         "omits the hourly transfer of unchanged volumes. The slow host also runs a coordinator, and runs no cloudless "
-        "service while Docker Compose is measured. `compose restart` returns later, because it observes the new task."
+        "service while Docker Compose is measured. `compose restart` returns later, because it observes the new task. "
+        "pgbench runs with 8 clients at scale 10, three times for one minute in each mode. Both hosts and the backup "
+        "target share its disk and CPUs."
     )),
     Layout(("backup",), "Volume backups",
         "An agent backs up the volume of a running task to an empty repository on the same disk, and restores it.", (
