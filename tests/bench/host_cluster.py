@@ -90,6 +90,8 @@ class HostBench:
             for _ in runs:
                 site.query("CHECKPOINT")
                 output = site.run_client("pgbench", "--client=8", f"--time={self._bench.size(60)}")
+                receivers = site.query("SELECT usename FROM pg_stat_replication WHERE state = 'streaming'")
+                assert ("cloudless_wal" in receivers) == (window != "off"), f"--pitr {window} had no effect"
                 self._record(
                     "streaming_baseline" if window == "off" else "streaming",
                     float(re.findall(r"tps = ([\d.]+)", output)[0]),

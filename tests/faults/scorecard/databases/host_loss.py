@@ -62,7 +62,8 @@ def measure_recovery(testbed: Testbed, score: Score) -> None:
     url = cluster.find_json("backup", "target", "list")[0]["url"]
     with site.under_load():
         site.wait_for_archive()
-        time.sleep(50)  # The loss is greatest just before the next upload.
+        # The loss is greatest just before the next upload. A scheduled backup can cause an earlier one.
+        wait_until(lambda: time.time() - site.list_periods()[-1][1] >= 55, 1, 300)
         cluster.hosts["h1"].cut_power()
     cluster.replace_all_machines()
     testbed.configure_engines(testbed.images.registry)
