@@ -174,10 +174,12 @@ def test_the_readme_shows_only_the_headlines_that_were_measured() -> None:
     readme = (ROOT / "README.md").read_text(encoding="utf-8")
     scores = {
         "power-cut": {"score": {"failed_s": 7, "lost_writes": 1, "acknowledged_writes": 9, "missed_goals": []}},
+        "pg-power-cuts": {"score": {"lost_s": 2.5, "missed_goals": ["A failover lost too many commits."]}},
         "upgrade": {"score": {"failed_s": None, "lost_writes": None, "missed_goals": ["The setup failed."]}},
     }
     text = update_readme(readme, build_result(*build_deploy_figures(), key="deploy"), scores)
-    assert "with automatic failover | 7 s | 1 of 9 |" in text
+    assert "no streamed log | 7 s | 1 of 9 |" in text
+    assert "lost at most 2.5 s of commits (**goal missed**)" in text
     assert "(**goal missed**) | unknown | unknown |" in text
     assert "built and running in 6 s." in text
     assert "| A good release" not in text
