@@ -203,6 +203,35 @@ def test_rules_that_the_server_cannot_load_are_not_activated(server, text):
     assert (server.data / "pg_hba.conf").read_text() == text
 
 
+@pytest.fixture(params=["symlink", "mount"])
+def external_rules(request, server):
+    """Return the user's own file, which has replaced pg_hba.conf in the data directory."""
+    server.configure("remove")
+    rules, external = server.data / "pg_hba.conf", server.root / "rules.conf"
+    rules.rename(external)
+    if request.param == "symlink":
+        rules.symlink_to(external)
+        yield external
+    else:
+        rules.touch()
+        subprocess.run(["mount", "--bind", external, rules], check=True)
+        yield external
+        subprocess.run(["umount", rules], check=True)
+
+
+def test_only_the_user_edits_a_linked_or_mounted_rules_file(server, external_rules):
+    original = external_rules.read_text()
+    advice, _, rule = server.configure()["obstacle"].partition(": ")
+    assert advice == f"add this line at the start of {server.data}/pg_hba.conf"
+    assert external_rules.read_text() == original
+    external_rules.write_text(f"{rule}\n{original}")
+    assert "obstacle" not in server.configure()
+    server.configure("remove")
+    assert server.query("SELECT to_regrole('cloudless_wal') IS NULL") == ["t"]
+    assert (server.data / "pg_hba.conf").samefile(external_rules)
+    assert external_rules.read_text() == f"{rule}\n{original}"
+
+
 def test_a_server_whose_commits_would_wait_is_unsuitable(server):
     server.query("ALTER SYSTEM SET synchronous_standby_names = '*'")
     server.copy()

@@ -21,6 +21,9 @@ run_sql() {
     -c 'SET log_statement = none; SET log_min_duration_statement = -1; SET log_min_error_statement = panic' -f -
 }
 
+# An entry of the data directory that is a symlink or a mount point is not part of the volume.
+is_external() { [ -L "$1" ] || grep -qF " $(pwd -P)/$1 " /proc/mounts; }
+
 check_server() {
   obstacle=$(query "SELECT CASE
     WHEN current_setting('server_version_num')::int < 130000 THEN 'PostgreSQL 13 or newer is required'
@@ -33,7 +36,7 @@ check_server() {
     WHEN (SELECT count(*) FROM pg_tablespace) > 2 THEN 'the server has tablespaces outside its data directory'
     END")
   [ -z "$obstacle" ] || reject "$obstacle"
-  if [ -L pg_wal ] || grep -qF " $PWD/pg_wal " /proc/mounts; then reject 'pg_wal is outside the data directory'; fi
+  if is_external pg_wal; then reject 'pg_wal is outside the data directory'; fi
   for program in pg_receivewal pg_waldump pg_controldata awk; do
     [ -x "$programs/$program" ] || has "$program" || reject "the image does not contain $program"
   done
@@ -60,7 +63,9 @@ add_access() {
     rules=$(query 'SHOW hba_file')
     is_valid=$(query 'SELECT bool_and(error IS NULL) FROM pg_hba_file_rules')
     [ "$is_valid" = t ] || reject "$rules has an error or no rules; see the view pg_hba_file_rules"
-    [ "$rules" -ef pg_hba.conf ] || reject "add this line at the start of $rules: $rule"
+    if [ ! "$rules" -ef pg_hba.conf ] || is_external pg_hba.conf; then
+      reject "add this line at the start of $rules: $rule"
+    fi
     write_rules "$rule"
   elif can_stream; then
     return
@@ -95,7 +100,7 @@ END
 }
 
 remove_preparations() {
-  if as_owner grep -Eqs "$rule_pattern" pg_hba.conf; then write_rules ''; fi
+  if ! is_external pg_hba.conf && as_owner grep -Eqs "$rule_pattern" pg_hba.conf; then write_rules ''; fi
   run_sql >/dev/null <<END
 SELECT 'ALTER SYSTEM RESET wal_keep_size' WHERE current_setting('wal_keep_size', true) = '512MB'
   AND shobj_description(to_regrole('cloudless_wal'), 'pg_authid') = '$owns_setting' \gexec
