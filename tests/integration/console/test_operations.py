@@ -62,6 +62,12 @@ def add_target(page, directory):
     page.get_by_text("still has to save").wait_for(state="detached")
 
 
+def add_restorable_period(route):
+    response = route.fetch().json()
+    response["repositories"][0]["restorablePeriods"].append({"fromMs": "1500", "untilMs": "60900"})
+    route.fulfill(json=response)
+
+
 @pytest.mark.skipif(not shutil.which("restic"), reason="restic is not installed")
 def test_an_operator_of_a_project_backs_up_and_restores_a_volume(team, tmp_path):
     cluster = team.cluster
@@ -123,6 +129,10 @@ def test_an_operator_of_a_project_backs_up_and_restores_a_volume(team, tmp_path)
     go(viewer, f"volumes/default/{VOLUME}")
     wait_for_text(viewer, "30 daily")
     assert viewer.locator("main button").count() == 0
+    viewer.route("**/v1/volume-backups*", add_restorable_period)
+    viewer.reload()
+    wait_for_text(viewer, "Any second from 1970-01-01T00:00:01Z to 1970-01-01T00:01:00Z")
+    viewer.unroute_all(behavior="wait")
     assert admin.complaints == page.complaints == viewer.complaints == []
 
 

@@ -28,6 +28,11 @@ class WalBatch:
     stream: WalStream
     first_segment: str
 
+    @property
+    def uploaded_at_ms(self) -> int:
+        """The clocks of the receiver and of the database can differ, so this is the later of their times."""
+        return max(self.snapshot.time_ms, self.stream.archived_until_ms)
+
 
 def format_batch_tags(stream: WalStream, first_segment: str, size_bytes: int) -> tuple[str, ...]:
     return (
@@ -69,8 +74,7 @@ def select_batches(batches: Sequence[WalBatch], from_ms: int, until_ms: int = 0)
     """Return the batches of one stream that cover a period. An `until_ms` of 0 selects the end of the log."""
     selected: list[WalBatch] = []
     for batch in batches:
-        uploaded_at_ms = max(batch.snapshot.time_ms, batch.stream.archived_until_ms)
-        if selected or batch is batches[-1] or uploaded_at_ms + CLOCK_SKEW_MAX_MS >= from_ms:
+        if selected or batch is batches[-1] or batch.uploaded_at_ms + CLOCK_SKEW_MAX_MS >= from_ms:
             selected.append(batch)
             if 0 < until_ms < batch.stream.archived_until_ms:
                 break

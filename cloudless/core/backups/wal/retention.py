@@ -53,7 +53,7 @@ def exclude_damaged(repository: BackupRepository, damaged: Iterable[WalBatch], n
     """Start each stream after its last damaged batch."""
     for batch in damaged:
         if (stream := find_stream(repository, batch.stream.id)) is not None:
-            start_ms = max(stream.started_at_ms, batch.snapshot.time_ms)
+            start_ms = max(stream.started_at_ms, batch.uploaded_at_ms)
             repository = update_stream(repository, stream.id, started_at_ms=start_ms)
             repository = end_stream(repository, "the archive is damaged")
             repository = update_archive(repository, gap="a check found damaged data in the target", gap_at_ms=now_ms)

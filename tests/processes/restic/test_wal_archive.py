@@ -1,0 +1,154 @@
+"""The leader and an agent upload, prune and check a write-ahead log with real restic."""
+
+import os
+import time
+from contextlib import nullcontext
+from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from cloudless.adapters.restic.repository import Repository
+from cloudless.agent.api.wal import AgentWal
+from cloudless.agent.backups.postgresql import spool as spool_module
+from cloudless.agent.backups.postgresql.replay import download_log
+from cloudless.agent.backups.postgresql.spool import Spool
+from cloudless.agent.backups.postgresql.streams import SPOOLS, ReceivedStreams
+from cloudless.coordinator.backups.volumes import repositories
+from cloudless.coordinator.backups.wal import archiver
+from cloudless.coordinator.backups.wal.context import WalContext
+from cloudless.core import keys
+from cloudless.core.backups.volumes.catalog import format_repository_path, repository_key
+from cloudless.core.backups.volumes.key_ring import KeyRing
+from cloudless.core.backups.volumes.targets import MARKER_FILE, derive_password
+from cloudless.core.backups.wal.periods import list_periods
+from cloudless.core.backups.wal.segments import shift_segment
+from cloudless.core.backups.wal.streams import to_wal_repository
+from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
+from cloudless.errors import BackupError
+from tests.restic_binary import needs_restic
+from tests.restic_repository import create_repository
+from tests.unit.core.backups.restores.restores import NAME, TARGET, RestoreStage, build_repository, snapshot
+
+pytestmark = needs_restic
+HOUR_MS = 3_600_000
+SEGMENT_BYTES = 1 << 16
+FIRST_SEGMENT = "000000010000000000000001"
+KEY = "recovery-key"
+
+
+class Log:
+    """A stream whose database's clock advances by an hour with each upload. A batch has three segments."""
+
+    def __init__(self, root):
+        self.root, self.stage, self.segments = root, RestoreStage.backed_up(), {}
+        self.now_ms = self.started_at_ms = time.time_ns() // 1_000_000
+        volume = self.stage.volume(NAME)
+        stream = WalStream(id="s1", node_id=volume.node_id, segment_bytes=SEGMENT_BYTES, started_at_ms=self.now_ms)
+        record = replace(build_repository(volume), wal=WalArchive(streams=(stream,), window_s=2 * 3600))
+        self.stage.cluster.put(repository_key(record), record)
+        self.stage.cluster.put(keys.backup_target(TARGET.name), replace(TARGET, url=str(root / "target")))
+        path = format_repository_path(to_wal_repository(record))
+        self.directory = root / "target" / path
+        self.repository = Repository(create_repository(self.directory, KEY, derive_password(KEY, path)))
+        (root / "target" / MARKER_FILE).touch()
+        self.spool = Spool(root / SPOOLS / stream.id)
+        self.spool.create(FIRST_SEGMENT, SEGMENT_BYTES)
+        streams = ReceivedStreams(root, 0, None, nullcontext)
+        handlers = AgentWal(volume.node_id, None, streams, SimpleNamespace(tasks_loaded=True), None)
+        self.agent = SimpleNamespace(UploadWal=lambda request: handlers.UploadWal(request, None))
+        storage = SimpleNamespace(open=nullcontext, grant=lambda access, *_, **__: nullcontext(access))
+        self.repositories = repositories.Repositories(self.stage.view, None, storage)
+        clock = SimpleNamespace(wall_ms=lambda: self.now_ms)
+        dependencies = SimpleNamespace(replica=self.stage.cluster, repositories=self.repositories, clock=clock)
+        self.context = WalContext(dependencies, self, "default", record.id)
+        keeper = SimpleNamespace(is_streaming=True, measure_received_ms=AsyncMock(side_effect=lambda _: self.now_ms))
+        self.archiver = archiver.Archiver(self.context, keeper)
+
+    async def commit(self, change):
+        return not self.stage.cluster.commit([change])
+
+    def to_ms(self, hour):
+        return self.started_at_ms + hour * HOUR_MS
+
+    async def back_up(self):
+        base = snapshot(str(self.now_ms), self.now_ms, verified_at_ms=self.now_ms)
+        await self.context.update(lambda record: replace(record, snapshots=(*record.snapshots, base)))
+
+    async def write(self, hours):
+        """In each hour, complete the last segment, start another, and upload both."""
+        for _ in range(hours):
+            for partial in self.spool.received.glob("*.partial"):
+                self.segments[partial.stem] = os.urandom(SEGMENT_BYTES)
+                partial.write_bytes(self.segments[partial.stem])
+                partial.rename(partial.with_suffix(""))
+            name = shift_segment(FIRST_SEGMENT, len(self.segments), SEGMENT_BYTES)
+            self.segments[name] = os.urandom(100).ljust(SEGMENT_BYTES, b"\0")
+            (self.spool.received / f"{name}.partial").write_bytes(self.segments[name])
+            self.now_ms += HOUR_MS
+            await self.archiver.upload()
+
+    async def download(self, from_hour):
+        """Return the numbers of the segments that a replay receives, and check their contents."""
+        record, staging = self.context.record, self.root / f"staging-{from_hour}"
+        staging.mkdir()
+        async with self.repositories.grant_wal(record, record.wal.streams[0], "n0", self.to_ms(from_hour)) as wal:
+            paths = sorted((await download_log(self.repository, wal, staging)).iterdir())
+        assert all(path.read_bytes() == self.segments[path.name] for path in paths)
+        return [int(path.name[-8:], 16) for path in paths]
+
+    def list_hours(self):
+        periods = list_periods(self.stage.view, [self.context.record])
+        return [tuple((ms - self.started_at_ms) // HOUR_MS for ms in (p.from_ms, p.until_ms)) for p in periods]
+
+
+@pytest.fixture
+async def log(tmp_path, monkeypatch):
+    monkeypatch.setattr(spool_module, "BATCH_BYTES", 2 * SEGMENT_BYTES)
+    monkeypatch.setattr(archiver, "CHECK_PARTS", 1)
+    monkeypatch.setattr(repositories, "decrypt_key_ring", lambda *_: KeyRing(KEY, ()))
+    log = Log(tmp_path)
+    monkeypatch.setattr(WalContext, "call", lambda *_: nullcontext(log.agent))
+    await log.back_up()
+    return log
+
+
+async def test_pruning_merges_the_uploads_and_keeps_every_segment(log):
+    await log.write(hours=6)
+    await log.archiver.prune()
+    assert len(await log.repository.list_snapshots()) == 3
+    await log.write(hours=1)
+    assert log.list_hours() == [(0, 7)]
+    assert await log.download(from_hour=0) == [1, 2, 3, 4, 5, 6, 7]
+
+
+async def test_pruning_keeps_the_log_from_the_last_base_before_the_window(log):
+    await log.write(hours=4)
+    await log.back_up()
+    await log.write(hours=3)
+    await log.back_up()
+    await log.archiver.prune()
+    assert log.list_hours() == [(4, 7)]
+    assert await log.download(from_hour=0) == [3, 4, 5, 6, 7]
+
+
+async def test_a_damaged_upload_is_a_gap_and_the_later_log_stays_restorable(log):
+    await log.write(hours=2)
+    await log.back_up()
+    first_segment_pack = max((log.directory / "data").glob("*/*"), key=lambda path: path.stat().st_size)
+    await log.write(hours=2)
+    await log.back_up()
+    await log.write(hours=1)
+    first_segment_pack.unlink()
+    await log.archiver.prune()
+    assert "damaged" in log.context.record.wal.gap
+    assert log.list_hours() == [(4, 5)]
+    assert await log.download(from_hour=4) == [3, 4, 5]
+
+
+async def test_a_replay_refuses_an_archive_whose_newest_upload_is_missing(log):
+    await log.write(hours=2)
+    await log.repository.forget([(await log.repository.list_snapshots())[-1].id])
+    with pytest.raises(BackupError, match="is missing from target"):
+        await log.download(from_hour=0)
