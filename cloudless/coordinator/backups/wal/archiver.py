@@ -20,6 +20,7 @@ from cloudless.core.backups.wal.sources import find_server_task
 from cloudless.core.model import BackupRepository
 from cloudless.core.model.storage.wal_archive import WalStream
 from cloudless.core.volumes.standby_state import find_standby
+from cloudless.core.volumes.status import find_tasks_using
 from cloudless.errors import BackupError, BackupVerificationFailed, CloudlessError
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_wal_pb2 as pb
@@ -44,10 +45,13 @@ class Archiver:
 
     async def run(self) -> None:
         context, clock = self._context, self._context.dependencies.clock
-        due_at_s, has_succeeded = 0.0, True
+        due_at_s, has_succeeded, was_in_use = 0.0, True, False
         while True:
             await clock.sleep(POLL_PERIOD_S)
-            if clock.monotonic_s() < due_at_s and not (has_succeeded and self._is_urgent()):
+            is_in_use = self._is_in_use()
+            has_stopped = was_in_use and not is_in_use  # A user may restore the database or erase its server next.
+            was_in_use = is_in_use
+            if clock.monotonic_s() < due_at_s and not (has_succeeded and (has_stopped or self._is_urgent())):
                 continue
             due_at_s = clock.monotonic_s() + UPLOAD_PERIOD_S
             async with self._repositories.lock(streams.to_wal_repository(context.record)):
@@ -87,6 +91,10 @@ class Archiver:
     def _list_received(self) -> list[WalStream]:
         online = {node.id for node in self._context.view.nodes.values() if node.reachable}
         return [stream for stream in list_streams(self._context.record) if stream.node_id in online]
+
+    def _is_in_use(self) -> bool:
+        volume = catalog.find_source_volume(self._context.view, self._context.record)
+        return volume is not None and bool(find_tasks_using(self._context.view, volume.id, volume.node_id))
 
     def _is_urgent(self) -> bool:
         view, record = self._context.view, self._context.record

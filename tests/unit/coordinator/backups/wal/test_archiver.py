@@ -1,5 +1,6 @@
-"""A log is never continued in a new repository, which would lack its earlier segments."""
+"""A log is uploaded in time, and never continued in a new repository, which would lack its earlier segments."""
 
+import asyncio
 from contextlib import nullcontext
 from dataclasses import replace
 from unittest.mock import AsyncMock, Mock
@@ -12,12 +13,11 @@ from cloudless.core.backups.volumes.catalog import repository_key
 from cloudless.core.backups.wal.periods import list_periods
 from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
 from cloudless.errors import CloudlessError
-from tests.harness.virtual_time import virtually
+from tests.harness.virtual_time import VirtualClock, running, virtually
 from tests.unit.core.backups.restores.restores import NAME, RestoreStage, build_repository, snapshot
 
 
-def build_context(*, is_mounted, archived_until_ms):
-    stage = RestoreStage.backed_up()
+def build_context(stage, *, is_mounted, archived_until_ms):
     stream = WalStream(id="s1", node_id=stage.volume(NAME).node_id, archived_until_ms=archived_until_ms)
     record = replace(build_repository(stage.volume(NAME), snapshot("base")), wal=WalArchive(streams=(stream,)))
     stage.cluster.put(repository_key(record), record)
@@ -32,7 +32,7 @@ def build_context(*, is_mounted, archived_until_ms):
 @pytest.mark.parametrize(("is_mounted", "error", "period_count"), [(False, "disk is mounted", 1), (True, "deleted", 0)])
 @virtually
 async def test_a_missing_archive_ends_its_periods_only_if_the_target_is_present(is_mounted, error, period_count):
-    context = build_context(is_mounted=is_mounted, archived_until_ms=5_000)
+    context = build_context(RestoreStage.backed_up(), is_mounted=is_mounted, archived_until_ms=5_000)
     with pytest.raises(CloudlessError, match=error):
         await Archiver(context, AsyncMock()).upload()
     context.dependencies.repositories.initialize.assert_not_called()
@@ -42,8 +42,27 @@ async def test_a_missing_archive_ends_its_periods_only_if_the_target_is_present(
 
 @virtually
 async def test_the_first_upload_creates_no_repository_on_an_unmounted_disk():
-    context = build_context(is_mounted=False, archived_until_ms=0)
+    context = build_context(RestoreStage.backed_up(), is_mounted=False, archived_until_ms=0)
     upload = Archiver(context, AsyncMock()).upload()
     assert not await context.attempt("upload_error", upload, code_field="upload_reason_code")
     assert context.record.wal.upload_reason_code == "target-data-missing"
     context.dependencies.repositories.initialize.assert_not_called()
+
+
+@virtually
+async def test_the_log_is_uploaded_once_a_minute_and_as_soon_as_the_database_stops(monkeypatch):
+    stage = RestoreStage.backed_up()
+    context = build_context(stage, is_mounted=True, archived_until_ms=5_000)
+    context.dependencies.clock = VirtualClock()
+    context.dependencies.repositories.lock.return_value = asyncio.Lock()
+    upload = AsyncMock()
+    monkeypatch.setattr(Archiver, "upload", upload)
+    monkeypatch.setattr(Archiver, "prune", AsyncMock())
+    async with running(Archiver(context, Mock()).run()):
+        await asyncio.sleep(71)
+        assert upload.await_count == 2
+        stage.scale(0)
+        await asyncio.sleep(2)
+        assert upload.await_count == 3
+        await asyncio.sleep(50)
+        assert upload.await_count == 3
