@@ -10,6 +10,7 @@ from cloudless.coordinator.backups.volumes.job_context import JobContext
 from cloudless.coordinator.backups.volumes.job_steps import run_on_coordinator, run_on_node
 from cloudless.coordinator.backups.volumes.limit_tracking import track_limits
 from cloudless.coordinator.backups.volumes.snapshot_listing import refresh_snapshots
+from cloudless.core import feature_gates
 from cloudless.core.backups.volumes import catalog, streaming, transitions
 from cloudless.core.backups.volumes.commands import get_command_workload, map_writer_images
 from cloudless.core.backups.volumes.freeze_timeouts import clear_timeouts
@@ -19,7 +20,9 @@ from cloudless.core.backups.volumes.snapshot_tags import IN_PLACE_METHOD
 from cloudless.core.backups.volumes.suspicious_backups import sign_run_id
 from cloudless.core.backups.wal.streams import find_open_stream
 from cloudless.core.model import BackupRepository, VolumeSnapshot
-from cloudless.core.state import View
+from cloudless.core.reason_codes import ReasonCode
+from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.core.versions import has_reached
 from cloudless.core.volumes.restore_state import is_data_available
 from cloudless.errors import BackupError
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
@@ -99,7 +102,9 @@ async def _save_state(context: JobContext) -> None:
 def _require_data(view: View, record: BackupRepository) -> None:
     volume = catalog.find_source_volume(view, record)
     if volume is None:
-        raise BackupError(f"volume {record.volume} was deleted or replaced before the backup started")
+        has_code = has_reached(feature_level_of(view), feature_gates.SUPERSEDED_BACKUPS)
+        error = BackupError(f"volume {record.volume} was deleted or replaced before the backup started")
+        raise error.with_reason(ReasonCode.VOLUME_REPLACED if has_code else "")
     if not is_data_available(view, volume):
         raise BackupError(
             f"node {volume.node_id} is offline or no longer has the data of volume {volume.name}",

@@ -53,6 +53,13 @@ def record_result(
     return update_status(finished, operation, attempt=None, restarts=0)
 
 
+def discard_backup_result(repository: BackupRepository) -> BackupRepository:
+    """Without a last result, a scheduled backup is due immediately."""
+    return update_status(
+        repository, Operation.BACKUP, finished_at_ms=0, failures=0, failing_since_ms=0, error="", reason_code=""
+    )
+
+
 def record_interruption(
     repository: BackupRepository, view: View, operation: Operation, now_ms: int
 ) -> BackupRepository:

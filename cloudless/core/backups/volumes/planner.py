@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 
 from cloudless.core import keys
 from cloudless.core.backups.volumes import catalog, placement, schedule
-from cloudless.core.backups.volumes.attempts import record_interruption
+from cloudless.core.backups.volumes.attempts import discard_backup_result, record_interruption
 from cloudless.core.backups.volumes.catalog import repository_key
 from cloudless.core.backups.volumes.checks import is_check_due
 from cloudless.core.backups.volumes.methods import is_captured_alone
@@ -21,6 +21,7 @@ from cloudless.core.backups.volumes.schedule import is_requested
 from cloudless.core.backups.volumes.transitions import Operation, get_status, update_status
 from cloudless.core.model import BackupAttempt, BackupPolicy, BackupRepository
 from cloudless.core.plan import Change
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.volumes.recovery_state import is_lost_node
 from cloudless.core.volumes.restore_state import find_restore, is_data_available
@@ -88,6 +89,9 @@ def plan_records(view: View, running: Sequence[Job], now_ms: int) -> Iterator[Ch
             reason = f"the {started[0].value} of volume {repository.volume} was interrupted"
             interrupted = record_interruption(repository, view, started[0], now_ms)
             yield catalog.plan_repository_update(view, [interrupted], reason)
+        elif repository_key(repository) not in busy and _has_volume_returned(view, repository):
+            reason = f"resume the backups of volume {repository.volume}"
+            yield catalog.plan_repository_update(view, [discard_backup_result(repository)], reason)
 
 
 def plan_repository_write(view: View, repository: BackupRepository, reason: str) -> Change:
@@ -102,6 +106,12 @@ def plan_record_removal(view: View, repository: BackupRepository) -> Change:
     key = repository_key(repository)
     reason = f"remove repository {repository.id} of volume {repository.volume}"
     return Change(deletes=(key,), preconditions=(record_unchanged(view, key),), reason=reason)
+
+
+def _has_volume_returned(view: View, repository: BackupRepository) -> bool:
+    """An undo or a rollback can reactivate the directory whose replacement has failed the last backup."""
+    was_replaced = ReasonCode.VOLUME_REPLACED.matches(repository.backup.error, repository.backup.reason_code)
+    return was_replaced and catalog.find_source_volume(view, repository) is not None
 
 
 def _is_abandoned(view: View, repository: BackupRepository) -> bool:

@@ -6,7 +6,7 @@ from cloudless import errors
 from cloudless.coordinator.api.backups.volumes.volume_ages import add_backup_times
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core import keys
-from cloudless.core.backups.volumes.catalog import list_repositories
+from cloudless.core.backups.volumes.catalog import find_repository, list_repositories
 from cloudless.core.model import ClusterRecord, HeldVolume, RestoreSource, VolumeMove, VolumeRestore
 from cloudless.core.monitoring.doctor.finding import Severity
 from cloudless.core.monitoring.doctor.problem_rules import merge_problems
@@ -17,6 +17,7 @@ from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from tests.harness.builders import build_node
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.backups.volumes.backup_rig import APPENDER, DAY_S, KEEP_ONE, WRITER, backup_rig, claim
+from tests.unit.coordinator.leading import CLOCK
 
 
 async def list_states(rig):
@@ -370,3 +371,22 @@ async def test_a_failure_after_a_restore_mentions_the_earlier_backups(tmp_path):
         problem = rig.problems["failed"]
         assert "It was made before the volume was restored" in problem.fix
         assert [(action.kind, action.name) for action in problem.actions] == [("backup-run", "data")]
+
+
+@virtually
+async def test_a_backup_that_a_restore_superseded_is_no_failure_after_the_undo(tmp_path):
+    async with backup_rig(tmp_path) as rig:
+        await rig.protect()
+        await rig.upgrade("0.13")
+        original = rig.repository
+        await rig.call("RunVolumeBackup", volume="data")
+        await rig.put_volume(id="restored")
+        await rig.settle()
+        assert "replaced before the backup started" in find_repository(rig.view, "default", original.id).backup.error
+        await rig.put_volume(id=original.volume_id)
+        rig.durations_s["backup"] = 20
+        async with rig.lead():
+            await CLOCK.sleep(1)
+            assert rig.problems == {}
+            await CLOCK.sleep(25)
+        assert len(find_repository(rig.view, "default", original.id).snapshots) == 2
