@@ -81,7 +81,7 @@ def remove_project(client: Client, choice: ProjectOptions, options: DownOptions,
     _remove_volumes_from_record(client, namespace, set(map(strip_slot, plan.deletions)) - remaining)
     if options.volumes and not options.services and (count := delete_releases(client, namespace)):
         report(f"deleted the project's history of {count} release{'' if count == 1 else 's'}")
-    _report_leftovers(namespace, plan)
+    _report_leftovers(namespace, plan, options)
     if options.volumes:
         _report_copies(client, namespace, volumes.keys() - set(plan.deletions))
     return _list_removed(plan)
@@ -123,12 +123,15 @@ def _remove_volumes_from_record(client: Client, namespace: str, names: set[str])
             update_record(client, namespace, lambda record: replace(record, volumes=record.volumes - names))
 
 
-def _report_leftovers(namespace: str, plan: DownPlan[Workload]) -> None:
+def _report_leftovers(namespace: str, plan: DownPlan[Workload], selection: DownSelection) -> None:
     if not plan.removals and not plan.deletions:
         report(f"the project has no services to remove in namespace {namespace}")
     if kept := ", ".join(plan.kept_volumes):
         plural, owner, target = ("s", "their", "them") if len(plan.kept_volumes) > 1 else ("", "its", "it")
-        report(f"kept volume{plural} {kept} and {owner} data; run `cloudless compose down -v` to delete {target}")
+        # A plain `down -v` could also delete the remaining services, or select another project.
+        is_partial = selection.services or selection.keeps_named_volumes
+        action = f"run `cloudless volume delete -n {namespace} NAME`" if is_partial else "repeat this command with -v"
+        report(f"kept volume{plural} {kept} and {owner} data; to delete {target}, {action}")
     if protected := ", ".join(plan.protected_volumes):
         report(
             f"kept volume {protected}: `down -v` does not delete these volumes; to delete one, run `cloudless volume "

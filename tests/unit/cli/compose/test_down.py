@@ -87,9 +87,16 @@ def test_down_v_is_advised_only_for_volumes_that_it_deletes(coordinator):
         advised, lasting = (
             one for one in run(coordinator, "compose", *name, "down").stderr.splitlines() if "kept" in one
         )
-        assert advised == "kept volume data and its data; run `cloudless compose down -v` to delete it"
+        assert advised == "kept volume data and its data; to delete it, repeat this command with -v"
         assert lasting.startswith(f"kept volume {FOLDER}:")
         assert "`cloudless volume delete -n shop NAME`" in lasting
+
+
+def test_removing_one_service_does_not_advise_to_delete_the_project(coordinator):
+    write({"db": {"image": "x", "volumes": ["data:/data"]}, "web": {"image": "x"}}, volumes={"data": None})
+    hold(coordinator, service("db", volumes=MOUNTS), service("web"), volumes=["data"])
+    advice = "kept volume data and its data; to delete it, run `cloudless volume delete -n shop NAME`"
+    assert advice in run(coordinator, "compose", "down", "db").stderr.splitlines()
 
 
 @pytest.mark.parametrize(("selected", "remaining"), [((), ["app-old"]), (("app",), ["cron-report", "app-old"])])
