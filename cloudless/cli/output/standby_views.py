@@ -90,9 +90,12 @@ def describe_protection(volume: PersistentVolume) -> Iterator[tuple[str, str]]:
 
 def describe_copy(volume: PersistentVolume, copy: PersistentVolume) -> tuple[str, str]:
     text = f"{copy.id} on node {copy.node_id}, created at {_format_time(copy.created_at_ms)}"
-    if copy.id == volume.other_version.directory_id:
-        text += f"\nhas the data of PostgreSQL {volume.other_version.major}"
-    elif copy.id == volume.restore.displaced_id:
+    other = volume.other_version
+    if copy.id == other.directory_id:
+        text += f"\nhas the data of PostgreSQL {other.major}, to which a rollback returns"
+    elif copy.id in other.directory_majors:
+        text += f"\nhas the data of PostgreSQL {other.directory_majors[copy.id]}"
+    if copy.id == volume.restore.displaced_id:
         text += "\nwas in use until the last restore or undo"
     return "Copy", text
 

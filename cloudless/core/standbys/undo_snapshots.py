@@ -27,7 +27,7 @@ from cloudless.core.standbys.switch_records import start_switch, write_group
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import find_project, is_compose_service
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.volumes.database_versions import predates_upgrade
+from cloudless.core.volumes.database_versions import has_other_major
 from cloudless.core.volumes.restore_state import require_not_restoring
 from cloudless.core.volumes.standby_state import require_no_switch
 from cloudless.core.volumes.task_binding import describe_newer_copy
@@ -151,7 +151,7 @@ def plan_revert(view: View, group: VolumeGroup, snapshot: UndoSnapshot, order: s
             raise Conflict(message, hint="cancel the move first, because snapshots do not move with the volume")
         if newer := describe_newer_copy(view, volume.record):
             raise Conflict(newer)
-        if predates_upgrade(volume.record, snapshot.captured_at_ms):
+        if has_other_major(volume.record, find_source_id(volume.record, snapshot.id)):
             message = f"the snapshot of volume {volume.record.name} is from another major version of its database"
             raise Conflict(message, hint="run `cloudless rollback`, which switches the image and the data together")
     if obstacle := find_restart_obstacle(view, group):

@@ -45,9 +45,6 @@ def _build_event(view: View, volume: VolumeRecord, now_ms: int) -> EventRecord |
 def _describe(before: VolumeRecord, after: VolumeRecord) -> tuple[str, str, Severity] | None:
     if not before.node_id:
         return None
-    if (other := after.other_version) is not None and other != before.other_version:
-        kept = f"the PostgreSQL {other.major} data remains in copy {before.id} on node {before.node_id}"
-        return "VolumeRestored", f"switched to PostgreSQL {other.current_major}; {kept}", Severity.INFO
     if is_undoing(before) and is_undone(after):
         message = f"the restore was undone; the restored data remains in copy {before.id} on node {before.node_id}"
         return "VolumeRestoreUndone", message, Severity.INFO
@@ -56,6 +53,9 @@ def _describe(before: VolumeRecord, after: VolumeRecord) -> tuple[str, str, Seve
         if not is_lost_node(before.node_id):
             message += f"; the previous data on node {before.node_id} was not deleted"
         return "VolumeRestored", message, Severity.INFO
+    if (other := after.other_version) is not None and other != before.other_version:
+        kept = f"the PostgreSQL {other.major} data remains in copy {before.id} on node {before.node_id}"
+        return "VolumeRestored", f"switched to PostgreSQL {other.current_major}; {kept}", Severity.INFO
     if after.switch is not None and after.switch.id == after.id:
         return _describe_switch(before, after.switch)
     if after.replaced_id == before.id:

@@ -16,6 +16,7 @@ from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes import network_drive_volumes, trash
 from cloudless.core.volumes.data_directory_selection import COPY, DELETED, build_ambiguity_error, select_data
+from cloudless.core.volumes.database_versions import follow_data
 from cloudless.core.volumes.deletions import schedule_deletion
 from cloudless.core.volumes.restore_state import has_unfinished_restore, require_not_restoring
 from cloudless.core.volumes.standby_state import require_no_switch
@@ -106,6 +107,7 @@ def adopt(view: View, namespace: str, name: str, now_ms: int, node_id: str = "",
         move=None,
         restore=None,
         switch=None,
+        other_version=follow_data(view, previous, copy.held.id, copy.held.id, now_ms),
     )
     key = keys.volume(namespace, name)
     return Change(

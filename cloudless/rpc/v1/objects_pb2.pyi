@@ -8768,6 +8768,7 @@ class WalArchive(_message.Message):
     CHECKED_AT_MS_FIELD_NUMBER: _builtins.int
     PRUNING_ERROR_FIELD_NUMBER: _builtins.int
     UPLOAD_REASON_CODE_FIELD_NUMBER: _builtins.int
+    RESUMED_AT_MS_FIELD_NUMBER: _builtins.int
     window_s: _builtins.float
     is_configured: _builtins.bool
     """The database may have the role and the settings for streaming."""
@@ -8786,6 +8787,8 @@ class WalArchive(_message.Message):
     pruning_error: _builtins.str
     upload_reason_code: _builtins.str
     """The reason code of `upload_error`."""
+    resumed_at_ms: _builtins.int
+    """When the last `upload_error` ended."""
     @_builtins.property
     def streams(self) -> _containers.RepeatedCompositeFieldContainer[Global___WalStream]: ...
     def __init__(
@@ -8805,10 +8808,11 @@ class WalArchive(_message.Message):
         checked_at_ms: _builtins.int = ...,
         pruning_error: _builtins.str = ...,
         upload_reason_code: _builtins.str = ...,
+        resumed_at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["checked_at_ms", b"checked_at_ms", "failing_since_ms", b"failing_since_ms", "gap", b"gap", "gap_at_ms", b"gap_at_ms", "is_configured", b"is_configured", "obstacle", b"obstacle", "pruned_at_ms", b"pruned_at_ms", "pruning_error", b"pruning_error", "receive_error", b"receive_error", "streams", b"streams", "upload_count", b"upload_count", "upload_error", b"upload_error", "upload_reason_code", b"upload_reason_code", "window_s", b"window_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["checked_at_ms", b"checked_at_ms", "failing_since_ms", b"failing_since_ms", "gap", b"gap", "gap_at_ms", b"gap_at_ms", "is_configured", b"is_configured", "obstacle", b"obstacle", "pruned_at_ms", b"pruned_at_ms", "pruning_error", b"pruning_error", "receive_error", b"receive_error", "resumed_at_ms", b"resumed_at_ms", "streams", b"streams", "upload_count", b"upload_count", "upload_error", b"upload_error", "upload_reason_code", b"upload_reason_code", "window_s", b"window_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -8888,12 +8892,33 @@ class OtherVersion(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class DirectoryMajorsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     WORKLOAD_FIELD_NUMBER: _builtins.int
     DIRECTORY_ID_FIELD_NUMBER: _builtins.int
     MAJOR_FIELD_NUMBER: _builtins.int
     CURRENT_MAJOR_FIELD_NUMBER: _builtins.int
     IMAGES_FIELD_NUMBER: _builtins.int
     SWITCHED_AT_MS_FIELD_NUMBER: _builtins.int
+    DIRECTORY_MAJORS_FIELD_NUMBER: _builtins.int
     workload: _builtins.str
     directory_id: _builtins.str
     major: _builtins.str
@@ -8902,6 +8927,10 @@ class OtherVersion(_message.Message):
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___DatabaseImage]:
         """A rollback to one of these images switches to the copy."""
+
+    @_builtins.property
+    def directory_majors(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The version of each earlier directory, unless that is `current_major`."""
 
     def __init__(
         self,
@@ -8912,10 +8941,11 @@ class OtherVersion(_message.Message):
         current_major: _builtins.str = ...,
         images: _abc.Iterable[Global___DatabaseImage] | None = ...,
         switched_at_ms: _builtins.int = ...,
+        directory_majors: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["current_major", b"current_major", "directory_id", b"directory_id", "images", b"images", "major", b"major", "switched_at_ms", b"switched_at_ms", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["current_major", b"current_major", "directory_id", b"directory_id", "directory_majors", b"directory_majors", "images", b"images", "major", b"major", "switched_at_ms", b"switched_at_ms", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

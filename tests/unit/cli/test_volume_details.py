@@ -10,10 +10,15 @@ from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 
 @pytest.mark.parametrize(
     ("copy_id", "origin"),
-    [("a", "has the data of PostgreSQL 15"), ("b", "was in use until the last restore or undo"), ("c", "")],
+    [
+        ("a", "has the data of PostgreSQL 15, to which a rollback returns"),
+        ("b", "has the data of PostgreSQL 14\nwas in use until the last restore or undo"),
+        ("c", ""),
+    ],
 )
 def test_a_copy_is_shown_with_its_origin(copy_id, origin):
-    volume = PersistentVolume(other_version={"directory_id": "a", "major": "15"}, restore={"displaced_id": "b"})
+    other = {"directory_id": "a", "major": "15", "directory_majors": {"a": "15", "b": "14"}}
+    volume = PersistentVolume(other_version=other, restore={"displaced_id": "b"})
     _, text = describe_copy(volume, PersistentVolume(id=copy_id, node_id="h1"))
     assert text.partition("\n")[2] == origin
 

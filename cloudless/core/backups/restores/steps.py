@@ -21,11 +21,13 @@ from typing import Any
 from cloudless.core import keys
 from cloudless.core.backups.restores.destination import choose_destination
 from cloudless.core.backups.restores.disk_space import UNMEASURED
+from cloudless.core.backups.restores.major_versions import find_origin_id
 from cloudless.core.backups.restores.previous_data import get_previous_data
 from cloudless.core.model import RestorePhase, VolumeRecord, VolumeRestore
+from cloudless.core.model.storage.data_upgrade import OtherVersion
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View
-from cloudless.core.volumes.database_versions import predates_upgrade
+from cloudless.core.volumes.database_versions import follow_data
 from cloudless.core.volumes.deletions import schedule_deletion
 from cloudless.core.volumes.restore_state import find_restore, is_data_available, is_undoing, mark_failed
 from cloudless.core.volumes.status import find_tasks_using
@@ -168,7 +170,6 @@ def _use_directory(
 ) -> StoredVolume:
     record = volume.record
     hostnames = restore.displaced_hostnames if restore.phase is RestorePhase.UNDONE else restore.source.hostnames
-    kept_version = None if predates_upgrade(record, restore.source.captured_at_ms) else record.other_version
     switched = replace(
         record,
         id=directory_id,
@@ -181,9 +182,22 @@ def _use_directory(
         replaced_id="",
         restore=replace(restore, displaced_hostnames=record.hostnames, displaced_version=record.other_version),
         hostnames={**record.hostnames, **hostnames},
-        other_version=restore.displaced_version if restore.phase is RestorePhase.UNDONE else kept_version,
+        other_version=_select_other_version(view, record, restore, directory_id),
     )
     return replace(volume, record=switched)
+
+
+def _select_other_version(
+    view: View, record: VolumeRecord, restore: VolumeRestore, directory_id: str
+) -> OtherVersion | None:
+    if restore.phase is not RestorePhase.UNDONE:
+        origin_id = find_origin_id(view, record, restore.source)
+        return follow_data(view, record, origin_id, directory_id, restore.ordered_at_ms)
+    followed = follow_data(view, record, directory_id, directory_id, restore.ordered_at_ms)
+    if followed is None or restore.displaced_version is None:
+        return restore.displaced_version
+    # A rollback returns to the same copy as before the restore.
+    return replace(restore.displaced_version, directory_majors=followed.directory_majors)
 
 
 def _write_switch(view: View, switched: Sequence[StoredVolume], result: str) -> Change:

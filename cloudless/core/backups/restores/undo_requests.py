@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from cloudless.core import feature_gates
 from cloudless.core.backups.restores.destination import choose_destination, list_related_volumes
 from cloudless.core.backups.restores.disk_space import UNMEASURED
+from cloudless.core.backups.restores.major_versions import check_major
 from cloudless.core.backups.restores.previous_data import get_previous_data
 from cloudless.core.backups.restores.requests import require_restorable
 from cloudless.core.backups.restores.steps import get_restore, update_restores
@@ -47,9 +48,12 @@ def decide_undo(view: View, namespace: str, name: str, *, only: bool = False) ->
     except Conflict as error:
         hint += ", or pass --only to undo the restore of a single volume" * (len(volumes) > 1)
         raise Conflict(f"cannot undo the restore of volume {name}: {error.message}", hint=hint) from error
+    warnings = list(_warn_about_related(view, namespace, names))
+    for volume in volumes:
+        warnings += check_major(view, volume.record, get_restore(volume).displaced_id)
     reason = f"undo the restore of volume {', '.join(names)}"
     change = update_restores(volumes, reason, phase=RestorePhase.UNDOING, message="")
-    return RestoreDecision(change, restore.order, tuple(_warn_about_related(view, namespace, names)))
+    return RestoreDecision(change, restore.order, tuple(warnings))
 
 
 def _list_restored_together(view: View, namespace: str, order: str) -> list[StoredVolume]:

@@ -16,6 +16,7 @@ from cloudless.core.backups.restores.backup_selection import (
 )
 from cloudless.core.backups.restores.destination import choose_destination, list_related_volumes
 from cloudless.core.backups.restores.disk_space import UNMEASURED
+from cloudless.core.backups.restores.major_versions import check_major
 from cloudless.core.backups.restores.point_in_time import RestorePoint, extend_with_log, select_point
 from cloudless.core.backups.restores.requests import plan_restore
 from cloudless.core.backups.volumes.catalog import find_source_volume, resolve_policy
@@ -27,7 +28,6 @@ from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.volumes.database_versions import predates_upgrade
 from cloudless.core.volumes.restore_state import find_restore, is_data_available, require_not_restoring
 from cloudless.core.volumes.status import find_tasks_using
 from cloudless.core.volumes.volume_lookup import find_copies, find_volume
@@ -87,10 +87,8 @@ def decide_restore(
         _require_unused_name(view, options, record)
     for volume_name, selected in backups.items():
         warnings += _check_backup(view, volume_name, selected)
-    if record is not None and predates_upgrade(record, point.source.captured_at_ms):
-        warnings.append(
-            f"volume {name} has changed its major version of PostgreSQL since; deploy that time's image too"
-        )
+        if (replaced := _find_record(view, namespace, volume_name)) is not None:
+            warnings += check_major(view, replaced, selected.repository.volume_id)
     node = choose_destination(view, namespace, sources, free_bytes, options.node_id)
     _require_restartable(view, namespace, backups, node.id)
     change = plan_restore(view, namespace, sources, order_id, now_ms, node)

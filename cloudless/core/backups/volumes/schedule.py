@@ -33,13 +33,17 @@ def is_requested(operation: BackupOperation) -> bool:
 
 
 def compute_retry_ms(view: View, repository: BackupRepository, operation: BackupOperation) -> int:
-    """Return when a failed operation is retried. A new setting, a returning node or an expiring lock ends the delay."""
+    """Return when a failed operation is retried.
+
+    A new setting, a returning node, an expiring lock or a log that reaches the target again ends the delay.
+    """
     storage, target = find_storage_node(repository), find_target(view, repository.target)
     nodes = filter(None, map(view.nodes.get, (operation.node_id, storage.node_id if storage else "")))
     changes_ms = [
         resolve_policy(view, repository.namespace, repository.volume).updated_at_ms,
         target.updated_at_ms if target else 0,
         repository.locked_until_ms,
+        repository.wal.resumed_at_ms if repository.wal else 0,
         *(node.status.since_ms for node in nodes if node.status is not None and node.reachable),
     ]
     is_costly = operation is repository.verification and target and target.verify_interval_s

@@ -104,5 +104,7 @@ def record_errors(repository: BackupRepository, now_ms: int, **errors: str) -> B
         repository, **{name: escape_controls(text)[:ERROR_LENGTH_MAX] for name, text in errors.items()}
     )
     archive = get_archive(updated)
+    if get_archive(repository).upload_error and not archive.upload_error:
+        updated = update_archive(updated, resumed_at_ms=now_ms)
     is_failing = archive.receive_error or archive.upload_error
     return update_archive(updated, failing_since_ms=(archive.failing_since_ms or now_ms) if is_failing else 0)

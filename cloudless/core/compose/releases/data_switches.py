@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
@@ -16,11 +15,16 @@ from cloudless.core.model.storage.data_upgrade import OtherVersion
 from cloudless.core.model.storage.wal_archive import DatabaseImage
 from cloudless.core.plan import Change, Precondition
 from cloudless.core.state.cluster_view import Node, View
-from cloudless.core.state.releases import list_released_services
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.claims import list_stored_volumes
-from cloudless.core.volumes.database_versions import find_converted_volume, to_database_image
+from cloudless.core.volumes.database_versions import (
+    find_converted_volume,
+    list_current_images,
+    read_tagged_major,
+    record_switch,
+    to_database_image,
+)
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_copies, monotonic_timestamp_ms
 from cloudless.errors import Conflict
 
@@ -34,7 +38,7 @@ def plan_upgrade_switch(view: View, volume: StoredVolume, applied: Iterable[Work
             f"nothing was deployed, because volume {volume.record.name} was not converted for this image",
             hint="run `cloudless up --upgrade-data` again",
         )
-    images = (upgrade.old.image, *_list_current_images(view, volume.record, workload, upgrade.old.major))
+    images = (upgrade.old.image, *_list_left_images(view, volume.record, workload, upgrade.old.major))
     left = OtherVersion(
         workload=workload.name,
         major=upgrade.old.major,
@@ -52,7 +56,7 @@ def describe_rollback_switch(view: View, restored: WorkloadRecord) -> Iterator[s
             f"{volume.record.id}"
         )
         return
-    tagged = _read_tagged_major(restored.spec.image)
+    tagged = read_tagged_major(restored.spec.image)
     for record in (stored.record for stored in list_stored_volumes(view, restored.namespace)):
         if (
             (other := record.other_version)
@@ -68,15 +72,9 @@ def plan_rollback_switch(view: View, restored: WorkloadRecord, now_ms: int) -> C
     if volume is None or (other := volume.record.other_version) is None:
         return None
     require_restorable(view, restored.namespace, [volume.record.name])
-    images = tuple(_list_current_images(view, volume.record, restored, other.current_major))
+    images = tuple(_list_left_images(view, volume.record, restored, other.current_major))
     left = replace(other, major=other.current_major, current_major=other.major, images=images)
     return _switch(view, volume, other.directory_id, left, now_ms)
-
-
-def _read_tagged_major(reference: str) -> str:
-    """Return "" unless the image is one whose tags start with the version of PostgreSQL."""
-    match = re.search(r"(?:(?:^|/)postg(?:res|is):|[:-]pg)(\d\d)\b", reference)
-    return match[1] if match else ""
 
 
 def _is_same_tag(spec: WorkloadSpec, image: DatabaseImage) -> bool:
@@ -84,17 +82,9 @@ def _is_same_tag(spec: WorkloadSpec, image: DatabaseImage) -> bool:
     return (spec.image.partition("@")[0], spec.image_digest) == (image.reference.partition("@")[0], image.digest)
 
 
-def _list_current_images(
-    view: View, volume: VolumeRecord, following: WorkloadRecord, major: str
-) -> list[DatabaseImage]:
-    """Return the released images of a service that belong to the volume's current data."""
-    released = (record for record in list_released_services(view, volume.namespace) if record.name == following.name)
-    excluded = (to_database_image(following.spec), *(volume.other_version.images if volume.other_version else ()))
-    return [
-        image
-        for image in dict.fromkeys(to_database_image(record.spec) for record in released)
-        if image not in excluded and _read_tagged_major(image.reference) in ("", major)
-    ]
+def _list_left_images(view: View, volume: VolumeRecord, following: WorkloadRecord, major: str) -> list[DatabaseImage]:
+    images = list_current_images(view, volume, following.name, major)
+    return [image for image in images if image != to_database_image(following.spec)]
 
 
 def _switch(view: View, volume: StoredVolume, directory_id: str, left: OtherVersion, now_ms: int) -> Change:
@@ -111,7 +101,7 @@ def _switch(view: View, volume: StoredVolume, directory_id: str, left: OtherVers
         switch=None,
         restore=None,
         replaced_id="",
-        other_version=replace(left, directory_id=record.id, switched_at_ms=now_ms),
+        other_version=record_switch(view, record, left, directory_id, now_ms),
     )
     change = write_records([replace(volume, record=switched)], f"switch volume {record.name}")
     not_deleted = Precondition(keys.node_spec(node.id), node.spec_revision)
@@ -125,7 +115,8 @@ def _get_node(view: View, record: VolumeRecord, directory_id: str, major: str) -
         (copy for copy in find_copies(view, record.namespace, record.name) if copy.held.id == directory_id), None
     )
     if copy is None:
-        hint = f"run `cloudless backup restore {name} --at TIME` with a time before the upgrade, and try again"
+        restore = f"`cloudless backup restore {name} --at TIME` with a time at which it had that version"
+        hint = f"stop the service, run {restore}, and try again"
         raise Conflict(f"the PostgreSQL {major} data of volume {name} no longer exists", hint=hint)
     node, location = view.nodes[copy.node_id], f"the PostgreSQL {major} data of volume {name} is on node {copy.node_id}"
     if not node.reachable or not node.schedulable:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from cloudless.core.model.storage.wal_archive import DatabaseImage
@@ -31,7 +32,10 @@ class DataUpgrade(Evolving):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OtherVersion(Evolving):
-    """The copy that an upgrade or its rollback has left. A rollback of `workload` to one of `images` switches to it."""
+    """The copy that an upgrade or its rollback has left. A rollback of `workload` to one of `images` switches to it.
+
+    `directory_majors` has the version of each earlier directory, unless that is `current_major`.
+    """
 
     workload: str
     directory_id: str = ""
@@ -39,3 +43,4 @@ class OtherVersion(Evolving):
     current_major: str = ""
     images: tuple[DatabaseImage, ...] = ()
     switched_at_ms: int = 0
+    directory_majors: Mapping[str, str] = field(default_factory=dict)

@@ -60,3 +60,5 @@ class WalArchive(Evolving):
     pruned_at_ms: int = 0
     checked_at_ms: int = 0
     pruning_error: str = ""
+    resumed_at_ms: int = 0
+    """When the last `upload_error` ended."""

@@ -13,6 +13,7 @@ from tests.faults.apps.application import retry
 from tests.faults.apps.project import COMMAND_TIMEOUT_S, Project
 from tests.faults.apps.quick_start import replace_text
 from tests.faults.apps.web_applications import Synapse
+from tests.faults.scorecard.databases.site import format_second
 from tests.faults.scorecard.row import Score
 from tests.faults.scorecard.testbed import Testbed
 from tests.waiting import wait_until
@@ -26,6 +27,7 @@ _CONFLICT = 5
 def measure_upgrades(testbed: Testbed, score: Score) -> None:
     upgrade = _Upgrade(testbed)
     upgrade.install()
+    first_second, first_messages = upgrade.write_first_messages()
     for step, victim in (*itertools.product(_STEPS, _VICTIMS), ("", "")):
         before = upgrade.read_messages()
         with upgrade.writing() as acknowledged:
@@ -38,6 +40,7 @@ def measure_upgrades(testbed: Testbed, score: Score) -> None:
         if victim and major == 18:
             upgrade.roll_back(before)
     upgrade.require_protection()
+    upgrade.restore_old_version(first_second, first_messages)
     gap_s = max(later - earlier for earlier, later in itertools.pairwise(acknowledged.values()))
     score.notes.append(
         f"None of {score.acknowledged_writes} messages was lost. Without a kill, writes paused for {gap_s:.0f} s."
@@ -60,6 +63,21 @@ class _Upgrade:
         assert "at /var/lib/postgresql," in project.run("up", "--upgrade-data", exit_code=_CONFLICT)
         replace_text(file, "/var/lib/postgresql/data", "/var/lib/postgresql")
         assert "--upgrade-data" in project.run("up", exit_code=_CONFLICT)
+
+    def write_first_messages(self) -> tuple[int, set[str]]:
+        """Return a second at whose end the database has exactly the returned messages."""
+        with self.writing():
+            pass
+        second = int(time.time())
+        wait_until(lambda: time.time() >= second + 1, 0.1, 10)
+        return second, self.read_messages()
+
+    def restore_old_version(self, second: int, expected: set[str]) -> None:
+        restore = ("backup", "restore", "synapse/db-data", "--at", format_second(second), "-y", "--wait")
+        assert "cloudless rollback" in self._project.run(*restore, exit_code=_CONFLICT)
+        self.roll_back(expected)
+        assert "would get PostgreSQL" not in self._project.run(*restore)
+        assert (self.read_major(), self.read_messages()) == (15, expected)
 
     def run(self, step: str, victim: str) -> int:
         cluster, log = self._testbed.cluster, self._testbed.directory / f"upgrade-{step}-{victim}.log"

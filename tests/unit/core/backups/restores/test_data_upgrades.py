@@ -7,19 +7,21 @@ import pytest
 
 from cloudless.core import keys
 from cloudless.core.backups.restores import data_upgrades as upgrades
+from cloudless.core.backups.restores.undo_requests import decide_undo
 from cloudless.core.compose.releases.data_switches import (
     describe_rollback_switch,
     plan_rollback_switch,
     plan_upgrade_switch,
 )
-from cloudless.core.model import ClusterRecord
+from cloudless.core.model import ClusterRecord, UndoSnapshot
 from cloudless.core.model.storage.data_upgrade import DatabaseVersion, DataUpgrade
 from cloudless.core.model.storage.wal_archive import DatabaseImage
 from cloudless.core.orchestration import rollout_operations
 from cloudless.core.standbys.undo_snapshots import plan_revert
+from cloudless.core.volumes.lifecycle_operations import adopt
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import Conflict
-from tests.unit.core.backups.restores.restores import NAME, RestoreStage
+from tests.unit.core.backups.restores.restores import NAME, RestoreStage, snapshot
 
 OLD, NEW = (DatabaseVersion(major=major, image=DatabaseImage(reference=f"postgres:{major}")) for major in ("15", "18"))
 UPGRADE = DataUpgrade(workload="web", old=OLD, new=NEW)
@@ -47,6 +49,10 @@ class UpgradeStage(RestoreStage):
     def with_image(self, version):
         record = self.view.workloads["default", "web"].record
         return replace(record, spec=replace(record.spec, image=version.image.reference))
+
+    def deploy(self, version):
+        self.cluster.update_workload(image=version.image.reference)
+        self.go_on()
 
     def switch(self, version=NEW):
         self.store(plan_upgrade_switch(self.view, self.stored, [self.with_image(version)], self.now_ms))
@@ -104,15 +110,73 @@ def test_a_rollback_without_the_old_data_is_refused(stage):
         plan_rollback_switch(stage.view, stage.with_image(OLD), stage.now_ms)
 
 
-def test_an_undone_restore_of_older_data_keeps_the_rollback_available(stage):
+@pytest.fixture
+def upgraded(stage):
+    """The service runs version 18. The backup `first0` has the data of version 15, and `new` that of version 18."""
     stage.convert()
     stage.switch()
-    stage.go_on()
-    other = stage.volume(NAME).other_version
-    stage.request()
-    stage.finish()
-    assert stage.volume(NAME).other_version is None
-    assert stage.volume(NAME).restore.displaced_version == other
+    stage.deploy(NEW)
+    stage.set_backups(snapshot("new", 2_000))
+    return stage
+
+
+def test_a_running_server_gets_no_backup_of_another_version(upgraded):
+    with pytest.raises(Conflict, match="PostgreSQL 15 data, but service web has PostgreSQL 18") as refusal:
+        upgraded.request(backup_id="first0")
+    assert refusal.value.hint.startswith("first run `cloudless rollback --to RELEASE`")
+    assert upgraded.request(backup_id="first0", new_name="old").warnings == ()
+    assert upgraded.request(backup_id="new").warnings == ()
+
+
+def test_after_a_rollback_only_the_backups_of_the_old_version_fit(upgraded):
+    upgraded.store(plan_rollback_switch(upgraded.view, upgraded.with_image(OLD), upgraded.now_ms))
+    upgraded.deploy(OLD)
+    with pytest.raises(Conflict, match="PostgreSQL 18 data, but service web has PostgreSQL 15"):
+        upgraded.request(backup_id="new")
+    assert upgraded.request(backup_id="first0").warnings == ()
+    upgraded.finish()
+    assert upgraded.volume(NAME).other_version.current_major == "15"
+
+
+def test_without_the_old_copy_a_stopped_service_gets_the_old_data_and_then_the_old_image(upgraded):
+    volume = upgraded.volume(NAME)
+    upgraded.hold(volume.node_id)
+    upgraded.add_directory(volume.node_id, volume.id, NAME, volume.created_at_ms)
+    with pytest.raises(Conflict) as refusal:
+        upgraded.request(backup_id="first0")
+    assert refusal.value.hint.startswith("run `cloudless compose stop web`")
+    upgraded.scale(0)
+    assert "before you start it" in upgraded.request(backup_id="first0").warnings[0]
+    upgraded.finish()
+    assert plan_rollback_switch(upgraded.view, upgraded.with_image(OLD), upgraded.now_ms) is None
+    upgraded.deploy(OLD)
+    upgraded.scale(1)
+    with pytest.raises(Conflict, match="PostgreSQL 18 data, but service web has PostgreSQL 15"):
+        decide_undo(upgraded.view, "default", NAME)
+    upgraded.store(plan_rollback_switch(upgraded.view, upgraded.with_image(NEW), upgraded.now_ms))
+    assert upgraded.volume(NAME).id == volume.id
+
+
+def test_an_undone_restore_of_older_data_keeps_the_rollback_available(upgraded):
+    before = upgraded.volume(NAME)
+    upgraded.scale(0)
+    upgraded.request(backup_id="first0")
+    upgraded.finish()
+    restored_id = upgraded.volume(NAME).id
+    upgraded.scale(1)
+    upgraded.store(decide_undo(upgraded.view, "default", NAME).change)
+    upgraded.finish()
+    after, old_id = upgraded.volume(NAME), before.other_version.directory_id
+    assert after.id == before.id
+    assert after.other_version == replace(before.other_version, directory_majors={old_id: "15", restored_id: "15"})
+
+
+def test_adopting_the_old_copy_records_its_version(upgraded):
+    before = upgraded.volume(NAME)
+    upgraded.scale(0)
+    upgraded.store(adopt(upgraded.view, "default", NAME, upgraded.now_ms, volume_id=before.other_version.directory_id))
+    other = upgraded.volume(NAME).other_version
+    assert (other.current_major, other.major, other.directory_id, other.images) == ("15", "18", before.id, (NEW.image,))
 
 
 def test_neither_the_image_nor_the_data_can_be_reverted_alone(stage, monkeypatch):
@@ -121,6 +185,8 @@ def test_neither_the_image_nor_the_data_can_be_reverted_alone(stage, monkeypatch
     monkeypatch.setattr(rollout_operations, "find_revision", Mock(return_value=stage.with_image(OLD)))
     with pytest.raises(Conflict, match="another major version"):
         rollout_operations.undo(stage.view, stage.with_image(NEW), 99, stage.now_ms)
-    group = Mock(volumes=[find_volume(stage.view, "default", NAME)])
+    volume = find_volume(stage.view, "default", NAME)
+    earlier = UndoSnapshot(number=1, id="u1", source_id=volume.record.other_version.directory_id)
+    group = Mock(volumes=[replace(volume, record=replace(volume.record, undo_snapshots=(earlier,)))])
     with pytest.raises(Conflict, match="another major version"):
-        plan_revert(stage.view, group, Mock(captured_at_ms=stage.now_ms - 1), "revert", stage.now_ms)
+        plan_revert(stage.view, group, earlier, "revert", stage.now_ms)

@@ -12,8 +12,9 @@ from cloudless.core.backups.volumes.base_backups import DAY_MS
 from cloudless.core.backups.volumes.catalog import repository_key
 from cloudless.core.backups.volumes.hourly import apply_hourly
 from cloudless.core.backups.volumes.retention import select_expired
+from cloudless.core.backups.volumes.schedule import compute_retry_ms
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
-from cloudless.core.backups.volumes.transitions import drop_snapshots
+from cloudless.core.backups.volumes.transitions import Operation, drop_snapshots, update_status
 from cloudless.core.backups.wal import batches, retention, sources, streams
 from cloudless.core.backups.wal.failover import find_failover_stream
 from cloudless.core.backups.wal.periods import list_periods
@@ -204,3 +205,12 @@ def test_an_image_volume_with_data_prevents_the_replay_only_while_it_may_be_moun
         stage.cluster.put(keys.task_observed(task.id), replace(task.observed, declared_paths=paths))
     store(stage, replace(SECOND, volume_id=volume.id, node_id="n2"))
     assert bool(find_failover_stream(stage.view, volume, "n2")) == replays
+
+
+def test_a_failed_backup_is_retried_as_soon_as_the_log_reaches_the_target_again(stage):
+    repository = update_status(store(stage, SECOND), Operation.BACKUP, failures=7, finished_at_ms=stage.now_ms)
+    delays_s = []
+    for second, error in enumerate(("", "unreachable", "", ""), start=1):
+        repository = streams.record_errors(repository, stage.now_ms + 1000 * second, upload_error=error)
+        delays_s.append((compute_retry_ms(stage.view, repository, repository.backup) - stage.now_ms) // 1000)
+    assert delays_s == [4 * 3600, 4 * 3600, 3, 3]

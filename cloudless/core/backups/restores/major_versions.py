@@ -1,0 +1,38 @@
+"""Keep a restore or its undo from giving a running PostgreSQL server the data of another major version."""
+
+from __future__ import annotations
+
+from cloudless.core.backups.volumes.catalog import find_repository
+from cloudless.core.compose_labels import SERVICE_ANNOTATION
+from cloudless.core.model import RestoreSource, VolumeRecord
+from cloudless.core.state.cluster_view import View
+from cloudless.core.volumes.database_versions import get_major, is_other_version
+from cloudless.core.volumes.volume_lookup import find_copies
+from cloudless.errors import Conflict
+
+
+def find_origin_id(view: View, volume: VolumeRecord, source: RestoreSource) -> str:
+    """Return the directory from which a backup was taken, or ""."""
+    repository = find_repository(view, volume.namespace, source.repository_id)
+    return repository.volume_id if repository is not None else ""
+
+
+def check_major(view: View, volume: VolumeRecord, origin_id: str) -> list[str]:
+    """Return a warning if a stopped service cannot read the data of `origin_id`. Raises Conflict for a running one."""
+    other = volume.other_version
+    if other is None or (workload := view.workloads.get((volume.namespace, other.workload))) is None:
+        return []
+    spec, major = workload.record.spec, get_major(other, origin_id)
+    deployed = other.major if is_other_version(volume, other.workload, spec) else other.current_major
+    if major == deployed:
+        return []
+    service = workload.record.annotations.get(SERVICE_ANNOTATION, other.workload)
+    problem = f"volume {volume.name} would get PostgreSQL {major} data, but service {service} has PostgreSQL {deployed}"
+    rollback = f"`cloudless rollback --to RELEASE` with a release that has PostgreSQL {major}"
+    if not spec.replicas:
+        return [f"{problem}; before you start it, run {rollback}"]
+    has_copy = any(copy.held.id == other.directory_id for copy in find_copies(view, volume.namespace, volume.name))
+    if has_copy and major == other.major:
+        raise Conflict(problem, hint=f"first run {rollback}, which switches the image and the data together")
+    hint = f"run `cloudless compose stop {service}`, repeat this command, and then run {rollback}"
+    raise Conflict(problem, hint=hint)
