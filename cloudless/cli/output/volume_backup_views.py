@@ -165,7 +165,7 @@ def _format_activity(info: pb.BackupRepositoryInfo) -> str:
     notes += ["damaged"] if _is_damaged(repository) else []
     notes += [f"{noun} queued" for noun, operation in operations if operation.requested > operation.completed]
     return ", ".join(notes) or (
-        "ok" if repository.snapshots else "no backup yet" if info.state == "ACTIVE" else "empty"
+        "ok" if repository.snapshots else "no backup yet" if info.state == "ACTIVE" else "no backups"
     )
 
 

@@ -71,7 +71,8 @@ class RiskReview:
             entries = "".join(f"\n- {risk}" for risk in refused)
             option = self._hooks.describe_acceptance(list(dict.fromkeys(risk.kind for risk in refused)))
             raise Conflict(
-                f"stopped before changes that may be mistakes:{entries}", hint=f"if this is deliberate, {option}"
+                f"stopped before changes that may be mistakes:{entries}",
+                hint=f"follow the advice above; or, if this is deliberate, {option}",
             )
         if self._is_enforced is False and any(risk.kind is not RiskKind.NEW_DIRECTORY for risk in risks):
             report(

@@ -118,9 +118,10 @@ def list_artifact_outcomes(view: View, errors: Errors) -> Iterator[Outcome]:
 def list_volume_outcomes(view: View, errors: Errors) -> Iterator[Outcome]:
     for volume in list_recovery_volumes(view):
         if volume.restore is not None or is_lost_node(volume.node_id):
-            message = errors.get((volume.namespace, volume.name)) or _describe_volume(volume)
             has_data = bool(volume.node_id) and not is_lost_node(volume.node_id)
-            yield Outcome("volume", volume.namespace, volume.name, has_data, message)
+            # A user may have restored the volume since its error.
+            error = "" if has_data else errors.get((volume.namespace, volume.name))
+            yield Outcome("volume", volume.namespace, volume.name, has_data, error or _describe_volume(volume))
 
 
 def _describe_volume(volume: VolumeRecord) -> str:

@@ -16,6 +16,7 @@ from cloudless.core.model import BackupRepository, RestoreSource, VolumeRecord
 from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.preview_catalog import list_production_volumes
+from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.recovery_state import is_lost_node
 from cloudless.core.volumes.restore_state import find_restore, has_unfinished_restore, is_undone
@@ -69,11 +70,7 @@ def select_backup(view: View, volume: VolumeRecord, excluded_ids: Collection[str
     )
     name = qualified(volume.namespace, volume.name)
     if backup is None:
-        hint = f"run `cloudless volume release {name}` to start with an empty volume"
-        earlier = catalog.list_repositories(view, volume.namespace, volume.name)
-        if any(catalog.list_restorable(view, repository) for repository in earlier):
-            hint += f", or `cloudless backup restore {name}` to select another backup of a volume with this name"
-        raise Conflict(f"the volume has no backup{' from that time' if at_ms else ''}", hint=hint)
+        raise _explain_missing_backup(view, volume, at_ms)
     policy = catalog.resolve_policy(view, volume.namespace, backup.repository.volume)
     if backup.snapshot.method == DUMP_METHOD and not policy.restore_command:
         raise Conflict(
@@ -82,6 +79,24 @@ def select_backup(view: View, volume: VolumeRecord, excluded_ids: Collection[str
             f"then run `cloudless backup restore {name}`",
         )
     return backup
+
+
+def _explain_missing_backup(view: View, volume: VolumeRecord, at_ms: int) -> Conflict:
+    name, period = qualified(volume.namespace, volume.name), " from that time" if at_ms else ""
+    related = catalog.list_repositories(view, volume.namespace, volume.name)
+    earlier = [repository for repository in related if catalog.list_restorable(view, repository)]
+    other = volume.other_version
+    if other is not None and any(repository.volume_id == other.directory_id for repository in earlier):
+        time = format_backup_time(other.switched_at_ms)
+        return Conflict(
+            f"the volume has no backup{period} with its PostgreSQL {other.current_major} data, which dates from {time}",
+            hint=f"to return to PostgreSQL {other.major}, run `cloudless backup restore {name} --at TIME` with the "
+            "last earlier time in `cloudless backup status`, and then `cloudless rollback`",
+        )
+    hint = f"run `cloudless volume release {name}` to start with an empty volume"
+    if earlier:
+        hint += f", or `cloudless backup restore {name}` to select another backup of a volume with this name"
+    return Conflict(f"the volume has no backup{period}", hint=hint)
 
 
 def build_recovery_source(volume: VolumeRecord, backup: Backup, at_ms: int = 0) -> RestoreSource:

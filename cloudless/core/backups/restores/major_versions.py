@@ -7,6 +7,7 @@ from cloudless.core.compose_labels import SERVICE_ANNOTATION
 from cloudless.core.model import RestoreSource, VolumeRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.database_versions import get_major, is_other_version
+from cloudless.core.volumes.restore_state import is_data_available
 from cloudless.core.volumes.volume_lookup import find_copies
 from cloudless.errors import Conflict
 
@@ -18,7 +19,7 @@ def find_origin_id(view: View, volume: VolumeRecord, source: RestoreSource) -> s
 
 
 def check_major(view: View, volume: VolumeRecord, origin_id: str) -> list[str]:
-    """Return a warning if a stopped service cannot read the data of `origin_id`. Raises Conflict for a running one."""
+    """Return a warning if the service cannot read the data of `origin_id`. Raises Conflict unless it is down."""
     other = volume.other_version
     if other is None or (workload := view.workloads.get((volume.namespace, other.workload))) is None:
         return []
@@ -29,8 +30,8 @@ def check_major(view: View, volume: VolumeRecord, origin_id: str) -> list[str]:
     service = workload.record.annotations.get(SERVICE_ANNOTATION, other.workload)
     problem = f"volume {volume.name} would get PostgreSQL {major} data, but service {service} has PostgreSQL {deployed}"
     rollback = f"`cloudless rollback --to RELEASE` with a release that has PostgreSQL {major}"
-    if not spec.replicas:
-        return [f"{problem}; before you start it, run {rollback}"]
+    if not spec.replicas or not is_data_available(view, volume):
+        return [f"{problem}; afterward, run {rollback}"]
     has_copy = any(copy.held.id == other.directory_id for copy in find_copies(view, volume.namespace, volume.name))
     if has_copy and major == other.major:
         raise Conflict(problem, hint=f"first run {rollback}, which switches the image and the data together")

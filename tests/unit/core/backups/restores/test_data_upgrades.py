@@ -6,6 +6,8 @@ from unittest.mock import Mock
 import pytest
 
 from cloudless.core import keys
+from cloudless.core.backups.recovery.outcomes import list_volume_outcomes
+from cloudless.core.backups.recovery.volume_sources import select_backup
 from cloudless.core.backups.restores import data_upgrades as upgrades
 from cloudless.core.backups.restores.undo_requests import decide_undo
 from cloudless.core.compose.releases.data_switches import (
@@ -146,7 +148,7 @@ def test_without_the_old_copy_a_stopped_service_gets_the_old_data_and_then_the_o
         upgraded.request(backup_id="first0")
     assert refusal.value.hint.startswith("run `cloudless compose stop web`")
     upgraded.scale(0)
-    assert "before you start it" in upgraded.request(backup_id="first0").warnings[0]
+    assert "afterward, run `cloudless rollback" in upgraded.request(backup_id="first0").warnings[0]
     upgraded.finish()
     assert plan_rollback_switch(upgraded.view, upgraded.with_image(OLD), upgraded.now_ms) is None
     upgraded.deploy(OLD)
@@ -169,6 +171,22 @@ def test_an_undone_restore_of_older_data_keeps_the_rollback_available(upgraded):
     after, old_id = upgraded.volume(NAME), before.other_version.directory_id
     assert after.id == before.id
     assert after.other_version == replace(before.other_version, directory_majors={old_id: "15", restored_id: "15"})
+
+
+def test_data_that_is_lost_before_its_first_backup_returns_to_the_old_version(stage):
+    stage.convert()
+    stage.switch()
+    stage.deploy(NEW)
+    lost = replace(stage.volume(NAME), agent_id="lost-disk")
+    stage.cluster.put(keys.volume("default", NAME), lost)
+    with pytest.raises(Conflict, match="no backup with its PostgreSQL 18 data") as refusal:
+        select_backup(stage.view, lost)
+    assert refusal.value.hint.startswith("to return to PostgreSQL 15")
+    assert "afterward, run `cloudless rollback" in stage.request(at_ms=2_000).warnings[0]
+    stage.finish()
+    assert stage.volume(NAME).other_version.current_major == "15"
+    (outcome,) = list_volume_outcomes(stage.view, {("default", NAME): refusal.value.message})
+    assert (outcome.recovered, outcome.message.partition(" 19")[0]) == (True, "backup of")
 
 
 def test_adopting_the_old_copy_records_its_version(upgraded):
