@@ -119,7 +119,7 @@ SUMMARY = (
         "omits the hourly transfer of unchanged volumes. The slow host also runs a coordinator, and runs no cloudless "
         "service while Docker Compose is measured. `compose restart` returns later, because it observes the new task. "
         "pgbench runs with 8 clients at scale 10, three times for one minute in each mode. Both hosts and the backup "
-        "target share its disk and CPUs, and the runs of one mode differ more than the two modes do."
+        "target share its disk and CPUs, so single runs vary widely."
     )),
     Layout(("backup",), "Volume backups",
         "An agent backs up the volume of a running task to an empty repository on the same disk, and restores it.", (
