@@ -60,7 +60,8 @@ class MemberRestarter:
             await self._transfer_leadership()
             logger.info("restarting etcd so that it trusts the new certificate authority")
             try:
-                await self._supervisor.restart(grace_s=GRACE_S)
+                async with self._members.pause_changes():
+                    await self._supervisor.restart(grace_s=GRACE_S)
             except MemberFailed as error:  # etcd is permanently down; the supervisor reports why and shuts down
                 logger.warning("cannot restart etcd to load the new certificate authority: {}", error)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 
 from loguru import logger
 
@@ -146,6 +146,13 @@ class Members:
         if _count_voters(self.list) == 1 < _count_voters(previous):
             # Another coordinator may have served the removal, or its response may have been lost.
             await self._admin.persist_commit_index()
+
+    @contextlib.asynccontextmanager
+    async def pause_changes(self) -> AsyncIterator[None]:
+        """Delay this coordinator's membership changes, and persist the earlier ones, so that etcd can be killed."""
+        async with self._change_lock:
+            await self._admin.persist_commit_index()
+            yield
 
     def find(self, coordinator_id: str) -> Member:
         """Return the etcd member with the given coordinator ID or hexadecimal member ID. Raises NotFound.
