@@ -33,6 +33,7 @@ from cloudless.errors import DataDirLocked, MemberFailed, NotFound, PortInUse, S
 from cloudless.etcd.binary_lookup import EtcdBinary, SearchOptions
 from cloudless.etcd.version_policy import Version, assess_version
 from cloudless.settings import DETECT, read_agent_settings, read_coordinator_settings
+from tests.integration.dev_cluster_fixtures import free_offset
 from tests.waiting import DEADLINE_S, wait_until
 
 SLEEPER = [sys.executable, "-c", "import time; print('up', flush=True); time.sleep(600)"]
@@ -43,10 +44,10 @@ STUBBORN = [
 ]
 
 
-@pytest.fixture
+@pytest.fixture(scope="session")
 def offset() -> int:
-    """Return a port offset of this test process's own, away from real clusters."""
-    return 15_000 + os.getpid() % 8_000  # all ports below those of outgoing connections
+    """A process keeps its claimed ports until it exits, so its tests share one offset."""
+    return free_offset()
 
 
 @pytest.fixture
