@@ -19,7 +19,10 @@ def find_origin_id(view: View, volume: VolumeRecord, source: RestoreSource) -> s
 
 
 def check_major(view: View, volume: VolumeRecord, origin_id: str) -> list[str]:
-    """Return a warning if the service cannot read the data of `origin_id`. Raises Conflict unless it is down."""
+    """Check that the volume's service can read the data of the directory `origin_id`.
+
+    A mismatch raises Conflict. If the service is stopped or its data is unavailable, a warning is returned instead.
+    """
     other = volume.other_version
     if other is None or (workload := view.workloads.get((volume.namespace, other.workload))) is None:
         return []
