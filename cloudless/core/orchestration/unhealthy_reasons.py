@@ -72,6 +72,8 @@ def describe_crash_loop(inventory: TaskInventory) -> str:
     for slot in inventory.slots.values():
         if slot.has_failed_update and slot.outcome.done is not None:
             return f"{describe_exit(slot.outcome.done)}; the old task keeps running"
+        if failures := _describe_start_failures(slot):
+            return failures
     crashes, description = find_worst_crash(inventory)
     return description if crashes >= CRASH_LOOP_THRESHOLD else ""
 
@@ -82,6 +84,20 @@ def find_worst_crash(inventory: TaskInventory) -> tuple[int, str]:
     crashed = (o.task for o in new if o.absent_s is None and not o.available and o.task.crashes)
     worst = max(crashed, key=lambda task: task.crashes, default=None)
     return (worst.crashes, _describe_restarts(worst)) if worst is not None else (0, "")
+
+
+def _describe_start_failures(slot: Slot) -> str:
+    """Describe a slot whose tasks keep failing to start. The agent does not retry such a task, so it has no crashes.
+
+    Only a slot in its backoff counts, because the cause may be gone when the next attempt begins.
+    """
+    last, count = slot.outcome.last, slot.outcome.consecutive_exits
+    if last is None or count < CRASH_LOOP_THRESHOLD or not slot.outcome.resume_in_s:
+        return ""
+    has_started = last.observed is None or last.observed.started_at_ms > 0
+    if has_started or any(not occupant.outdated for occupant in slot.occupants):
+        return ""
+    return f"failed to start {count} times, {describe_exit(last)}"
 
 
 def _explain_slot(slot: Slot) -> list[str]:

@@ -233,6 +233,19 @@ def test_a_short_lived_task_is_not_available_and_a_task_that_always_fails_is_rep
     assert explain_workload(cluster.machine, *REF, NOW_MS + 6_000).crashing == "restarted 5 times, exit code 3"
 
 
+def test_tasks_that_keep_failing_to_start_are_reported_until_the_next_attempt() -> None:
+    cluster = running_cluster(replicas=1)
+    now_ms, reports = NOW_MS, []
+    for _ in range(5):
+        (task,) = active(cluster)
+        cluster.report(task.id, TaskState.FAILED, started_at_ms=0, finished_at_ms=now_ms, message="no such device")
+        reports.append(explain_workload(cluster.machine, *REF, now_ms).crashing)
+        now_ms += 20_000
+        assert explain_workload(cluster.machine, *REF, now_ms).crashing == ""
+        assert words(carry_out(cluster, now_ms))[-1] == "start"
+    assert reports == ["", "", "", "", "failed to start 5 times, no such device"]
+
+
 def test_a_workload_that_only_crashes_is_degraded_and_one_that_has_recovered_runs() -> None:
     cluster = running_cluster(replicas=1, rollout=Rollout(min_ready_s=5.0))
     (task,) = active(cluster)
