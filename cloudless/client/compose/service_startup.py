@@ -215,7 +215,7 @@ class _StartupTracker:
         try:
             missing = self._start(workload, unmet) if is_stopped(workload) else self._check_rollout(response)
         except RolloutFailed as error:
-            self.failed[name] = error.message + self._describe_last_failure(name, self._goals[name].generation)
+            self.failed[name] = self._add_last_failure(error.message, name)
             if response.outcome.reason == "rolled-back" and not workload.record.rollback_of:
                 return ""  # The whole release was rolled back, possibly because of another service.
             report(f"{self.service_of[name]} failed")
@@ -341,14 +341,17 @@ class _StartupTracker:
         has_started = name in self.failed or (name in self._seen and self._seen[name].summary.running > 0)
         return has_started and dependency.condition == START_CONDITION_STARTED
 
-    def _describe_last_failure(self, name: str, generation: int) -> str:
-        """Return the error message of the most recent failed task, as reported by its node.
+    def _add_last_failure(self, message: str, name: str) -> str:
+        """Append the node and the error of the most recent failed task.
 
-        This message is needed because a task that never started has no output.
+        The error is needed because a task that never started has no output.
         """
-        tasks = list_tasks(self._client, self.namespace, name)
+        tasks, generation = list_tasks(self._client, self.namespace, name), self._goals[name].generation
         failed = [task for task in tasks if task.state == "FAILED" and task.desired.task_generation == generation]
-        return "".join(f" (on {task.desired.node_id}: {task.observed.message})" for task in failed[-1:])
+        if not failed:
+            return message
+        node, cause = failed[-1].desired.node_id, failed[-1].observed.message
+        return f"{message} (on {node})" if cause in message else f"{message} (on {node}: {cause})"
 
 
 def _build_error(tracker: _StartupTracker, failed: Mapping[str, str], *more: str) -> RolloutFailed:

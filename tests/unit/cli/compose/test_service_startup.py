@@ -37,6 +37,17 @@ def test_a_crash_is_a_failure_and_is_waited_out_only_beside_what_still_runs(coor
     assert ("for the state 'running'" in done.stderr) is is_waited_for
 
 
+@pytest.mark.parametrize(
+    ("summary", "expected"),
+    [("no such path", "no such path) (on n1)"), ("no such …", "no such …) (on n1: no such path)")],
+)
+def test_a_start_failure_names_the_node_and_states_the_whole_cause_once(coordinator, summary, expected):
+    task = {"state": "FAILED", "desired": {"node_id": "n1"}, "observed": {"message": "no such path"}}
+    coordinator.answer(rpc_catalog.LIST_TASKS, rpc_catalog.LIST_TASKS.response(tasks=[task]))
+    done = start(coordinator, objects_pb2.START_CONDITION_COMPLETED, f"failed to start 5 times, {summary}")
+    assert (done.exit_code, expected in done.stderr) == (10, True)
+
+
 def test_what_is_only_slow_has_not_failed(coordinator):
     assert start(coordinator, objects_pb2.START_CONDITION_COMPLETED, "").exit_code == 3
 
