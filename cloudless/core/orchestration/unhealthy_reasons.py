@@ -89,7 +89,7 @@ def find_worst_crash(inventory: TaskInventory) -> tuple[int, str]:
 def _describe_start_failures(slot: Slot) -> str:
     """Describe a slot whose tasks keep failing to start. The agent does not retry such a task, so it has no crashes.
 
-    Only a slot in its backoff counts, because the cause may be gone when the next attempt begins.
+    Only a slot in its backoff counts, because the cause may be gone when the next attempt starts.
     """
     last, count = slot.outcome.last, slot.outcome.consecutive_exits
     if last is None or count < CRASH_LOOP_THRESHOLD or not slot.outcome.resume_in_s:
