@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
+from itertools import takewhile
 
 from cloudless.core.model import TaskState
 from cloudless.core.orchestration.prefetch.prefetch_status import describe_prefetch
@@ -91,13 +92,17 @@ def _describe_start_failures(slot: Slot) -> str:
 
     Only a slot in its backoff counts, because the cause may be gone when the next attempt starts.
     """
-    last, count = slot.outcome.last, slot.outcome.consecutive_exits
-    if last is None or count < CRASH_LOOP_THRESHOLD or not slot.outcome.resume_in_s:
+    if not slot.outcome.resume_in_s or any(not occupant.outdated for occupant in slot.occupants):
         return ""
-    has_started = last.observed is None or last.observed.started_at_ms > 0
-    if has_started or any(not occupant.outdated for occupant in slot.occupants):
+    newest_first = (task for task in reversed(slot.ended) if task.desired.task_generation == slot.target)
+    failed = list(takewhile(_has_never_started, newest_first))
+    if len(failed) < CRASH_LOOP_THRESHOLD:
         return ""
-    return f"failed to start {count} times, {describe_exit(last)}"
+    return f"failed to start {len(failed)} times, {describe_exit(failed[0])}"
+
+
+def _has_never_started(task: Task) -> bool:
+    return task.observed is not None and not task.observed.started_at_ms
 
 
 def _explain_slot(slot: Slot) -> list[str]:

@@ -246,6 +246,17 @@ def test_tasks_that_keep_failing_to_start_are_reported_until_the_next_attempt() 
     assert reports == ["", "", "", "", "failed to start 5 times, no such device"]
 
 
+def test_tasks_that_ran_before_they_exited_are_not_counted_as_start_failures() -> None:
+    cluster = running_cluster(replicas=1)
+    now_ms = NOW_MS
+    for has_started in (True, True, True, True, False):
+        (task,) = active(cluster)
+        cluster.report(task.id, TaskState.FAILED, started_at_ms=now_ms if has_started else 0, finished_at_ms=now_ms)
+        assert explain_workload(cluster.machine, *REF, now_ms).crashing == ""
+        now_ms += 20_000
+        carry_out(cluster, now_ms)
+
+
 def test_a_workload_that_only_crashes_is_degraded_and_one_that_has_recovered_runs() -> None:
     cluster = running_cluster(replicas=1, rollout=Rollout(min_ready_s=5.0))
     (task,) = active(cluster)
