@@ -42,6 +42,14 @@ def _slow_down(period_s: float, started_s: float) -> float:
     return max(period_s, min(0.1, (time.monotonic() - started_s) / 50))
 
 
+def has_exited(pid: int) -> bool:
+    """Return whether a process has exited, even if it is still a zombie or is reaped during the check."""
+    try:
+        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[0] in (b"Z", b"X")
+    except (FileNotFoundError, ProcessLookupError):
+        return True
+
+
 def stands_still(pid: int) -> bool:
     """Return whether all threads of a process have been suspended. Until then, the process may still respond."""
     threads = (path.read_text(encoding="utf-8") for path in Path(f"/proc/{pid}/task").glob("*/stat"))

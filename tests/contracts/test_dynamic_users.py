@@ -101,6 +101,9 @@ async def test_a_task_gets_to_its_directory_where_the_way_is_closed(rig: Rig, di
     (directory / "hidden").touch()
     script = f"pwd; touch $HOME/a $TMPDIR/b && ls $HOME; ls -A {directory} 2>&1 | grep -c hidden"
     await rig.start(f"{script}; exec sleep 600", security_context=OWN)
+    async with asyncio.timeout(DEADLINE_S):
+        while len(await rig.read()) < 3:
+            await asyncio.sleep(0.01)
     assert await run_beside(rig, "pwd; ls $TMPDIR") == [str(rig.home), "b"]
     assert await rig.read() == [str(rig.home), "a", "0"]
     assert sorted(path.name for path in directory.iterdir()) == ["hidden", "tasks"], "seen by the task alone"

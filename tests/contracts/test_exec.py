@@ -16,7 +16,7 @@ from cloudless.errors import NotFound, TemporaryError
 from cloudless.ports import ExecRequest, StartRequest, TerminalSize
 from tests.contracts.executor_fixtures import Harness, docker, fake, harness, real, root_of
 from tests.contracts.task_id import TASK_ID
-from tests.waiting import DEADLINE_S, until
+from tests.waiting import DEADLINE_S, has_exited, until
 
 pytestmark = pytest.mark.any_user
 
@@ -192,7 +192,7 @@ async def test_a_launcher_that_is_killed_takes_commands_with_it_and_is_replaced(
     with pytest.raises(TemporaryError, match="was killed"):
         await run()
     assert await run_beside(real, "exit 3") == (3, b"", b"")
-    await until(lambda: not left[0].is_running() or left[0].status() == psutil.STATUS_ZOMBIE)
+    await until(lambda: has_exited(left[0].pid))
 
 
 async def test_an_agent_that_is_gone_takes_the_commands_beside_its_tasks_with_it(real: Harness) -> None:
@@ -202,7 +202,7 @@ async def test_an_agent_that_is_gone_takes_the_commands_beside_its_tasks_with_it
         await until(lambda: find_beside())
         family = find_beside()
         real.executor.close()  # closes the socket, as the end of the agent's process does
-        await until(lambda: not any(one.is_running() and one.status() != psutil.STATUS_ZOMBIE for one in family))
+        await until(lambda: all(has_exited(process.pid) for process in family))
 
 
 @pytest.fixture(params=["real", pytest.param("docker", marks=pytest.mark.docker)])

@@ -294,13 +294,16 @@ async def test_grandchildren_that_left_the_group_are_gone_after_the_grace(real: 
 async def test_the_main_process_is_asked_first_so_that_its_workers_finish(
     real: Harness, mode: KillMode, finished: bool
 ) -> None:
-    work = "(echo > begun; sleep 0.5; echo > done) & trap : TERM; wait; wait"
-    spec = TaskSpec(command=("sh", "-c", work), stop_grace_s=20.0, kill_mode=mode)
+    # The worker starts after the trap is set, and can finish only after the main process has received the signal.
+    worker = "echo > begun; until [ -e signaled ]; do sleep 0.01; done; echo > done"
+    script = f"trap 'echo > signaled' TERM; ({worker}) & wait; wait"
+    spec = TaskSpec(command=("sh", "-c", script), stop_grace_s=NEVER_S, kill_mode=mode)
     await real.executor.start(StartRequest(task_id=TASK_ID, attempt=1, spec=spec))
     home = root_of(real) / TASK_ID / "home"
     await until((home / "begun").exists)
-    await real.executor.stop(TASK_ID, 1, grace_s=20.0)
+    await real.executor.stop(TASK_ID, 1, grace_s=NEVER_S)
     await real.wait()
+    assert (home / "signaled").exists()
     assert (home / "done").exists() is finished
 
 
@@ -517,15 +520,28 @@ async def test_following_logs_continues_until_the_task_exits(real: Harness) -> N
 
 
 async def test_lines_written_apart_have_times_apart_over_a_rotation_too(real: Harness) -> None:
-    script = "echo early; sleep 0.4; seq 1 45000; sleep 0.4; echo late"
-    await start_shell(real, script)
-    await real.wait()
+    async def resume_after(output: bytes, gate: str) -> int:
+        """Resume the task 400 ms after the shim has logged `output`. Return the time of resuming."""
+        async with asyncio.timeout(DEADLINE_S):
+            while not (await real.read(tail_lines=1)).endswith(output):
+                await asyncio.sleep(0.01)
+        resume_ms = time.time_ns() // 1_000_000 + 400
+        await until(lambda: time.time_ns() // 1_000_000 >= resume_ms)
+        (root_of(real) / TASK_ID / "home" / gate).touch()
+        return resume_ms
+
+    pause = "pause() { until [ -e $1 ]; do sleep 0.01; done; }"
+    await start_shell(real, f"{pause}; echo early; pause numbers; seq 1 45000; pause late; echo late")
+    numbers_ms = await resume_after(b"early\n", "numbers")
+    late_ms = await resume_after(b"45000\n", "late")
+    ended = await real.wait()
     assert (root_of(real) / TASK_ID / "1/stdout.log.1.times").exists()
     parts = await read_parts(real, timestamps=True)
     times = [part.at_ms for part in parts]
     assert times == sorted(times)
     assert parts[-1].data == b"late\n"
-    assert 300 <= parts[-1].at_ms - parts[-2].at_ms <= 5_000
+    assert numbers_ms <= parts[-2].at_ms <= late_ms - 400
+    assert late_ms <= parts[-1].at_ms <= ended.finished_at_ms
     (late,) = await read_parts(real, since_ms=parts[-1].at_ms)
     assert late.data == b"late\n"
     both = b"".join(part.data for part in await read_parts(real, since_ms=parts[-2].at_ms - 200))

@@ -37,7 +37,7 @@ from tests.contracts.process_confinement_fixtures import Rig
 from tests.contracts.process_confinement_fixtures import directory as directory
 from tests.contracts.process_confinement_fixtures import rig as rig
 from tests.contracts.task_id import TASK_ID
-from tests.waiting import DEADLINE_S, until
+from tests.waiting import DEADLINE_S, has_exited, until
 
 pytestmark = pytest.mark.any_user
 
@@ -155,7 +155,7 @@ async def test_what_hides_from_its_killed_supervisor_is_found_in_the_group(limit
     hidden = psutil.Process(int(left.read_text()))
     os.kill(limiting.shim(), signal.SIGKILL)
     assert "supervisor process was killed" in (await limiting.wait()).message
-    await until(lambda: not hidden.is_running() or hidden.status() == psutil.STATUS_ZOMBIE)
+    await until(lambda: has_exited(hidden.pid))
     assert not limiting.group.members()
 
 

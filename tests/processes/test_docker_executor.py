@@ -112,8 +112,21 @@ async def test_a_taken_port_is_named_and_leaves_no_container(agent: Agent) -> No
     assert agent.states() == {}
 
 
+PAUSE = "resumed=0; trap 'resumed=$((resumed + 1))' USR1; pause() { until [ $resumed -ge $1 ]; do sleep 0.05; done; }"
+"""Defines the shell function `pause N`, which returns after the Nth call of `resume`."""
+
+
+def resume(agent: Agent) -> None:
+    with closing(agent.daemon.client()) as client:
+        client.kill("cloudless-t1-1", "SIGUSR1")
+
+
 async def test_both_streams_are_read_apart_and_in_order(agent: Agent) -> None:
-    await agent.start("echo one; sleep 0.2; echo two >&2; sleep 0.2; echo three")
+    # Docker reads the two streams independently, so each line must be logged before the next one is written.
+    await agent.start(f"{PAUSE}; echo one; pause 1; echo two >&2; pause 2; echo three")
+    for word in ("one", "two"):
+        await agent.until_printed(word)
+        resume(agent)
     await agent.wait()
     said = [(chunk.stream, chunk.data, chunk.attempt) for chunk in await agent.read()]
     assert said == [("stdout", b"one\n", 1), ("stderr", b"two\n", 1), ("stdout", b"three\n", 1)]
@@ -121,11 +134,20 @@ async def test_both_streams_are_read_apart_and_in_order(agent: Agent) -> None:
 
 
 async def test_following_continues_with_the_next_attempt_and_ends_with_the_last(agent: Agent) -> None:
-    await agent.start("echo first; sleep 0.3; exit 1")
-    following = asyncio.create_task(agent.read(follow=True))
+    output: list[bytes] = []
+
+    async def follow() -> None:
+        async for chunk in agent.executor.read_logs("t1", LogQuery(follow=True)):
+            output.append(chunk.data)
+
+    await agent.start(f"{PAUSE}; echo first; pause 1; exit 1")
+    following = asyncio.create_task(follow())
+    await agent.until(lambda: bool(output))
+    resume(agent)
     await agent.wait()
     await agent.start("echo second", attempt=2)
-    seen = b"".join(chunk.data for chunk in await following)
+    await asyncio.wait_for(following, DEADLINE_S)
+    seen = b"".join(output)
     assert seen in (b"first\nsecond\n", b"first\n"), "the next attempt may come after the follower has gone"
     assert b"".join(chunk.data for chunk in await agent.read(follow=True)) == b"second\n"
 

@@ -21,7 +21,7 @@ from cloudless.core.model import ImagePullPolicy
 from cloudless.errors import ImageMissing, TemporaryError
 from cloudless.ports import ImageLogin
 from tests.harness.virtual_time import skip_time
-from tests.waiting import NEVER_S, until
+from tests.waiting import NEVER_S, has_exited, until
 
 
 def log_in(directory: Path, password: str) -> None:
@@ -118,8 +118,7 @@ async def test_nothing_is_left_of_a_helper_that_hangs(helpers: Path, monkeypatch
     skip_time(NEVER_S)
     with pytest.raises(TemporaryError, match="the helper did not finish within 3600 s"):
         await building
-    process = Path("/proc", (helpers / "pid").read_text().strip(), "stat")
-    await until(lambda: not process.exists() or process.read_text().rpartition(")")[2].split()[0] == "Z")
+    await until(lambda: has_exited(int((helpers / "pid").read_text())))
 
 
 class RefusingEngine:

@@ -57,7 +57,7 @@ def table(tmp_path: Path, offset: int, monkeypatch: pytest.MonkeyPatch) -> Itera
     yield made
     for who in made.list_running().values():
         send(who, signal.SIGKILL)
-    wait_for_exit(made, made.list_running(), 5.0)
+    wait_for_exit(made, made.list_running(), DEADLINE_S)
 
 
 # --- layout -------------------------------------------------------------------------------------
@@ -158,7 +158,7 @@ def test_a_running_process_is_not_started_twice(table: ProcessTable) -> None:
 def test_a_killed_process_is_seen_to_be_gone_and_may_start_again(table: ProcessTable) -> None:
     first = table.start("agent-1")
     send(first, signal.SIGKILL)
-    assert wait_for_exit(table, {"agent-1": first}, 5.0) == {}
+    assert wait_for_exit(table, {"agent-1": first}, DEADLINE_S) == {}
     assert table.list_running() == {}
     assert table.describe_exit(first.pid) == "killed by SIGKILL"
     assert table.start("agent-1").pid != first.pid
@@ -254,6 +254,7 @@ def test_down_kills_what_does_not_end(table: ProcessTable, monkeypatch: pytest.M
     monkeypatch.setattr(Layout, "argv", lambda self, name: STUBBORN)
     monkeypatch.setattr("cloudless.cli.dev.down._AGENTS_S", 0.5)
     who = table.start("agent-1")
+    wait_until(lambda: "| up" in table.read_log_tail("agent-1"))  # the process now ignores SIGTERM
     stop_cluster(table, Progress())
     assert not who.is_alive()
 
@@ -332,7 +333,7 @@ def test_kill_and_start_by_name(table: ProcessTable) -> None:
     killed = CliRunner().invoke(cli, ["dev", "kill", "agent-2", *where])
     assert killed.exit_code == 0
     assert f"pid {who.pid}" in killed.output
-    wait_for_exit(table, {"agent-2": who}, 5.0)
+    wait_for_exit(table, {"agent-2": who}, DEADLINE_S)
     started = CliRunner().invoke(cli, ["dev", "start", "agent-2", *where])
     assert started.exit_code == 0
     assert "agent-2" in table.list_running()

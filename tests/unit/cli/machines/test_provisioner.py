@@ -15,6 +15,7 @@ from cloudless.errors import Unavailable
 from cloudless.rpc.v1.node_pb2 import Node
 from tests.unit.cli.machines.provisioner_fixtures import Cluster
 from tests.unit.cli.machines.provisioner_fixtures import rig as rig
+from tests.waiting import DEADLINE_S
 
 
 def add(tmp_path, cluster, *targets, **wish):
@@ -143,7 +144,7 @@ def test_coordinators_join_together_since_the_second_votes_only_with_a_third(rig
     for number in (7, 8):
         home = rig(f"10.0.0.{number}", f"c{number}", build="build-1")
         other = tmp_path / f"10.0.0.{15 - number}" / "given"  # each waits until the other has come
-        waits = f"n=0; until [ -e {other} ] || [ $n = 200 ]; do sleep 0.05; n=$((n+1)); done; [ -e {other} ]\nexit $?\n"
+        waits = f"timeout {DEADLINE_S:g} sh -c 'until [ -e {other} ]; do sleep 0.05; done'\nexit $?\n"
         (home / "program").write_text((home / "program").read_text().replace("exit 0\n", waits))
     assert add(tmp_path, Cluster(), "10.0.0.7", "10.0.0.8", role="coordinator") == [None, None]
 
