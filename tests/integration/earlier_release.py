@@ -10,7 +10,7 @@ import stat
 import subprocess
 import sys
 import zipfile
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -35,6 +35,7 @@ COMMITS = {
     "0.10.0": "d9d1284df58db3e7860b27cb5952fb6495c9ee8d",
     "0.11.0": "ad522efcea28b3841efdb88609deee5adaafa4d4",
     "0.12.0": "25e51d7ce3231d51c310557287ce7277b4b8c048",
+    "0.13.0": "f50cdf707789988d4553f74c193a4955046e82f8",
 }
 """The commit of each release, oldest first.
 
@@ -50,11 +51,16 @@ def includes(release: str, version: str) -> bool:
     return has_reached(feature_level_of(release), version)
 
 
+def to_parameters(releases: Iterable[str]) -> list[Any]:
+    """Return a test parameter for each release. Its marker lets CI select and schedule each release separately."""
+    return [pytest.param(release, marks=pytest.mark.release(release)) for release in releases]
+
+
 def feature_level_of(release: str) -> str:
     return ".".join(release.split(".")[:2])
 
 
-def unpack(folder: Path, release: str, checkout: Path = ROOT) -> Path:
+def unpack(folder: Path, release: str, checkout: Path = ROOT, with_tests: bool = False) -> Path:
     """Extract a release into `folder`. A process that starts there, or has it as PYTHONPATH, runs that release.
 
     Skip the test if the checkout has no history or a truncated one. Any other git error fails the test.
@@ -63,7 +69,8 @@ def unpack(folder: Path, release: str, checkout: Path = ROOT) -> Path:
     needs = f"the compatibility tests need commit {commit[:8]} (release {release})"
     if shutil.which("git") is None or not (checkout / ".git").exists():
         pytest.skip(f"{needs}; install git and run them in a full clone")
-    archived = _run_git(checkout, "archive", "--format=zip", "-0", commit, "cloudless", "etcd")
+    directories = ["cloudless", "etcd", "tests"] if with_tests else ["cloudless", "etcd"]
+    archived = _run_git(checkout, "archive", "--format=zip", "-0", commit, *directories)
     if archived.returncode:
         if _run_git(checkout, "rev-parse", "--is-shallow-repository").stdout.strip() == b"true":
             pytest.skip(f"{needs}, but this clone is shallow; run `git fetch --unshallow`")

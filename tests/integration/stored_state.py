@@ -22,6 +22,7 @@ _QUERIES = {
     "0.3": ("config list", "registry list", "ingress list", "network get", "image list", "folder list"),
     "0.7": ("credential list", "compose -p blog history"),
     "0.9": ("workload runs report", "notify list", "backup target list", "backup list"),
+    "0.13": ("events --audit 1d",),
 }  # fmt: skip
 """The commands that show stored records, by the version that introduced them."""
 _VOLATILE = re.compile(

@@ -24,7 +24,14 @@ from cloudless.etcd.binary_lookup import EtcdBinary
 from tests import preloaded
 from tests.architecture.tree import ROOT
 from tests.integration import old_data
-from tests.integration.earlier_release import COMMITS, CommandLine, feature_level_of, includes, unpack_shared
+from tests.integration.earlier_release import (
+    COMMITS,
+    CommandLine,
+    feature_level_of,
+    includes,
+    to_parameters,
+    unpack_shared,
+)
 from tests.integration.expired_certificates import expire_certificates
 from tests.integration.old_cluster import AGENTS, OldCluster
 from tests.integration.old_data import OldData, write_data
@@ -80,7 +87,7 @@ class Upgrade:
         return self.cluster.until(run_script, f"`{script}` succeeds in {workload}")
 
 
-@pytest.fixture(scope="module", params=RELEASES)
+@pytest.fixture(scope="module", params=to_parameters(RELEASES))
 def upgrade(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary
 ) -> Iterator[Upgrade]:
@@ -97,7 +104,7 @@ def upgrade(
 def since(first_release: str) -> pytest.MarkDecorator:
     """Run a test only for the releases that have a feature."""
     releases = [release for release in RELEASES if includes(release, first_release)]
-    return pytest.mark.parametrize("upgrade", releases, indirect=True)
+    return pytest.mark.parametrize("upgrade", to_parameters(releases), indirect=True)
 
 
 def count_attempts(cluster: OldCluster) -> Counter[str]:
@@ -294,6 +301,15 @@ def test_a_volume_backup_can_be_restored(upgrade: Upgrade) -> None:
         for path in agent.data_dir.glob(f"volumes/{volume_id}/data/*")
     ]
     assert {path.name: path.read_text() for path in files} == {"rows.txt": old_data.ROWS}
+
+
+@since("0.13")
+def test_the_audit_trail_continues(upgrade: Upgrade) -> None:
+    upgrade.cli.output("token", "create", "--description", "after the upgrade")
+    before, after = upgrade.old.state["events --audit 1d"], upgrade.cli.json("events", "--audit", "1d")
+    assert "person/root" in {entry["actor"] for entry in before}
+    assert after[: len(before)] == before
+    assert "person/inspector" in {entry["actor"] for entry in after[len(before) :]}
 
 
 def test_the_old_command_line_works_before_and_after_the_upgrade_is_finished(upgrade: Upgrade) -> None:

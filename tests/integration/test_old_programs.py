@@ -21,7 +21,7 @@ from cloudless.settings import find_unknown_settings
 from tests.architecture.tree import ROOT
 from tests.integration.broken_promises import breaks_of_answer, breaks_of_commands, breaks_of_shape
 from tests.integration.cluster import LocalCluster, manifest_of
-from tests.integration.earlier_release import COMMITS, Answer, CommandLine, ask_release, unpack_shared
+from tests.integration.earlier_release import COMMITS, Answer, CommandLine, ask_release, to_parameters, unpack_shared
 from tests.integration.etcd_fixture import binary
 from tests.integration.recorded_answers import Record, Recorded, read_record
 from tests.integration.release_questions import (
@@ -68,7 +68,7 @@ def old(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return unpack_shared(tmp_path_factory, "0.1.0")
 
 
-@pytest.fixture(scope="module", params=COMMITS)
+@pytest.fixture(scope="module", params=to_parameters(COMMITS))
 def released(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return the tree of each release, one after the other."""
     return unpack_shared(tmp_path_factory, request.param)

@@ -1,6 +1,7 @@
 """The leader and an agent upload, prune and check a write-ahead log with real restic."""
 
 import os
+import shutil
 import time
 from contextlib import nullcontext
 from dataclasses import replace
@@ -27,6 +28,8 @@ from cloudless.core.backups.wal.segments import shift_segment
 from cloudless.core.backups.wal.streams import to_wal_repository
 from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
 from cloudless.errors import BackupError
+from cloudless.rpc.codec import decode_record
+from tests.integration.earlier_release import COMMITS, ask_release, includes, to_parameters, unpack
 from tests.restic_binary import needs_restic
 from tests.restic_repository import create_repository
 from tests.unit.core.backups.restores.restores import NAME, TARGET, RestoreStage, build_repository, snapshot
@@ -36,6 +39,20 @@ HOUR_MS = 3_600_000
 SEGMENT_BYTES = 1 << 16
 FIRST_SEGMENT = "000000010000000000000001"
 KEY = "recovery-key"
+WRITE_OLD_LOG = """
+import asyncio, json, pathlib, pytest
+from cloudless.rpc.codec import encode_record
+from tests.processes.restic import test_wal_archive
+
+async def write():
+    log = await test_wal_archive.log.__wrapped__(pathlib.Path({root!r}), pytest.MonkeyPatch())
+    await log.write(hours=3)
+    segments = {{name: content.hex() for name, content in log.segments.items()}}
+    return [encode_record(log.context.record).hex(), segments, log.started_at_ms, log.now_ms]
+
+print(json.dumps(asyncio.run(write())))
+"""
+"""Run by an earlier release, with its own version of this module."""
 
 
 class Log:
@@ -152,3 +169,25 @@ async def test_a_replay_refuses_an_archive_whose_newest_upload_is_missing(log):
     await log.repository.forget([(await log.repository.list_snapshots())[-1].id])
     with pytest.raises(BackupError, match="is missing from target"):
         await log.download(from_hour=0)
+
+
+@pytest.mark.parametrize("release", to_parameters(release for release in COMMITS if includes(release, "0.13")))
+async def test_the_archive_and_the_spool_of_an_earlier_release_are_continued(log, tmp_path_factory, release):
+    tree, old_root = (
+        unpack(tmp_path_factory.mktemp("release"), release, with_tests=True),
+        tmp_path_factory.mktemp("old"),
+    )
+    record, segments, log.started_at_ms, log.now_ms = ask_release(tree, WRITE_OLD_LOG.format(root=str(old_root)))
+    log.segments = {name: bytes.fromhex(content) for name, content in segments.items()}
+    key = repository_key(log.context.record)
+    log.stage.cluster.put(key, decode_record(keys.parse(key), bytes.fromhex(record)))
+    for directory in ("target", SPOOLS):
+        shutil.rmtree(log.root / directory)
+        shutil.copytree(old_root / directory, log.root / directory)
+
+    assert await log.download(from_hour=0) == [1, 2, 3]
+    shutil.rmtree(log.root / "staging-0")
+    await log.write(hours=2)
+    await log.archiver.prune()
+    assert log.list_hours() == [(0, 5)]
+    assert await log.download(from_hour=0) == [1, 2, 3, 4, 5]

@@ -52,6 +52,7 @@ ABILITIES = {
     "0.10.0": "fields-of-0.10 protect-volumes",
     "0.11.0": "fields-of-0.11",
     "0.12.0": "fields-of-0.12",
+    "0.13.0": "fields-of-0.13",
 }
 """By release: the features that its agents name, beside those that earlier ones do."""
 

@@ -7,7 +7,7 @@ from datetime import date, timedelta
 
 from cloudless.core.versions import has_reached, level_of, parse_version
 
-RELEASE_DATES = {"0.12": date(2026, 12, 31), "0.13": date(2027, 1, 2)}
+RELEASE_DATES = {"0.12": date(2026, 12, 31), "0.13": date(2027, 1, 3)}
 """Earlier releases count as the first one."""
 AGE_MAX = timedelta(days=183)
 
