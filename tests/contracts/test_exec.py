@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from pathlib import Path
 
 import psutil
@@ -112,9 +112,12 @@ async def test_many_exec_commands_run_concurrently(harness: Harness) -> None:
 
 def find_beside() -> list[psutil.Process]:
     """Return what runs under the launchers of this process."""
-    own = [p for p in psutil.Process().children() if p.status() != psutil.STATUS_ZOMBIE]
-    launchers = [process for process in own if "exec_launcher.py" in " ".join(process.cmdline())]
-    return [child for launcher in launchers for child in launcher.children(recursive=True)]
+    found = []
+    for process in psutil.Process().children():
+        with suppress(psutil.NoSuchProcess):
+            if process.status() != psutil.STATUS_ZOMBIE and "exec_launcher.py" in " ".join(process.cmdline()):
+                found += process.children(recursive=True)
+    return found
 
 
 async def test_a_command_beside_a_process_has_its_directory_its_ports_and_its_limits(real: Harness) -> None:

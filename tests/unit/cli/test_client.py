@@ -105,8 +105,11 @@ def test_an_unreachable_cluster_is_reported_before_the_timeout() -> None:
 
 def test_a_write_without_an_answer_is_uncertain(coordinators: list[FakeCoordinator], hang) -> None:
     coordinators[0].answer(SCALE_WORKLOAD, hang)
-    with Client((coordinators[0].address,), timeout_s=0.5) as client, pytest.raises(CommitUncertain):
-        client.call(SCALE_WORKLOAD, ScaleWorkloadRequest(name="hello"))
+    coordinators[0].answer(LIST_NODES, ListNodesResponse())
+    with Client((coordinators[0].address,), timeout_s=DEADLINE_S) as client:
+        client.call(LIST_NODES, ListNodesRequest())  # Connecting must not use up the short timeout.
+        with pytest.raises(CommitUncertain):
+            client.call(SCALE_WORKLOAD, ScaleWorkloadRequest(name="hello"), timeout_s=0.5)
 
 
 def test_a_transfer_without_an_answer_is_not_repeated(coordinators: list[FakeCoordinator]) -> None:
