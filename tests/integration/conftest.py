@@ -1,9 +1,4 @@
-"""Fixtures for tests that share a cluster, and the logs of the cluster in the report of a failed test.
-
-``cluster`` is a ready cluster in its initial state. It comes from ``running_cluster``, which all files share. A file
-can override ``running_cluster`` with ``own_cluster`` to run in parallel with the others. A test chooses other timers
-with the ``with_timers`` decorator.
-"""
+"""The `cluster` fixture, and the logs of the cluster in the report of a failed test."""
 
 from __future__ import annotations
 
@@ -17,47 +12,58 @@ from typing import Any
 
 import pytest
 
-from cloudless.etcd.binary_lookup import EtcdBinary
+from tests.docker_engine import DockerDaemon
 from tests.integration.cluster import LocalCluster
-from tests.integration.shared_cluster import SharedCluster
-from tests.integration.timers import GENEROUS, Timers
+from tests.integration.cluster_pool import ClusterPool
+from tests.integration.cluster_spec import find_shared_spec, get_spec
+from tests.integration.compose_shell import Shell, open_shell
+
+POOL = pytest.StashKey[ClusterPool]()
 
 
 @pytest.fixture(scope="session")
-def running_cluster(tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary) -> Iterator[SharedCluster]:
-    with closing(SharedCluster(partial(tmp_path_factory.mktemp, "shared"), binary.path)) as shared:
-        yield shared
-
-
-@pytest.fixture(scope="module")
-def own_cluster(tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary) -> Iterator[SharedCluster]:
-    with closing(SharedCluster(partial(tmp_path_factory.mktemp, "own"), binary.path)) as shared:
-        yield shared
+def cluster_pool(tmp_path_factory: pytest.TempPathFactory, pytestconfig: pytest.Config) -> Iterator[ClusterPool]:
+    with closing(ClusterPool(partial(tmp_path_factory.mktemp, "cluster"))) as pool:
+        pytestconfig.stash[POOL] = pool
+        yield pool
 
 
 @pytest.fixture
-def timers() -> Timers:
-    return GENEROUS
+def cluster(cluster_pool: ClusterPool, request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
+    """A ready cluster with the spec that `with_cluster` has selected, or with the standard spec."""
+    spec = get_spec(request.node)
+    docker_daemon = request.getfixturevalue("docker_daemon") if spec.docker else None
+    if spec.proxy:
+        request.getfixturevalue("caddy_binary")  # This skips the test if Caddy is missing.
+    yield cluster_pool.acquire(spec, docker_daemon)
+    cluster_pool.release()
 
 
 @pytest.fixture
-def cluster(running_cluster: SharedCluster, timers: Timers) -> LocalCluster:
-    return running_cluster.acquire(timers)
+def shell(
+    cluster: LocalCluster, docker_daemon: DockerDaemon, tmp_path: Path, request: pytest.FixtureRequest
+) -> Iterator[Shell]:
+    """A shell in an empty Compose project, which is named after the first word of the test."""
+    project = request.node.name.split("_")[1]
+    shell = open_shell(cluster, docker_daemon, tmp_path / project)
+    yield shell
+    shell.compose("-p", project, "down", "-v")
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> Generator[None, None, None]:
-    """Release what the next test does not need: an idle cluster uses a third of a core and 370 MB of disk space."""
-    fixtures = dict(getattr(item, "funcargs", {}))
-    shared = fixtures.get("running_cluster")
-    next_fixtures = set(getattr(nextitem, "fixturenames", ()))
-    next_has_own = "own_cluster" in next_fixtures and nextitem.path != item.path
-    if shared is not None and ("running_cluster" not in next_fixtures or next_has_own):
-        shared.close()
-    yield
+    """Stop the shared cluster unless the next test uses it. The current test may have been skipped."""
+    directories = getattr(item, "funcargs", {}).get("tmp_path_factory")
+    shared_spec = find_shared_spec(item)
+    keeps_cluster = shared_spec is not None and shared_spec == find_shared_spec(nextitem)
+    try:
+        yield
+    finally:
+        if not keeps_cluster and POOL in item.config.stash:
+            item.config.stash[POOL].close()
     file_has_ended = nextitem is None or nextitem.path != item.path
-    if file_has_ended and ("running_cluster" not in next_fixtures or next_has_own) and "tmp_path_factory" in fixtures:
-        _delete_etcd_logs(fixtures["tmp_path_factory"].getbasetemp())
+    if file_has_ended and not keeps_cluster and directories is not None:
+        _delete_etcd_logs(directories.getbasetemp())
 
 
 def _delete_etcd_logs(root: Path) -> None:

@@ -10,7 +10,7 @@ T = TypeVar("T")
 
 
 class Reusable(Generic[T]):
-    """Starts the cluster on first use. Unlike `SharedCluster`, it accepts any setup and does not reset the cluster."""
+    """Starts the cluster on first use. Unlike `ClusterPool`, it accepts any setup and does not reset the cluster."""
 
     def __init__(self, start: Callable[[], AbstractContextManager[T]]) -> None:
         self._start = start

@@ -12,14 +12,20 @@ from pathlib import Path
 import pytest
 
 from tests.integration.cloudless_cli import must, run_cli
-from tests.integration.volume_restores_fixtures import database  # noqa: F401
+from tests.integration.cluster_spec import with_cluster
+from tests.integration.stateful_workloads import BACKUP_CLUSTER, start_database
 from tests.restic_binary import needs_restic
 
-pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.slow, needs_restic]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.slow, needs_restic, with_cluster(BACKUP_CLUSTER)]
 
 FILE_COUNT = int(os.environ.get("TEST_BACKUP_FILES", "2000"))
 FILE_MB = int(os.environ.get("TEST_BACKUP_MB", "200"))
 MEMORY_GROWTH_MB_MAX = 100
+
+
+@pytest.fixture
+def database(cluster):
+    return start_database(cluster)
 
 
 def read_peak_memory_mb(process):
@@ -31,7 +37,7 @@ def hash_file(path):
         return hashlib.file_digest(file, "sha256").digest()
 
 
-def test_a_large_file_and_a_large_directory_are_streamed(database, monkeypatch):  # noqa: F811
+def test_a_large_file_and_a_large_directory_are_streamed(database, monkeypatch):
     monkeypatch.setattr("tests.integration.cloudless_cli.TIMEOUT_S", 900)
     cluster, volume = database.cluster, database.get_volume()
     root, output = (

@@ -12,10 +12,10 @@ import pytest
 
 from tests import postgresql
 from tests.free_ports import free_ports
-from tests.integration.backed_up_ledger import AGENTS, VOLUME, Ledger
 from tests.integration.cloudless_cli import must, run_cli
-from tests.integration.cluster import LocalCluster, manifest_of
-from tests.integration.trusted import Trusted
+from tests.integration.cluster import manifest_of
+from tests.integration.cluster_spec import ClusterSpec, declare_cluster
+from tests.integration.stateful_workloads import AGENTS, VOLUME, Ledger
 from tests.processes.capture.node import mounted_filesystem
 from tests.restic_binary import needs_restic
 
@@ -29,13 +29,11 @@ exec postgres -c max_wal_size=32MB -c min_wal_size=32MB -k /mnt -h 127.0.0.1
 
 
 @pytest.fixture
-def ledger(tmp_path, binary):
+def ledger(tmp_path):
     """Only the first agent runs."""
-    with ExitStack() as disks, closing(LocalCluster(tmp_path, binary.path, trust=Trusted(tmp_path))) as cluster:
-        cluster.add_coordinators(["coordinator-1"])
-        cluster.found_together()
+    spec = ClusterSpec(coordinators=1, agents=AGENTS, tls=True)
+    with ExitStack() as disks, declare_cluster(spec, tmp_path) as cluster:
         for name in AGENTS:
-            cluster.add_agent(name)
             data_dir, directory = cluster.processes[name].data_dir, tmp_path / f"disk-{name}"
             data_dir.mkdir(parents=True, exist_ok=True)
             directory.mkdir()

@@ -14,7 +14,6 @@ import pytest
 from cloudless.adapters.etcd_process.membership_marker import Marker
 from cloudless.client.transport.rpc_catalog import GET_BACKUP_SCHEDULE, GET_DIGEST, LIST_EVENTS, SET_BACKUP_SCHEDULE
 from cloudless.errors import BackupError, InvalidSpec, NotFound, outcome_of
-from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.offline.etcdutl import REVISION_BUMP
 from cloudless.rpc.v1.backup_pb2 import GetBackupScheduleRequest, SetBackupScheduleRequest
 from cloudless.rpc.v1.cluster_pb2 import GetDigestRequest
@@ -22,6 +21,7 @@ from cloudless.rpc.v1.event_pb2 import ListEventsRequest
 from cloudless.rpc.v1.objects_pb2 import BackupSettings, BackupStatus
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import LocalCluster, manifest_of
+from tests.integration.cluster_spec import ClusterSpec, declare_cluster, start_cluster
 from tests.integration.reusable import Reusable
 
 pytestmark = pytest.mark.integration
@@ -31,30 +31,19 @@ REFUSED = outcome_of(BackupError).exit_code
 
 
 @contextmanager
-def run_cluster_with_tasks(
-    tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary, key_file: Path
-) -> Iterator[LocalCluster]:
+def run_cluster_with_tasks(tmp_path_factory: pytest.TempPathFactory, key_file: Path) -> Iterator[LocalCluster]:
     """One coordinator and one agent that runs two tasks."""
-    made = LocalCluster(tmp_path_factory.mktemp("backups"), binary.path)
-    made.add_coordinators([ONE])
-    made.processes[ONE].settings["BACKUP_KEY_FILE"] = str(key_file)
-    made.bootstrap_with(ONE)
-    made.add_agent(AGENT)
-    made.start(ONE, AGENT)
-    try:
-        made.wait_ready()
-        made.apply(manifest_of("steady", replicas=2))
-        made.until(lambda: len(running(made)) == 2, "two tasks run")
-        yield made
-    finally:
-        made.close()
+    with declare_cluster(ClusterSpec(coordinators=1, agents=(AGENT,)), tmp_path_factory.mktemp("backups")) as cluster:
+        cluster.processes[ONE].settings["BACKUP_KEY_FILE"] = str(key_file)
+        start_cluster(cluster)
+        cluster.apply(manifest_of("steady", replicas=2))
+        cluster.until(lambda: len(running(cluster)) == 2, "two tasks run")
+        yield cluster
 
 
 @pytest.fixture(scope="module")
-def reusable(
-    tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary, key_file: Path
-) -> Iterator[Reusable[LocalCluster]]:
-    with closing(Reusable(lambda: run_cluster_with_tasks(tmp_path_factory, binary, key_file))) as clusters:
+def reusable(tmp_path_factory: pytest.TempPathFactory, key_file: Path) -> Iterator[Reusable[LocalCluster]]:
+    with closing(Reusable(lambda: run_cluster_with_tasks(tmp_path_factory, key_file))) as clusters:
         yield clusters
 
 

@@ -1,35 +1,26 @@
 """Without a target, a volume survives the loss of its node in a cluster with TLS."""
 
 import os
-from contextlib import closing
 
 import pytest
 
 from cloudless.client.transport.rpc_catalog import LIST_VOLUMES
 from cloudless.rpc.v1.volume_pb2 import ListVolumesRequest
 from tests.integration.cloudless_cli import must, run_cli
-from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
-from tests.integration.trusted import Trusted
+from tests.integration.cluster import manifest_of
+from tests.integration.cluster_spec import AGENTS, ClusterSpec, with_cluster
 from tests.restic_binary import needs_restic
 
-pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.slow, needs_restic]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.root,
+    pytest.mark.slow,
+    needs_restic,
+    with_cluster(ClusterSpec(tls=True)),
+]
 
-AGENTS, VOLUME = ("agent-1", "agent-2", "agent-3"), "db.data.0"
+VOLUME = "db.data.0"
 UNPROTECTED = "without a backup outside their node"
-
-
-@pytest.fixture
-def cluster(tmp_path, binary):
-    with closing(LocalCluster(tmp_path, binary.path, trust=Trusted(tmp_path))) as cluster:
-        cluster.add_coordinators()
-        cluster.found_together()
-        for name in AGENTS:
-            cluster.add_agent(name)
-        cluster.start(*COORDINATORS)
-        cluster.trust.begin(cluster.coordinators)
-        cluster.start(*AGENTS)
-        cluster.wait_ready()
-        yield cluster
 
 
 def test_a_volume_is_restored_on_its_storage_node_and_then_backed_up_to_a_third_node(cluster):

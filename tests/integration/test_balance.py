@@ -4,10 +4,14 @@ import json
 import re
 from collections import Counter
 
-from tests.docker_engine import IMAGE
-from tests.integration.compose_commands_fixtures import cluster, pytestmark, shell
+import pytest
 
-__all__ = ["cluster", "pytestmark", "shell"]
+from tests.docker_engine import IMAGE
+from tests.integration.cluster_spec import with_cluster
+from tests.integration.compose_shell import COMPOSE_CLUSTER
+
+pytestmark = [pytest.mark.integration, pytest.mark.docker, with_cluster(COMPOSE_CLUSTER)]
+
 SERVICE = {
     "image": IMAGE,
     "command": ["sleep", "1000000"],

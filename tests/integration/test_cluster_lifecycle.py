@@ -56,9 +56,8 @@ from cloudless.rpc.v1.workload_pb2 import (
 )
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of, stale
-from tests.integration.running_cluster import AGENTS
-from tests.integration.shared_cluster import SharedCluster
-from tests.integration.timers import FAST_NODE_TIMEOUT, with_timers
+from tests.integration.cluster_spec import AGENTS, with_timers
+from tests.integration.timers import FAST_NODE_TIMEOUT
 
 pytestmark = pytest.mark.integration
 
@@ -72,11 +71,6 @@ PATIENT = {**SPREAD, "lostAfter": "1m"}
 
 Running = dict[str, tuple[int, int]]
 """Task id → (pid, attempt)."""
-
-
-@pytest.fixture(scope="module")
-def running_cluster(own_cluster: SharedCluster) -> SharedCluster:
-    return own_cluster
 
 
 # --- what is asked again and again ---

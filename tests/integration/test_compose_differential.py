@@ -12,15 +12,12 @@ from functools import partial
 
 import pytest
 
-from tests.docker_engine import IMAGE, find_lack
-from tests.integration.compose_commands_fixtures import TIMEOUT_S, Shell, cluster, shell  # noqa: F401
+from tests.docker_engine import IMAGE
+from tests.integration.cluster_spec import with_cluster
+from tests.integration.compose_shell import COMPOSE_CLUSTER, TIMEOUT_S, Shell
 from tests.processes.compose_config_fixtures import compose  # noqa: F401
 
-pytestmark = [
-    pytest.mark.integration,
-    pytest.mark.docker,
-    pytest.mark.skipif(bool(find_lack()), reason=find_lack() or "runs here"),
-]
+pytestmark = [pytest.mark.integration, pytest.mark.docker, with_cluster(COMPOSE_CLUSTER)]
 
 DECLARING = "cloudless-test/declaring:1"
 PLACES = {

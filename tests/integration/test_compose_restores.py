@@ -7,8 +7,7 @@ import pytest
 
 from tests.docker_engine import IMAGE, find_lack
 from tests.integration.cloudless_cli import must, run_cli
-from tests.integration.cluster import LocalCluster
-from tests.integration.trusted import Trusted
+from tests.integration.cluster_spec import ClusterSpec, with_cluster
 from tests.restic_binary import needs_restic
 
 pytestmark = [
@@ -17,8 +16,8 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(bool(find_lack()), reason=find_lack() or "runs here"),
     needs_restic,
+    with_cluster(ClusterSpec(coordinators=1, agents=("agent-1", "agent-2"), tls=True, docker=True)),
 ]
-AGENTS = ("agent-1", "agent-2")
 COMPOSE_FILE = """
 name: shop
 services:
@@ -32,21 +31,6 @@ volumes:
   data:
 """
 FILES = "/claim/row /site/row /image/row"
-
-
-@pytest.fixture
-def cluster(tmp_path, binary, docker_daemon):
-    with closing(LocalCluster(tmp_path, binary.path, trust=Trusted(tmp_path))) as cluster:
-        cluster.add_coordinators(["coordinator-1"])
-        cluster.found_together()
-        for name in AGENTS:
-            cluster.add_agent(name)
-            cluster.processes[name].settings |= {"DOCKER_ENABLED": "true", "DOCKER_HOST": docker_daemon.host}
-        cluster.start("coordinator-1")
-        cluster.trust.begin(cluster.coordinators)
-        cluster.start(*AGENTS)
-        cluster.wait_ready()
-        yield cluster
 
 
 def test_all_kinds_of_volumes_are_restored_in_place_and_after_their_deletion(cluster, docker_daemon, tmp_path):

@@ -7,9 +7,10 @@ import pytest
 
 from tests.distribution_registry import DistributionRegistry
 from tests.docker_engine import IMAGE
-from tests.integration import compose_commands_fixtures as commands
+from tests.integration.cluster_spec import with_cluster
+from tests.integration.compose_shell import COMPOSE_CLUSTER
 
-cluster, shell, pytestmark = commands.cluster, commands.shell, commands.pytestmark
+pytestmark = [pytest.mark.integration, pytest.mark.docker, with_cluster(COMPOSE_CLUSTER)]
 
 SERVICE = {
     "command": "sh -c 'grep -v broken /etc/mark && exec sleep 999'",

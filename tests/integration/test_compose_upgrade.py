@@ -9,14 +9,11 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.client.transport.rpc_catalog import LIST_NODES
-from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from tests.architecture.tree import ROOT
 from tests.docker_engine import IMAGE, find_lack
-from tests.integration.cluster import LocalCluster
-from tests.integration.compose_commands_fixtures import TIMEOUT_S, shell  # noqa: F401
+from tests.integration.cluster_spec import declare_cluster, start_cluster, wait_for_docker
+from tests.integration.compose_shell import COMPOSE_CLUSTER, TIMEOUT_S
 from tests.integration.earlier_release import unpack_shared
-from tests.integration.trusted import Trusted
 
 pytestmark = [
     pytest.mark.integration,
@@ -47,31 +44,13 @@ def old_release(tmp_path_factory):
 
 
 @pytest.fixture
-def cluster(tmp_path_factory, binary, docker_daemon, old_release):
-    root = tmp_path_factory.mktemp("upgrade")
-    made = LocalCluster(root, binary.path, trust=Trusted(root))
-    try:
-        made.add_coordinators(["coordinator-1"])
-        made.found_together()
-        made.add_agent("agent-1")
-        made.processes["agent-1"].settings |= {"DOCKER_ENABLED": "true", "DOCKER_HOST": docker_daemon.host}
-        for process in made.processes.values():
+def cluster(tmp_path_factory, docker_daemon, old_release):
+    spec = replace(COMPOSE_CLUSTER, agents=("agent-1",))
+    with declare_cluster(spec, tmp_path_factory.mktemp("upgrade"), docker_daemon) as cluster:
+        for process in cluster.processes.values():
             process.tree = old_release
-        made.start("coordinator-1")
-        made.trust.begin(made.coordinators)
-        made.start("agent-1")
-        wait_for_docker(made)
-        yield made
-    finally:
-        made.close()
-
-
-def wait_for_docker(cluster):
-    cluster.wait_ready()
-    cluster.until(
-        lambda: all("docker" in node.info.executors for node in cluster.call(LIST_NODES, ListNodesRequest()).nodes),
-        "the node has an engine",
-    )
+        start_cluster(cluster)
+        yield cluster
 
 
 def run(user, *words, stdin=""):
@@ -87,6 +66,7 @@ def upgrade(cluster, user):
         cluster.stop(name)
         cluster.processes[name].tree = ROOT
         cluster.start(name)
+    cluster.wait_ready()
     wait_for_docker(cluster)
 
     def finish():
@@ -98,7 +78,7 @@ def upgrade(cluster, user):
 
 
 @pytest.mark.parametrize("is_upgraded", [False, True])
-def test_shop_keeps_its_data(shell, cluster, old_release, is_upgraded):  # noqa: F811
+def test_shop_keeps_its_data(shell, cluster, old_release, is_upgraded):
     def read_rows():
         return shell.compose("exec", "db", "cat", "/named/rows", "/plain/rows").stdout.split()
 

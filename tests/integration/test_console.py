@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 
 from cloudless.client.transport.rpc_catalog import LIST_EVENTS, SET_NETWORK, UPDATE_NODE
-from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1.event_pb2 import ListEventsRequest
 from cloudless.rpc.v1.network_pb2 import SetNetworkRequest
@@ -19,6 +18,7 @@ from cloudless.rpc.v1.node_pb2 import UpdateNodeRequest
 from tests.integration.certificate_relay import relay_to
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
+from tests.integration.cluster_spec import ClusterSpec, run_cluster
 from tests.integration.console_page import (
     OBSERVE,
     chromium,
@@ -47,24 +47,11 @@ TALKER = {
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary) -> Iterator[LocalCluster]:
-    """Three coordinators, two agents, and an admin."""
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     find_chromium()
-    root = tmp_path_factory.mktemp("console")
-    cluster = LocalCluster(root, binary.path, trust=Trusted(root))
-    cluster.add_coordinators()
-    cluster.found_together()
-    cluster.add_agent("agent-1")
-    cluster.add_agent("agent-2", zone="zone-b")
-    try:
-        cluster.start(*COORDINATORS)
-        cluster.trust.begin(cluster.coordinators)
-        cluster.wait_formed()
-        cluster.start("agent-1", "agent-2")
-        cluster.wait_ready()
+    spec = ClusterSpec(agents=("agent-1", "agent-2"), zoned=True, tls=True)
+    with run_cluster(spec, tmp_path_factory.mktemp("console")) as cluster:
         yield cluster
-    finally:
-        cluster.close()
 
 
 @pytest.fixture(autouse=True)

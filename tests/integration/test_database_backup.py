@@ -7,7 +7,7 @@ import os
 import shutil
 import subprocess
 import time
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -16,8 +16,8 @@ from cloudless.client.transport import rpc_catalog
 from cloudless.rpc.v1.volume_backup_pb2 import ListVolumeBackupsRequest
 from tests.free_ports import free_ports
 from tests.integration.cloudless_cli import must, run_cli
-from tests.integration.cluster import LocalCluster, manifest_of
-from tests.integration.trusted import Trusted
+from tests.integration.cluster import manifest_of
+from tests.integration.cluster_spec import ClusterSpec, with_cluster
 from tests.restic_binary import needs_restic
 
 SIZE_MB = int(os.environ.get("CLOUDLESS_TEST_DATABASE_MB", "16"))
@@ -43,6 +43,7 @@ pytestmark = [
     pytest.mark.timeout(4 * TIMEOUT_S),
     needs_restic,
     pytest.mark.skipif(not shutil.which("initdb"), reason="needs PostgreSQL"),
+    with_cluster(ClusterSpec(coordinators=1, agents=("agent-1",), tls=True)),
 ]
 
 
@@ -76,19 +77,6 @@ class Database:
                 assert pgbench.poll() is None, "the load has stopped"
             finally:
                 pgbench.terminate()
-
-
-@pytest.fixture
-def cluster(tmp_path, binary):
-    with closing(LocalCluster(tmp_path, binary.path, trust=Trusted(tmp_path))) as cluster:
-        cluster.add_coordinators(["coordinator-1"])
-        cluster.found_together()
-        cluster.add_agent("agent-1")
-        cluster.start("coordinator-1")
-        cluster.trust.begin(cluster.coordinators)
-        cluster.start("agent-1")
-        cluster.wait_ready()
-        yield cluster
 
 
 def run(cluster, *words):

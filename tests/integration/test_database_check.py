@@ -12,10 +12,11 @@ import pytest
 from cloudless.client.transport.rpc_catalog import DEPLOY_COMPOSE, PLAN_COMPOSE
 from tests.distribution_registry import DistributionRegistry
 from tests.docker_engine import IMAGE
-from tests.integration import compose_commands_fixtures as commands
+from tests.integration.cluster_spec import with_cluster
+from tests.integration.compose_shell import COMPOSE_CLUSTER, QUICK
 
-pytestmark = commands.pytestmark
-cluster, shell = commands.cluster, commands.shell
+pytestmark = [pytest.mark.integration, pytest.mark.docker, with_cluster(COMPOSE_CLUSTER)]
+
 
 HOME, DATA = "/var/lib/postgresql", "/var/lib/postgresql/data"
 SERVER = (
@@ -42,7 +43,7 @@ def publish(registry, tag, major):
 
 def write_project(shell, settings, mount=f"data:{DATA}"):
     text = (
-        f"services: {{db: {{{settings}, restart: always, volumes: [{mount}], {commands.QUICK}}}}}\n"
+        f"services: {{db: {{{settings}, restart: always, volumes: [{mount}], {QUICK}}}}}\n"
         "volumes: {data: {}, new: {}}\nx-cloudless: {confirmRisks: true}\n"
     )
     shell.write("compose.yaml", text)

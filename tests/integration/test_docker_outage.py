@@ -1,6 +1,7 @@
 """When Docker stops, no view shows a dead container as ready, and commands name the cause."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
@@ -9,18 +10,19 @@ from cloudless.rpc.v1.event_pb2 import ListEventsRequest
 from cloudless.rpc.v1.names_pb2 import ListEndpointsRequest
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest, ListTasksRequest
-from tests.docker_engine import IMAGE, find_lack
-from tests.integration.compose_commands_fixtures import QUICK, cluster, shell  # noqa: F401
+from tests.docker_engine import IMAGE
+from tests.integration.cluster_spec import Isolation, with_cluster
+from tests.integration.compose_shell import COMPOSE_CLUSTER, QUICK
 from tests.integration.console_page import chromium, console, go, open_page
 
 pytestmark = [
     pytest.mark.integration,
     pytest.mark.docker,
-    pytest.mark.skipif(bool(find_lack()), reason=find_lack() or "runs here"),
+    with_cluster(replace(COMPOSE_CLUSTER, isolation=Isolation.NEW_CLUSTER)),
 ]
 
 
-def read_views(shell):  # noqa: F811
+def read_views(shell):
     """Return what each view of the API and the CLI shows about the project's only task."""
     call, namespace = shell.cluster.call, shell.folder.name
     (task,) = call(LIST_TASKS, ListTasksRequest(namespace=namespace)).tasks
@@ -38,18 +40,18 @@ def read_views(shell):  # noqa: F811
     }
 
 
-def read_columns(shell, kind, *names):  # noqa: F811
+def read_columns(shell, kind, *names):
     header, row = shell.cloudless(kind, "list", "-n", shell.folder.name).stdout.splitlines()
     return tuple(row[header.index(name) :].split()[0] for name in names)
 
 
-def list_conditions(cluster):  # noqa: F811
+def list_conditions(cluster):
     nodes = cluster.call(LIST_NODES, ListNodesRequest()).nodes
     return [condition.kind for node in nodes for condition in node.info.conditions if not condition.warning]
 
 
-def test_outage_of_docker_leaves_no_view_that_shows_a_dead_container_as_ready(shell, docker_daemon):  # noqa: F811
-    cluster = shell.cluster  # noqa: F811
+def test_outage_of_docker_leaves_no_view_that_shows_a_dead_container_as_ready(shell, docker_daemon):
+    cluster = shell.cluster
     service = f"image: {IMAGE}, command: httpd -f -p 6379, expose: [6379], restart: always, {QUICK}"
     shell.write("compose.yaml", f"services: {{redis: {{{service}}}}}")
     shell.compose("up", "-d")

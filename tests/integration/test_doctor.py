@@ -64,8 +64,8 @@ from cloudless.rpc.v1.maintenance_pb2 import InspectCoordinatorRequest, MakeRoom
 from tests.free_ports import free_ports
 from tests.integration.cloudless_cli import run_cli
 from tests.integration.cluster import LocalCluster, manifest_of
+from tests.integration.cluster_spec import ClusterSpec, run_cluster
 from tests.integration.doctor_fixtures import ASK_S, found
-from tests.integration.trusted import Trusted
 
 pytestmark = pytest.mark.integration
 
@@ -282,16 +282,9 @@ def on_waiting(seen: dict[str, Finding]) -> Finding | None:
     return finding if finding and "waiting to join" in finding.evidence[0] else None
 
 
-def test_a_coordinator_without_a_quorum_is_distinguished_from_a_foreign_server_over_tls(
-    tmp_path: Path, binary: EtcdBinary
-) -> None:
+def test_a_coordinator_without_a_quorum_is_distinguished_from_a_foreign_server_over_tls(tmp_path: Path) -> None:
     """The coordinator has no state to look up the caller in, so a user certificate alone must be sufficient."""
-    cluster = LocalCluster(tmp_path, binary.path, trust=Trusted(tmp_path))
-    try:
-        cluster.add_coordinators()
-        cluster.found_together()
-        cluster.start(*cluster.processes)
-        cluster.wait_ready()
+    with run_cluster(ClusterSpec(agents=(), tls=True), tmp_path) as cluster:
         all_of_them = [process.name for process in cluster.coordinators]
         cluster.kill(*all_of_them, etcd=True)
         cluster.start_listening(all_of_them[0])
@@ -302,8 +295,6 @@ def test_a_coordinator_without_a_quorum_is_distinguished_from_a_foreign_server_o
             return found if "no-quorum" in found else None
 
         assert {"no-coordinator", "not-a-coordinator"}.isdisjoint(cluster.until(told, "the doctor names the quorum"))
-    finally:
-        cluster.close()
 
 
 def test_every_coordinator_lists_the_etcd_crashes_of_one(cluster: LocalCluster) -> None:

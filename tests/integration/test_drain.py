@@ -5,25 +5,19 @@ import signal
 import pytest
 
 from tests.integration.cloudless_cli import must, run_cli
-from tests.integration.cluster import LocalCluster, manifest_of
+from tests.integration.cluster import manifest_of
+from tests.integration.cluster_spec import ClusterSpec, declare_cluster, start_cluster
 
 pytestmark = pytest.mark.integration
 
 
 @pytest.fixture
-def cluster(tmp_path, binary):
-    made = LocalCluster(tmp_path, binary.path)
-    made.add_coordinators()
-    made.found_together()
-    for name, coordinator in zip(("near", "far"), made.coordinators, strict=False):
-        made.add_agent(name)
-        made.processes[name].settings |= {"COORDINATOR_ADDR": coordinator.address(), "LABELS": f"name={name}"}
-    made.start(*made.processes)
-    try:
-        made.wait_ready()
-        yield made
-    finally:
-        made.close()
+def cluster(tmp_path):
+    with declare_cluster(ClusterSpec(agents=("near", "far")), tmp_path) as cluster:
+        for agent, coordinator in zip(cluster.agents, cluster.coordinators, strict=False):
+            agent.settings |= {"COORDINATOR_ADDR": coordinator.address(), "LABELS": f"name={agent.name}"}
+        start_cluster(cluster)
+        yield cluster
 
 
 def count_drains(cluster, outcome):

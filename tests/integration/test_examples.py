@@ -8,9 +8,8 @@ from __future__ import annotations
 
 import socket
 import ssl
-from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
@@ -31,15 +30,15 @@ from cloudless.rpc.v1.workload_pb2 import DeleteWorkloadRequest, GetWorkloadRequ
 from tests.architecture.tree import ROOT
 from tests.docker_engine import IMAGE, DockerDaemon
 from tests.integration.cloudless_cli import must, run_cli
-from tests.integration.cluster import LocalCluster, free_ports
-from tests.integration.running_cluster import AGENTS
-from tests.integration.shared_cluster import SharedCluster
+from tests.integration.cluster import LocalCluster
+from tests.integration.cluster_spec import AGENTS, STANDARD, ClusterSpec, with_cluster
 
 pytestmark = pytest.mark.integration
 
 EXAMPLES = sorted(path for path in (ROOT / "examples").glob("*.yaml") if path.stem not in ("secrets", "ingress"))
 """Secrets need certificates: `test_tls` applies that one. Ingress needs a proxy, and has its test below."""
 EXAMPLE_IMAGE = ("busybox", "1.36")
+WITH_DOCKER = replace(STANDARD, docker=True)
 EXAMPLES_LEAST = 10
 RUNS_S = 60.0
 STORED = {"config": ("app.conf", b"workers = 4\n")}
@@ -74,22 +73,16 @@ def needs_engine(path: Path) -> bool:
 
 
 @pytest.fixture
-def cluster(own_cluster: SharedCluster, request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
-    """The cluster; with an engine on agent-1, if the example needs one and there can be one."""
-    if not needs_engine(request.getfixturevalue("example")):
-        yield own_cluster.acquire()
-        return
-    daemon: DockerDaemon = request.getfixturevalue("docker_daemon")
-    daemon.client().tag(IMAGE, *EXAMPLE_IMAGE)
-    cluster = own_cluster.acquire(settings={"agent-1": {"DOCKER_ENABLED": "true", "DOCKER_HOST": daemon.host}})
-    cluster.until(lambda: "docker" in executors(cluster), "agent-1 has an engine")
-    yield cluster
-    cluster.until(lambda: not daemon.containers(), "its containers are removed")
+def example_image(example: Path, request: pytest.FixtureRequest) -> None:
+    if needs_engine(example):
+        daemon: DockerDaemon = request.getfixturevalue("docker_daemon")
+        daemon.client().tag(IMAGE, *EXAMPLE_IMAGE)
 
 
-def executors(cluster: LocalCluster) -> list[str]:
-    nodes = cluster.call(LIST_NODES, ListNodesRequest()).nodes
-    return [executor for node in nodes for executor in node.info.executors]
+def to_parameter(example: Path) -> object:
+    return pytest.param(
+        example, id=example.stem, marks=with_cluster(WITH_DOCKER if needs_engine(example) else STANDARD)
+    )
 
 
 def why_unable(cluster: LocalCluster, document: Document) -> list[str]:
@@ -115,8 +108,9 @@ def find(cluster: LocalCluster, document: Document) -> Workload | None:
         return None
 
 
-# The examples that need an engine run last, because the cluster is replaced when its settings change.
-@pytest.mark.parametrize("example", sorted(EXAMPLES, key=needs_engine), ids=lambda path: path.stem)
+# The examples that need an engine run last, so that they share a cluster.
+@pytest.mark.parametrize("example", [to_parameter(path) for path in sorted(EXAMPLES, key=needs_engine)])
+@pytest.mark.usefixtures("example_image")
 def test_an_example_runs_or_is_refused_by_just_what_is_not_honoured_yet(example: Path, cluster: LocalCluster) -> None:
     wanted = documents(example)
     text = example.read_text(encoding="utf-8")
@@ -149,10 +143,8 @@ def test_an_example_runs_or_is_refused_by_just_what_is_not_honoured_yet(example:
             cluster.until(lambda: find(cluster, document) is None, f"{document.name} is gone")  # noqa: B023
 
 
-@pytest.mark.parametrize("example", [ROOT / "examples/docker.yaml"], ids=["docker"])
-def test_a_container_reaches_the_workload_of_the_guide_to_names(
-    example: Path, cluster: LocalCluster, tmp_path: Path
-) -> None:
+@with_cluster(WITH_DOCKER)
+def test_a_container_reaches_the_workload_of_the_guide_to_names(cluster: LocalCluster, tmp_path: Path) -> None:
     db = (ROOT / "docs/reference/network.md").read_text(encoding="utf-8").split("```yaml\n")[1].partition("```")[0]
     stand_in = f"image: {IMAGE}\n  stopGrace: 1s\n  command: [httpd, -f, -p, '5432', -h, /etc]"
     fetch = "for n in db postgres db.shop.cloudless; do until wget -O- $n:5432/mark; do sleep 0.1; done; done"
@@ -171,13 +163,10 @@ def test_a_container_reaches_the_workload_of_the_guide_to_names(
         cluster.until(lambda: not any(find(cluster, document) for document in both), "both are gone")
 
 
-def test_the_ingress_example_answers_at_the_url_that_apply_prints(
-    own_cluster: SharedCluster, caddy_binary: Path
-) -> None:
-    http_port, https_port = free_ports(2)
-    proxy = {"CADDY_BIN": str(caddy_binary), "PROXY_HTTP_PORT": str(http_port), "PROXY_HTTPS_PORT": str(https_port)}
-    cluster = own_cluster.acquire(settings={"agent-1": proxy})
+@with_cluster(ClusterSpec(proxy=True))
+def test_the_ingress_example_answers_at_the_url_that_apply_prints(cluster: LocalCluster) -> None:
     agent = cluster.processes["agent-1"]
+    https_port = agent.ports["https"]
     must(run_cli(cluster, "node", "label", agent.name, "edge=true"))
     must(run_cli(cluster, "network", "set", "--proxy-labels", "edge=true"))
     url = f"https://hello.localhost:{https_port}"

@@ -30,17 +30,11 @@ from cloudless.rpc.v1.workload_pb2 import Task
 from tests.architecture.tree import ROOT
 from tests.integration.cloudless_cli import run_cli
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
-from tests.integration.shared_cluster import SharedCluster
 from tests.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.integration
 
 NAME = "host"
-
-
-@pytest.fixture(scope="module")
-def running_cluster(own_cluster: SharedCluster) -> SharedCluster:
-    return own_cluster
 
 
 @pytest.fixture

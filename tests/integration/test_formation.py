@@ -22,6 +22,7 @@ from cloudless.rpc.v1.cluster_pb2 import (
 )
 from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
+from tests.integration.cluster_spec import ClusterSpec, run_cluster
 
 pytestmark = pytest.mark.integration
 
@@ -48,18 +49,11 @@ def cluster(tmp_path: Path, binary: EtcdBinary) -> Iterator[LocalCluster]:
 
 
 @pytest.fixture(scope="module")
-def formed(tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary) -> Iterator[LocalCluster]:
+def formed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     """A running cluster that was founded together and holds a workload; a test leaves it whole."""
-    made = LocalCluster(tmp_path_factory.mktemp("formed"), binary.path)
-    made.add_coordinators()
-    made.found_together()
-    made.start(*COORDINATORS)
-    try:
-        made.wait_formed()
-        made.apply(manifest_of("kept", replicas=0))
-        yield made
-    finally:
-        made.close()
+    with run_cluster(ClusterSpec(agents=()), tmp_path_factory.mktemp("formed")) as cluster:
+        cluster.apply(manifest_of("kept", replicas=0))
+        yield cluster
 
 
 def short(order: tuple[str, ...]) -> str:

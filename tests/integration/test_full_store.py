@@ -24,6 +24,7 @@ from tests.architecture.tree import ROOT
 from tests.free_ports import free_ports
 from tests.harness.builders import build_workload
 from tests.integration.cluster import LocalCluster, manifest_of
+from tests.integration.cluster_spec import ClusterSpec, declare_cluster, start_cluster
 
 QUOTA_MB = 16
 LARGE_BYTES = 1_000_000
@@ -34,26 +35,19 @@ LARGE_COUNT = 9
 def strict_cluster(tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary) -> Iterator[LocalCluster]:
     """Start a cluster whose coordinators reach their etcd only past `strict_quota`."""
     root = tmp_path_factory.mktemp("strict")
-    made = LocalCluster(root, binary.path)
-    made.add_coordinators()
-    made.found_together()
-    made.add_agent("agent-1")
-    pairs = []
-    for process, port in zip(made.coordinators, free_ports(3), strict=True):
-        process.settings |= {
-            "ETCD_QUOTA_MB": str(QUOTA_MB),
-            "ETCD_BIN": str(move_client_port(root / process.name / "etcd", binary.path, process.ports["etcd"], port)),
-        }
-        pairs.append(f"{process.ports['etcd']}:{port}")
-    proxy = subprocess.Popen([sys.executable, "-m", "tests.integration.strict_quota", *pairs], cwd=ROOT)
-    try:
-        made.start(*made.processes)
-        made.wait_ready()
-        yield made
-    finally:
-        made.close()
-        proxy.kill()
-        proxy.wait()
+    with declare_cluster(ClusterSpec(agents=("agent-1",)), root) as cluster:
+        pairs = []
+        for process, port in zip(cluster.coordinators, free_ports(3), strict=True):
+            wrapper = move_client_port(root / process.name / "etcd", binary.path, process.ports["etcd"], port)
+            process.settings |= {"ETCD_QUOTA_MB": str(QUOTA_MB), "ETCD_BIN": str(wrapper)}
+            pairs.append(f"{process.ports['etcd']}:{port}")
+        proxy = subprocess.Popen([sys.executable, "-m", "tests.integration.strict_quota", *pairs], cwd=ROOT)
+        try:
+            start_cluster(cluster)
+            yield cluster
+        finally:
+            proxy.kill()
+            proxy.wait()
 
 
 def move_client_port(path: Path, etcd: Path, port: int, to: int) -> Path:

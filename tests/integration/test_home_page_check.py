@@ -3,16 +3,17 @@
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
+from dataclasses import replace
 from http.client import HTTPConnection
 
 import pytest
 
 from tests.docker_engine import IMAGE
-from tests.free_ports import free_ports
-from tests.integration import compose_commands_fixtures
+from tests.integration.cluster_spec import with_cluster
+from tests.integration.compose_shell import COMPOSE_CLUSTER
 
-pytestmark = compose_commands_fixtures.pytestmark
-shell = compose_commands_fixtures.shell
+pytestmark = [pytest.mark.integration, pytest.mark.docker, with_cluster(replace(COMPOSE_CLUSTER, proxy=True))]
+
 COMPOSE = rf"""
     services:
       web:
@@ -32,18 +33,9 @@ COMPOSE = rf"""
 """
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory, binary, _docker_daemon, caddy_binary):
-    http_port, https_port = free_ports(2)
-    proxy = {"CADDY_BIN": str(caddy_binary), "PROXY_HTTP_PORT": str(http_port), "PROXY_HTTPS_PORT": str(https_port)}
-    yield from compose_commands_fixtures.run_cluster(
-        tmp_path_factory.mktemp("home-page"), binary, _docker_daemon, proxy
-    )
-
-
 def fetch_status(cluster):
     agent = cluster.processes["agent-1"]
-    with closing(HTTPConnection(agent.host, int(agent.settings["PROXY_HTTP_PORT"]), timeout=60)) as connection:
+    with closing(HTTPConnection(agent.host, agent.ports["http"], timeout=60)) as connection:
         try:
             connection.request("GET", "/", headers={"Host": "shop.test"})
             return connection.getresponse().status

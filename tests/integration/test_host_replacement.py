@@ -9,7 +9,8 @@ from cloudless.rpc.v1.cluster_pb2 import GetStatusRequest
 from cloudless.rpc.v1.node_pb2 import RemoveNodeRequest, UpdateNodeRequest
 from cloudless.rpc.v1.volume_pb2 import ListVolumesRequest
 from tests.integration.cluster import manifest_of
-from tests.integration.timers import FAST_NODE_TIMEOUT, with_timers
+from tests.integration.cluster_spec import with_timers
+from tests.integration.timers import FAST_NODE_TIMEOUT
 
 pytestmark = [pytest.mark.integration, pytest.mark.root]
 

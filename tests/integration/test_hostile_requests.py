@@ -22,7 +22,6 @@ import pytest
 
 from cloudless.adapters.grpc.server import REQUEST_BYTES_MAX
 from cloudless.client.transport.rpc_catalog import APPLY_WORKLOAD, DELETE_WORKLOAD, GET_WORKLOAD
-from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.rpc.v1 import (
     agent_pb2,
     workload_pb2,
@@ -30,6 +29,7 @@ from cloudless.rpc.v1 import (
 from cloudless.rpc.v1.objects_pb2 import NodeInfo
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest, GetWorkloadRequest
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
+from tests.integration.cluster_spec import ClusterSpec, run_cluster
 from tests.integration.hostile_requests_fixtures import (
     _ENDING,
     COSTLY,
@@ -61,20 +61,12 @@ REFUSALS = (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.RESOURCE_EXHAUSTED
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary) -> Iterator[LocalCluster]:
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     """A cluster with a node and a running workload."""
-    made = LocalCluster(tmp_path_factory.mktemp("hostile"), binary.path)
-    made.add_coordinators()
-    made.found_together()
-    made.add_agent("agent-1")
-    made.start(*made.processes)
-    try:
-        made.wait_ready()
-        made.apply(manifest_of("calm"))
-        made.until(lambda: [task.state for task in made.tasks("calm")] == ["RUNNING"], "the workload runs")
-        yield made
-    finally:
-        made.close()
+    with run_cluster(ClusterSpec(agents=("agent-1",)), tmp_path_factory.mktemp("hostile")) as cluster:
+        cluster.apply(manifest_of("calm"))
+        cluster.until(lambda: [task.state for task in cluster.tasks("calm")] == ["RUNNING"], "the workload runs")
+        yield cluster
 
 
 @pytest.fixture(autouse=True)

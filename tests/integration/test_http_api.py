@@ -6,7 +6,7 @@ import asyncio
 import json
 import ssl
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing
 from pathlib import Path
 
 import grpc
@@ -20,13 +20,13 @@ from cloudless.adapters.pki.enrollment import enroll
 from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.client.transport.rpc_catalog import PLAN_COMPOSE
 from cloudless.core.identity.identity_uri import IdentityKind, server_name
-from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.rpc.v1.compose_pb2 import PlanComposeRequest
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
+from tests.integration.cluster_spec import ClusterSpec, run_cluster
 from tests.integration.http_caller import HttpCaller, context_of
 from tests.integration.reusable import Reusable
-from tests.integration.trusted import Trusted, identity_dir
+from tests.integration.trusted import identity_dir
 from tests.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.integration
@@ -35,27 +35,10 @@ NODE_SPEC = "nodes/agent-1/spec"
 AGENT = "agent-1"
 
 
-@contextmanager
-def run_trusted(tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary) -> Iterator[LocalCluster]:
-    root = tmp_path_factory.mktemp("http")
-    cluster = LocalCluster(root, binary.path, trust=Trusted(root))
-    cluster.add_coordinators()
-    cluster.found_together()
-    cluster.add_agent("agent-1")
-    try:
-        cluster.start(*COORDINATORS)
-        cluster.trust.begin(cluster.coordinators)  # until then the test is a founder, whom others may not know yet
-        cluster.wait_formed()
-        cluster.start("agent-1")
-        cluster.wait_ready()
-        yield cluster
-    finally:
-        cluster.close()
-
-
 @pytest.fixture(scope="module")
-def reusable(tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary) -> Iterator[Reusable[LocalCluster]]:
-    with closing(Reusable(lambda: run_trusted(tmp_path_factory, binary))) as clusters:
+def reusable(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reusable[LocalCluster]]:
+    spec = ClusterSpec(agents=("agent-1",), tls=True)
+    with closing(Reusable(lambda: run_cluster(spec, tmp_path_factory.mktemp("http")))) as clusters:
         yield clusters
 
 

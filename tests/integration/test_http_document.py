@@ -12,8 +12,8 @@ from schemathesis import GenerationMode
 from schemathesis.checks import not_a_server_error
 from schemathesis.specs.openapi.checks import positive_data_acceptance
 
-from cloudless.etcd.binary_lookup import EtcdBinary
 from tests.integration.cluster import COORDINATORS, LocalCluster
+from tests.integration.cluster_spec import ClusterSpec, run_cluster
 
 pytestmark = pytest.mark.integration
 EXAMPLES_MAX = {True: 1, False: 3}
@@ -23,17 +23,9 @@ LEFT_OUT = {"MakeRoom", "StoreBackup", "JoinRaftCluster", "Watch", "WatchEndpoin
 
 
 @pytest.fixture(scope="module")
-def plain(tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary) -> Iterator[LocalCluster]:
-    cluster = LocalCluster(tmp_path_factory.mktemp("plain"), binary.path)
-    cluster.add_coordinators(COORDINATORS[:1])
-    cluster.bootstrap_with(COORDINATORS[0])
-    cluster.add_agent("agent-1")
-    try:
-        cluster.start(COORDINATORS[0], "agent-1")
-        cluster.wait_ready()
+def plain(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
+    with run_cluster(ClusterSpec(coordinators=1, agents=("agent-1",)), tmp_path_factory.mktemp("plain")) as cluster:
         yield cluster
-    finally:
-        cluster.close()
 
 
 def no_bug(context: Any, response: Any, case: Any) -> None:

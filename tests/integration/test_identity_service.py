@@ -23,13 +23,13 @@ from cloudless.client.transport.rpc_catalog import (
     ROTATE_CA,
 )
 from cloudless.errors import CloudlessError, Denied
-from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.rpc.v1 import identity_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1.cluster_pb2 import GetStatusRequest
 from cloudless.rpc.v1.event_pb2 import ListEventsRequest
 from tests.integration.authorities import CLUSTER_ID, share_keys, vault_of, write_authorities
 from tests.integration.cluster import COORDINATORS, LocalCluster
+from tests.integration.cluster_spec import ClusterSpec, declare_cluster, start_cluster
 
 pytestmark = pytest.mark.integration
 
@@ -38,20 +38,16 @@ TURNS = 3
 
 
 @pytest.fixture
-def cluster(tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary) -> Iterator[LocalCluster]:
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     """Three coordinators that were given the same cluster key and authorities before they first started."""
-    made = LocalCluster(tmp_path_factory.mktemp("trust"), binary.path)
-    made.add_coordinators()
-    made.found_together()
-    holdings = share_keys(made)
-    made.start(*made.processes)
-    try:
-        made.wait_formed()
-        write_authorities(made, holdings)
-        made.until(lambda: all(len(authorities(made, name)) == 3 for name in COORDINATORS), "all know the authorities")
-        yield made
-    finally:
-        made.close()
+    with declare_cluster(ClusterSpec(agents=()), tmp_path_factory.mktemp("trust")) as cluster:
+        holdings = share_keys(cluster)
+        start_cluster(cluster)
+        write_authorities(cluster, holdings)
+        cluster.until(
+            lambda: all(len(authorities(cluster, name)) == 3 for name in COORDINATORS), "all know the authorities"
+        )
+        yield cluster
 
 
 def authorities(cluster: LocalCluster, *via: str) -> list[str]:

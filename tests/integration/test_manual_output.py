@@ -4,23 +4,24 @@ The project is the Compose file of the backup guide, with BusyBox in place of th
 """
 
 import re
+from dataclasses import replace
 
 import pytest
 
 from tests.docker_engine import IMAGE
-from tests.integration import compose_commands_fixtures as commands
+from tests.integration.cluster_spec import Isolation, with_cluster
+from tests.integration.compose_shell import COMPOSE_CLUSTER
 from tests.manual.pages import DOCS, MANUAL_PAGES
 
-pytestmark = commands.pytestmark
-shell = commands.shell
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.docker,
+    with_cluster(replace(COMPOSE_CLUSTER, agents=("h1",), isolation=Isolation.NEW_CLUSTER)),
+]
+
 
 SAMPLE = re.compile(r'```text title="cloudless ([^"]+)"\n(.*?)```', re.DOTALL)
 DOCKERFILE = f"FROM {IMAGE}\nSTOPSIGNAL SIGKILL\nCMD httpd -f -p 8000\n"
-
-
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory, binary, _docker_daemon):
-    yield from commands.run_cluster(tmp_path_factory.mktemp("manual"), binary, _docker_daemon, {}, agents=("h1",))
 
 
 def normalize(text):

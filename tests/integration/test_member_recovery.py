@@ -14,11 +14,11 @@ from cloudless.adapters.etcd_process.raft_progress import LogProgress
 from cloudless.adapters.etcd_process.wal import last_index
 from cloudless.client.transport.rpc_catalog import GET_WORKLOAD, UPDATE_MEMBER
 from cloudless.errors import BootstrapRefused, InvalidSpec, NotFound
-from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.rpc.v1.cluster_pb2 import UpdateMemberRequest
 from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest
 from tests.free_ports import free_ports
 from tests.integration.cluster import COORDINATORS, HOST, LocalCluster, manifest_of
+from tests.integration.cluster_spec import ClusterSpec, run_cluster
 from tests.integration.timers import FAST_ELECTIONS
 
 pytestmark = pytest.mark.integration
@@ -28,17 +28,10 @@ NUMBERS = itertools.count()
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary) -> Iterator[LocalCluster]:
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     """A running cluster that was founded together; a test leaves it whole."""
-    made = LocalCluster(tmp_path_factory.mktemp("returning"), binary.path, timers=FAST_ELECTIONS)
-    made.add_coordinators()
-    made.found_together()
-    made.start(*COORDINATORS)
-    try:
-        made.wait_formed()
-        yield made
-    finally:
-        made.close()
+    with run_cluster(ClusterSpec(agents=(), timers=FAST_ELECTIONS), tmp_path_factory.mktemp("returning")) as cluster:
+        yield cluster
 
 
 @pytest.fixture(autouse=True)

@@ -5,8 +5,6 @@ from __future__ import annotations
 import json
 import urllib.error
 import urllib.request
-from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -22,7 +20,6 @@ from cloudless.client.transport.rpc_catalog import (
     SET_AUTOPILOT,
 )
 from cloudless.errors import Conflict, InvalidSpec, MemberRemoved, outcome_of
-from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.rpc.v1.cluster_pb2 import (
     FinishUpgradeRequest,
     GetAutopilotRequest,
@@ -35,26 +32,13 @@ from cloudless.rpc.v1.cluster_pb2 import (
 from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
+from tests.integration.cluster_spec import ClusterSpec, with_cluster
 from tests.integration.members_fixtures import FIRST, SECOND, THIRD, members
 from tests.waiting import DEADLINE_S
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, with_cluster(ClusterSpec(agents=()))]
 
 FOURTH = "coordinator-4"
-
-
-@pytest.fixture
-def cluster(tmp_path: Path, binary: EtcdBinary) -> Iterator[LocalCluster]:
-    """Three coordinators that were founded together and run."""
-    made = LocalCluster(tmp_path, binary.path)
-    made.add_coordinators()
-    made.found_together()
-    made.start(*COORDINATORS)
-    try:
-        made.wait_formed()
-        yield made
-    finally:
-        made.close()
 
 
 def wait_healthy(cluster: LocalCluster, *names: str) -> None:

@@ -27,14 +27,14 @@ from prometheus_client.parser import text_string_to_metric_families
 from cloudless.client.identity.contexts import ContextFile
 from cloudless.client.transport.rpc_catalog import GET_WORKLOAD
 from cloudless.errors import NotFound
-from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.observability.metric_definition import MetricDefinition, MetricKind
 from cloudless.observability.metrics import AGENT, AGENT_PREFIX, COORDINATOR, COORDINATOR_PREFIX
 from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest
 from tests.free_ports import free_ports
 from tests.integration.cluster import HOST, LocalCluster, manifest_of
+from tests.integration.cluster_spec import ClusterSpec, run_cluster
 from tests.integration.reusable import Reusable
-from tests.integration.trusted import CONTEXT, Trusted
+from tests.integration.trusted import CONTEXT
 from tests.prometheus_expressions import EMPTY, HOLDS_AT_FIRST, QUIET, dashboard_expressions, rules, selectors_of
 from tests.prometheus_tools import COMPOSE, RULES, promtool, require
 
@@ -68,36 +68,25 @@ class Watched:
 
 
 @contextmanager
-def run_watched(tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary) -> Iterator[Watched]:
+def run_watched(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Watched]:
     require("prometheus")
     root = tmp_path_factory.mktemp("watched")
-    cluster = LocalCluster(root, binary.path, trust=Trusted(root))
-    cluster.add_coordinators()
-    cluster.found_together()
-    for name in AGENTS:
-        cluster.add_agent(name)
-    with_prometheus: subprocess.Popen[bytes] | None = None
-    try:
-        cluster.start(*(process.name for process in cluster.coordinators))
-        cluster.wait_formed()
-        cluster.start(*AGENTS)
-        cluster.wait_ready()
+    with run_cluster(ClusterSpec(agents=AGENTS, tls=True), root) as cluster:
         give_work(cluster)
         (port,) = free_ports(1)
-        with_prometheus = start_prometheus(cluster, root, port)
-        watched = Watched(cluster, f"{HOST}:{port}")
-        cluster.until(lambda: len(watched.query("up == 1")) == TARGETS, "Prometheus has scraped every target")
-        yield watched
-    finally:
-        if with_prometheus is not None:
-            with_prometheus.kill()
-            with_prometheus.wait()
-        cluster.close()
+        prometheus = start_prometheus(cluster, root, port)
+        try:
+            watched = Watched(cluster, f"{HOST}:{port}")
+            cluster.until(lambda: len(watched.query("up == 1")) == TARGETS, "Prometheus has scraped every target")
+            yield watched
+        finally:
+            prometheus.kill()
+            prometheus.wait()
 
 
 @pytest.fixture(scope="module")
-def reusable(tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary) -> Iterator[Reusable[Watched]]:
-    with closing(Reusable(lambda: run_watched(tmp_path_factory, binary))) as clusters:
+def reusable(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reusable[Watched]]:
+    with closing(Reusable(lambda: run_watched(tmp_path_factory))) as clusters:
         yield clusters
 
 

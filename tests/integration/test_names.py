@@ -25,12 +25,12 @@ from cloudless.client.transport.endpoint_watch import follow_endpoints
 from cloudless.client.transport.rpc_catalog import DELETE_WORKLOAD, LIST_ENDPOINTS
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import Denied, InvalidSpec, NotFound
-from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.rpc.v1.names_pb2 import Endpoint, ListEndpointsRequest, WatchEndpointsRequest
 from cloudless.rpc.v1.workload_pb2 import DeleteWorkloadRequest
 from tests.free_ports import free_ports
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import COORDINATORS, HOST, LocalCluster, manifest_of, stale
+from tests.integration.cluster_spec import ClusterSpec, declare_cluster, start_cluster
 from tests.integration.names_fixtures import WEB, listed, resolver, services
 from tests.integration.timers import FAST_NODE_TIMEOUT
 from tests.waiting import DEADLINE_S
@@ -38,39 +38,33 @@ from tests.waiting import DEADLINE_S
 pytestmark = pytest.mark.integration
 
 SERVE = ["python3", "-m", "http.server", "--bind", HOST, "$(CLOUDLESS_PORT_HTTP)"]
-AGENTS = {"agent-1": "zone-a", "agent-2": "zone-b"}
+AGENTS = ("agent-1", "agent-2")
 STALE_MAX_S = 3.0
 
 
 @pytest.fixture(scope="module")
-def names_cluster(tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary) -> Iterator[LocalCluster]:
-    made = LocalCluster(tmp_path_factory.mktemp("names"), binary.path, timers=FAST_NODE_TIMEOUT)
-    made.add_coordinators()
-    made.found_together()
-    for process, port in zip(made.coordinators, free_ports(len(COORDINATORS)), strict=True):
-        process.ports["dns"] = port
-        process.settings |= {
-            "DNS_ADDR": f"{HOST}:{port}",
-            "DNS_DOMAIN": "cluster.test",
-            "DNS_STALE_MAX": str(STALE_MAX_S),
-        }
-    for name, zone in AGENTS.items():
-        made.add_agent(name, zone=zone)
-    made.start(*made.processes)
-    try:
-        made.wait_ready()
-        applied = made.apply(
+def names_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
+    spec = ClusterSpec(agents=AGENTS, zoned=True, timers=FAST_NODE_TIMEOUT)
+    with declare_cluster(spec, tmp_path_factory.mktemp("names")) as cluster:
+        for process, port in zip(cluster.coordinators, free_ports(len(COORDINATORS)), strict=True):
+            process.ports["dns"] = port
+            process.settings |= {
+                "DNS_ADDR": f"{HOST}:{port}",
+                "DNS_DOMAIN": "cluster.test",
+                "DNS_STALE_MAX": str(STALE_MAX_S),
+            }
+        start_cluster(cluster)
+        applied = cluster.apply(
             manifest_of(
                 "web", replicas=4, command=SERVE, ports=[{"name": "http"}], placement={"spreadTopology": "node"},
                 restartPolicy={"policy": "ALWAYS", "backoff": "10s"},
                 lostAfter="10m",  # the tasks stay on their nodes when a test kills an agent
             )
         )  # fmt: skip
+        request = ListEndpointsRequest(workload="web", read=stale(applied.header.revision))
         for name in COORDINATORS:
-            made.call(LIST_ENDPOINTS, ListEndpointsRequest(workload="web", read=stale(applied.header.revision)), name)
-        yield made
-    finally:
-        made.close()
+            cluster.call(LIST_ENDPOINTS, request, name)
+        yield cluster
 
 
 @pytest.fixture

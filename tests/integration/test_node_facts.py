@@ -15,8 +15,8 @@ from cloudless.rpc.v1.usage_pb2 import ReadNodeUsageRequest, ReadTaskUsageReques
 from cloudless.rpc.v1.workload_pb2 import DeleteWorkloadRequest
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
-from tests.integration.running_cluster import AGENTS
-from tests.integration.timers import FAST_NODE_TIMEOUT, with_timers
+from tests.integration.cluster_spec import AGENTS, with_timers
+from tests.integration.timers import FAST_NODE_TIMEOUT
 
 pytestmark = pytest.mark.integration
 

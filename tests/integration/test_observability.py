@@ -12,12 +12,11 @@ from typing import Any
 
 import pytest
 
-from cloudless.etcd.binary_lookup import SearchOptions, find
 from cloudless.observability.log_fields import FIELDS
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import LocalCluster, manifest_of
+from tests.integration.cluster_spec import ClusterSpec, declare_cluster, start_cluster
 from tests.integration.otlp_receiver import Receiver, Seen, receiving
-from tests.integration.trusted import Trusted
 
 PASSWORD = "mellon-mellon-mellon"
 
@@ -32,19 +31,11 @@ def receiver() -> Iterator[Receiver]:
 
 @pytest.fixture(scope="module")
 def living(tmp_path_factory: pytest.TempPathFactory, receiver: Receiver) -> Iterator[LocalCluster]:
-    root = tmp_path_factory.mktemp("telling")
-    cluster = LocalCluster(root, Path(find(SearchOptions()).path), trust=Trusted(root))
-    try:
-        cluster.add_coordinators()
-        cluster.found_together()
-        cluster.add_agent("agent-1")
+    with declare_cluster(ClusterSpec(agents=("agent-1",), tls=True), tmp_path_factory.mktemp("observed")) as cluster:
         for process in cluster.processes.values():
             process.settings |= {"LOG_FORMAT": "json", "OTLP_ENDPOINT": receiver.url}
-        cluster.start(*cluster.processes)
-        cluster.wait_ready()
+        start_cluster(cluster)
         yield cluster
-    finally:
-        cluster.close()
 
 
 @pytest.fixture

@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from tests.integration.cluster import LocalCluster, manifest_of
+from tests.integration.cluster_spec import with_timers
 from tests.integration.task_diary import command, overlap_s, read_lives
-from tests.integration.timers import FAST_NODE_TIMEOUT, with_timers
+from tests.integration.timers import FAST_NODE_TIMEOUT
 
 pytestmark = pytest.mark.integration
 

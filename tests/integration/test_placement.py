@@ -24,8 +24,8 @@ from cloudless.rpc.v1.workload_pb2 import (
     PlanWorkloadRequest,
 )
 from tests.integration.cluster import LocalCluster, manifest_of
-from tests.integration.running_cluster import AGENTS
-from tests.integration.timers import FAST_NODE_TIMEOUT, with_timers
+from tests.integration.cluster_spec import AGENTS, with_timers
+from tests.integration.timers import FAST_NODE_TIMEOUT
 
 pytestmark = pytest.mark.integration
 

@@ -7,13 +7,19 @@ import pytest
 from tests import postgresql
 from tests.docker_engine import find_lack
 from tests.free_ports import free_ports
-from tests.integration.compose_commands_fixtures import cluster, shell  # noqa: F401
+from tests.integration.cluster_spec import with_cluster
+from tests.integration.compose_shell import COMPOSE_CLUSTER
 
 LACK = find_lack() or postgresql.find_lack()
-pytestmark = [pytest.mark.integration, pytest.mark.docker, pytest.mark.skipif(bool(LACK), reason=LACK or "runs here")]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.docker,
+    pytest.mark.skipif(bool(LACK), reason=LACK or "runs here"),
+    with_cluster(COMPOSE_CLUSTER),
+]
 
 
-def test_tls_connections_work_with_a_key_that_belongs_to_the_user_postgres(shell, docker_daemon):  # noqa: F811
+def test_tls_connections_work_with_a_key_that_belongs_to_the_user_postgres(shell, docker_daemon):
     postgresql.load_image(docker_daemon, "tls")
     request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=db -keyout key.pem -out crt.pem"
     subprocess.run(request.split(), cwd=shell.folder, capture_output=True, check=True)

@@ -18,7 +18,8 @@ import yaml
 from tests.architecture.tree import ROOT
 from tests.integration.cloudless_cli import run_cli
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
-from tests.integration.timers import FAST_ELECTIONS, with_timers
+from tests.integration.cluster_spec import with_timers
+from tests.integration.timers import FAST_ELECTIONS
 from tests.unit.cli.typed_commands import commands_in_blocks, spell_out
 
 pytestmark = pytest.mark.integration

@@ -1,6 +1,6 @@
 """Upgrade, revert, drain and clone a protected volume with real coordinators, agents and Btrfs."""
 
-from contextlib import closing, suppress
+from contextlib import suppress
 
 import pytest
 from click.testing import CliRunner
@@ -8,10 +8,9 @@ from click.testing import CliRunner
 import cloudless
 from cloudless.adapters.btrfs.support import check_pool_support
 from cloudless.cli.root_command import cli
-from cloudless.client.transport.rpc_catalog import LIST_NODES
-from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from tests.architecture.tree import ROOT
-from tests.integration.cluster import LocalCluster, manifest_of
+from tests.integration.cluster import manifest_of
+from tests.integration.cluster_spec import ClusterSpec, declare_cluster, move_agents_to, start_cluster, wait_for_pools
 from tests.integration.earlier_release import unpack_shared
 from tests.processes.capture.node import mounted_filesystem
 
@@ -26,28 +25,18 @@ sleep 1000000 & wait
 
 
 @pytest.fixture
-def pooled_cluster(tmp_path, tmp_path_factory, binary):
+def pooled_cluster(tmp_path, tmp_path_factory):
     """A cluster of the first release that supports protected volumes."""
     old_release = unpack_shared(tmp_path_factory, "0.10.0")
     if reason := check_pool_support(tmp_path):
         pytest.skip(reason)
-    with mounted_filesystem(tmp_path, "btrfs", 8192) as disk, closing(LocalCluster(tmp_path, binary.path)) as cluster:
-        cluster.add_coordinators(["coordinator-1"])
-        cluster.bootstrap_with("coordinator-1")
-        for name in ("agent-1", "agent-2"):
-            cluster.add_agent(name)
-            agent = cluster.processes[name]
-            agent.data_dir = disk / name
-            agent.settings["DATA_DIR"] = str(agent.data_dir)
+    spec = ClusterSpec(coordinators=1, agents=("agent-1", "agent-2"))
+    with mounted_filesystem(tmp_path, "btrfs", 8192) as disk, declare_cluster(spec, tmp_path) as cluster:
+        move_agents_to(disk, cluster)
         for process in cluster.processes.values():
             process.tree = old_release
-        cluster.start(*cluster.processes)
-
-        def count_pools():
-            nodes = cluster.call(LIST_NODES, ListNodesRequest()).nodes
-            return sum("protect-volumes" in node.info.capabilities for node in nodes)
-
-        cluster.until(lambda: count_pools() == 2, "both nodes support pools")
+        start_cluster(cluster)
+        wait_for_pools(cluster)
         yield cluster
 
 

@@ -11,29 +11,11 @@ from cloudless.client.transport.rpc_catalog import LIST_ARTIFACTS
 from cloudless.rpc.v1.artifact_pb2 import ListArtifactsRequest
 from tests.docker_engine import IMAGE
 from tests.integration.cloudless_cli import run_cli
-from tests.integration.cluster import LocalCluster, manifest_of
+from tests.integration.cluster import manifest_of
+from tests.integration.cluster_spec import AGENTS, ClusterSpec, with_cluster
 
-pytestmark = [pytest.mark.integration, pytest.mark.docker]
-AGENTS = ("agent-1", "agent-2", "agent-3")
+pytestmark = [pytest.mark.integration, pytest.mark.docker, with_cluster(ClusterSpec(docker=True))]
 WEB = "team/web:latest"
-
-
-@pytest.fixture
-def cluster(tmp_path, binary, docker_daemon):
-    """Three nodes that share one Docker engine with the user, as in a dev cluster."""
-    made = LocalCluster(tmp_path / "cluster", binary.path)
-    made.root.mkdir(exist_ok=True)
-    try:
-        made.add_coordinators()
-        made.found_together()
-        for name in AGENTS:
-            made.add_agent(name)
-            made.processes[name].settings |= {"DOCKER_ENABLED": "true", "DOCKER_HOST": docker_daemon.host}
-        made.start(*made.processes)
-        made.wait_ready()
-        yield made
-    finally:
-        made.close()
 
 
 def build(daemon, words):

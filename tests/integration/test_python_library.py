@@ -11,12 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import cloudless
-from cloudless.client.transport.rpc_catalog import LIST_NODES
-from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from tests.architecture.tree import ROOT
 from tests.docker_engine import IMAGE, find_lack
-from tests.integration.cluster import COORDINATORS, LocalCluster
-from tests.integration.trusted import Trusted
+from tests.integration.cluster_spec import ClusterSpec, run_cluster
 from tests.python_examples import FILES, list_examples
 from tests.restic_binary import needs_restic
 from tests.waiting import DEADLINE_S
@@ -39,26 +36,10 @@ COUNTER = {
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory, binary, _docker_daemon):
-    root = tmp_path_factory.mktemp("python")
-    cluster = LocalCluster(root, binary.path, trust=Trusted(root))
-    try:
-        cluster.add_coordinators()
-        cluster.found_together()
-        for name in AGENTS:
-            cluster.add_agent(name)
-            cluster.processes[name].settings |= {"DOCKER_ENABLED": "true", "DOCKER_HOST": _docker_daemon.host}
-        cluster.start(*COORDINATORS)
-        cluster.trust.begin(cluster.coordinators)
-        cluster.start(*AGENTS)
-        cluster.wait_ready()
-        cluster.until(
-            lambda: all("docker" in node.info.executors for node in cluster.call(LIST_NODES, ListNodesRequest()).nodes),
-            "the nodes have a Docker engine",
-        )
+def cluster(tmp_path_factory, _docker_daemon):
+    spec = ClusterSpec(agents=AGENTS, tls=True, docker=True)
+    with run_cluster(spec, tmp_path_factory.mktemp("python"), _docker_daemon) as cluster:
         yield cluster
-    finally:
-        cluster.close()
 
 
 @pytest.fixture

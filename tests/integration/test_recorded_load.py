@@ -9,7 +9,6 @@ import pytest
 from cloudless.client.transport.rpc_catalog import LIST_WORKLOADS
 from cloudless.core import keys
 from cloudless.core.model import WorkloadRecord
-from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.ports import Put
 from cloudless.rpc import codec
 from cloudless.rpc.codec import encode_record
@@ -18,6 +17,7 @@ from tests.harness.history import Fault
 from tests.harness.load import NotReached, blocking_load, recorded_load
 from tests.harness.load.objects import VALUE
 from tests.integration.cluster import COORDINATORS, LocalCluster
+from tests.integration.cluster_spec import ClusterSpec, run_cluster
 
 pytestmark = pytest.mark.integration
 
@@ -25,16 +25,9 @@ FIRST = COORDINATORS[0]
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary) -> Iterator[LocalCluster]:
-    made = LocalCluster(tmp_path_factory.mktemp("load"), binary.path)
-    made.add_coordinators()
-    made.found_together()
-    made.start(*made.processes)
-    try:
-        made.wait_formed()
-        yield made
-    finally:
-        made.close()
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
+    with run_cluster(ClusterSpec(agents=()), tmp_path_factory.mktemp("load")) as cluster:
+        yield cluster
 
 
 def etcds(cluster: LocalCluster) -> list[str]:

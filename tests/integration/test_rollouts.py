@@ -20,8 +20,7 @@ from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING, RolloutPhase
 from cloudless.rpc.v1.workload_pb2 import GetRolloutRequest, Task
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import LocalCluster, manifest_of
-from tests.integration.running_cluster import AGENTS
-from tests.integration.shared_cluster import SharedCluster
+from tests.integration.cluster_spec import AGENTS
 from tests.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.integration
@@ -37,11 +36,6 @@ BAD = {
     "ends at once": ["sh", "-c", "exit 1"],
 }
 REQUESTS_MIN = 50
-
-
-@pytest.fixture(scope="module")
-def running_cluster(own_cluster: SharedCluster) -> SharedCluster:
-    return own_cluster
 
 
 @dataclass

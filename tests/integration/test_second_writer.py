@@ -6,11 +6,17 @@ import pytest
 
 from tests import postgresql, preloaded
 from tests.docker_engine import find_lack
-from tests.integration.compose_commands_fixtures import TIMEOUT_S, cluster, shell  # noqa: F401
+from tests.integration.cluster_spec import with_cluster
+from tests.integration.compose_shell import COMPOSE_CLUSTER, TIMEOUT_S
 from tests.live_files import glob_live
 
 LACK = find_lack() or postgresql.find_lack()
-pytestmark = [pytest.mark.integration, pytest.mark.docker, pytest.mark.skipif(bool(LACK), reason=LACK or "runs here")]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.docker,
+    pytest.mark.skipif(bool(LACK), reason=LACK or "runs here"),
+    with_cluster(COMPOSE_CLUSTER),
+]
 
 WARNING = "volume pgdata will have more than one writer"
 REASON = "volume pgdata contains PostgreSQL data that slot"
@@ -18,7 +24,7 @@ PSQL = ("psql", "-U", "test", "-d", "postgres", "-XAtc")
 ROLLOUT_FAILED = 10
 
 
-def run(shell, *words, code=0):  # noqa: F811
+def run(shell, *words, code=0):
     """Return standard error and standard output of a command as one text, in the order in which they were written."""
     returned, output = preloaded.run_mixed(*words, environment=shell.environment, timeout_s=TIMEOUT_S, cwd=shell.folder)
     print(f"$ {' '.join(words)}\n{output}")
@@ -26,7 +32,7 @@ def run(shell, *words, code=0):  # noqa: F811
     return output
 
 
-def write_manifest(shell, name, tag="1", **spec):  # noqa: F811
+def write_manifest(shell, name, tag="1", **spec):
     volume = {"name": "data", "mountPath": "/var/lib/postgresql", "persistent": True, "claim": "pgdata"}
     spec = {
         "image": f"{postgresql.IMAGE}:{tag}",
@@ -48,12 +54,12 @@ def assert_refused(output, written):
     assert output.index(WARNING) < output.index(written) < output.rindex(REASON)
 
 
-def assert_no_second_server(shell):  # noqa: F811
+def assert_no_second_server(shell):
     assert glob_live(shell.cluster.root, f"**/volumes/**/{postgresql.STARTS}")
     assert not glob_live(shell.cluster.root, f"**/volumes/**/{postgresql.TWO}")
 
 
-def test_manifests_start_no_second_server(shell, docker_daemon):  # noqa: F811
+def test_manifests_start_no_second_server(shell, docker_daemon):
     postgresql.load_image(docker_daemon, "1", "2")
     pg, renamed = (f"{shell.folder.name}/{name}" for name in ("pg", "renamed"))
     first = write_manifest(shell, "pg", replicas=2)  # both replicas start on an empty volume
@@ -79,7 +85,7 @@ def test_manifests_start_no_second_server(shell, docker_daemon):  # noqa: F811
     run(shell, "workload", "delete", renamed, "--wait")
 
 
-def test_compose_starts_no_second_server(shell, docker_daemon):  # noqa: F811
+def test_compose_starts_no_second_server(shell, docker_daemon):
     postgresql.load_image(docker_daemon, "1")
     shell.write(
         "compose.yaml",

@@ -38,7 +38,6 @@ from cloudless.coordinator.api.grpc_services import SERVICES
 from cloudless.core.identity.authorization import INITIAL_ENROLLMENT_MS
 from cloudless.core.identity.identity_uri import ANY_COORDINATOR
 from cloudless.errors import BadCredentials, CloudlessError, Denied, Unauthenticated, Unavailable, WrongAuthority
-from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.ports import Credentials
 from cloudless.rpc.v1 import identity_pb2 as pb
 from cloudless.rpc.v1.names_pb2 import WatchEndpointsRequest
@@ -46,11 +45,11 @@ from cloudless.rpc.v1.workload_pb2 import Task
 from tests.architecture.tree import ROOT
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
+from tests.integration.cluster_spec import ClusterSpec, run_cluster
 from tests.integration.http_caller import context_of
 from tests.integration.planted_secrets import Viewer, find_files, find_in, plant, spec_with
-from tests.integration.running_cluster import AGENTS
 from tests.integration.tls_fixtures import DENIED, FOR_AGENTS, OPEN_TO_ALL, outcome_of
-from tests.integration.trusted import Trusted, identity_dir
+from tests.integration.trusted import identity_dir
 from tests.waiting import DEADLINE_S
 
 FIRST, SECOND, THIRD = COORDINATORS
@@ -62,21 +61,9 @@ pytestmark = pytest.mark.integration
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary) -> Iterator[LocalCluster]:
-    root = tmp_path_factory.mktemp("tls")
-    made = LocalCluster(root, binary.path, trust=Trusted(root))
-    made.add_coordinators()
-    made.found_together()
-    for name, zone in AGENTS.items():
-        made.add_agent(name, zone=zone)
-    try:
-        made.start(*COORDINATORS)
-        made.trust.begin(made.coordinators)
-        made.start(*AGENTS)
-        made.wait_ready()
-        yield made
-    finally:
-        made.close()
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
+    with run_cluster(ClusterSpec(zoned=True, tls=True), tmp_path_factory.mktemp("tls")) as cluster:
+        yield cluster
 
 
 def told(cluster: LocalCluster, *words: str) -> Any:

@@ -10,7 +10,8 @@ import pytest
 from cloudless.adapters.volume_backups.freezer import CGROUP_ROOT, is_frozen
 from cloudless.client.transport import rpc_catalog
 from cloudless.rpc.v1.notification_pb2 import SetDestinationRequest
-from tests.integration.backed_up_ledger import KEEP_ONE, run_ledger
+from tests.integration.cluster_spec import ClusterSpec, run_cluster
+from tests.integration.stateful_workloads import AGENTS, KEEP_ONE, Ledger
 from tests.live_files import glob_live
 from tests.notification_receivers import Webhook
 from tests.restic_binary import needs_restic
@@ -28,8 +29,9 @@ FAULTS = [
 
 
 @pytest.fixture(scope="module")
-def ledger(tmp_path_factory, binary):
-    with run_ledger(tmp_path_factory.mktemp("backup-faults"), binary.path) as ledger:
+def ledger(tmp_path_factory):
+    with run_cluster(ClusterSpec(agents=AGENTS, tls=True), tmp_path_factory.mktemp("backup-faults")) as cluster:
+        ledger = Ledger(cluster)
         ledger.rows.with_name("bulk").write_bytes(os.urandom(BULK_BYTES))
         ledger.add_target()
         ledger.enable(**KEEP_ONE)

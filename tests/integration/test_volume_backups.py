@@ -8,17 +8,17 @@ import pytest
 from cloudless.client.transport import rpc_catalog
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
 from tests.backup_servers import s3_server, sftp_server
-from tests.integration.backed_up_ledger import KEEP_ONE, VOLUME, run_ledger
-from tests.integration.shared_cluster import read_records
+from tests.integration.cluster_pool import read_records
+from tests.integration.cluster_spec import with_cluster
+from tests.integration.stateful_workloads import BACKUP_CLUSTER, KEEP_ONE, VOLUME, Ledger
 from tests.restic_binary import needs_restic
 
-pytestmark = [pytest.mark.integration, pytest.mark.root, needs_restic]
+pytestmark = [pytest.mark.integration, pytest.mark.root, needs_restic, with_cluster(BACKUP_CLUSTER)]
 
 
 @pytest.fixture
-def ledger(tmp_path, binary):
-    with run_ledger(tmp_path, binary.path, ["coordinator-1"]) as ledger:
-        yield ledger
+def ledger(cluster):
+    return Ledger(cluster)
 
 
 def test_backup_is_verified_on_another_node_and_plain_restic_restores_it(ledger):

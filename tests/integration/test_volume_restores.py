@@ -1,25 +1,34 @@
 """The CLI backs up, restores and exports the volumes of a running task, with real agents and restic."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
 from cloudless.adapters.btrfs.support import check_pool_support
 from tests.integration.cloudless_cli import must, run_cli
-from tests.integration.timers import FAST_NODE_TIMEOUT, with_timers
-from tests.integration.volume_restores_fixtures import database as database
+from tests.integration.cluster_spec import declare_cluster, move_agents_to, start_cluster, with_cluster
+from tests.integration.stateful_workloads import BACKUP_CLUSTER, start_database
+from tests.integration.timers import FAST_NODE_TIMEOUT
 from tests.processes.capture.node import mounted_filesystem
 from tests.restic_binary import needs_restic
 
-pytestmark = [pytest.mark.integration, pytest.mark.root, needs_restic]
+pytestmark = [pytest.mark.integration, pytest.mark.root, needs_restic, with_cluster(BACKUP_CLUSTER)]
 
 
 @pytest.fixture
-def btrfs_disk(tmp_path):
+def database(cluster):
+    return start_database(cluster)
+
+
+@pytest.fixture
+def btrfs_database(tmp_path):
     if reason := check_pool_support(tmp_path):
         pytest.skip(reason)
-    with mounted_filesystem(tmp_path, "btrfs", 8192) as disk:
-        yield disk
+    with mounted_filesystem(tmp_path, "btrfs", 8192) as disk, declare_cluster(BACKUP_CLUSTER, tmp_path) as cluster:
+        move_agents_to(disk, cluster)
+        start_cluster(cluster)
+        yield start_database(cluster)
 
 
 def test_a_backup_is_restored_and_the_previous_data_can_be_exported_and_imported(database):
@@ -49,7 +58,7 @@ def test_a_backup_is_restored_and_the_previous_data_can_be_exported_and_imported
 
 
 @pytest.mark.slow
-@with_timers(FAST_NODE_TIMEOUT)
+@with_cluster(replace(BACKUP_CLUSTER, timers=FAST_NODE_TIMEOUT))
 def test_a_restore_survives_the_loss_of_the_node_and_a_crash_of_the_leader(database):
     cluster, old = database.cluster, database.get_volume()
     database.add_target()
@@ -97,7 +106,8 @@ def test_a_dump_restores_a_deleted_volume_only_through_a_successful_command(data
 
 
 @pytest.mark.slow
-def test_a_protected_volume_gets_a_standby_again_after_an_undo(btrfs_disk, database):
+def test_a_protected_volume_gets_a_standby_again_after_an_undo(btrfs_database):
+    database = btrfs_database
     database.run("volume protect data --failover manual --wait")
     database.cluster.until(lambda: database.get_volume()["standby"]["state"] == "READY", "the standby is ready")
     database.run("backup run data --wait")

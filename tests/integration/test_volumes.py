@@ -20,7 +20,8 @@ from cloudless.rpc.v1.volume_pb2 import (
 )
 from cloudless.rpc.v1.workload_pb2 import DeleteWorkloadRequest
 from tests.integration.cluster import manifest_of
-from tests.integration.timers import FAST_NODE_TIMEOUT, with_timers
+from tests.integration.cluster_spec import with_timers
+from tests.integration.timers import FAST_NODE_TIMEOUT
 from tests.live_files import glob_live
 
 pytestmark = [pytest.mark.integration, pytest.mark.root]

@@ -11,8 +11,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-import pytest
-
 
 @dataclass(frozen=True)
 class Timers:
@@ -42,8 +40,3 @@ FAST_NODE_TIMEOUT = replace(GENEROUS, node_timeout_s=None)
 
 FAST_ELECTIONS = replace(GENEROUS, profile=None)
 """For tests that wait for etcd elections and do not depend on which member leads."""
-
-
-def with_timers(timers: Timers) -> pytest.MarkDecorator:
-    """Return a decorator that gives a test's shared cluster these timers."""
-    return pytest.mark.parametrize("timers", [pytest.param(timers, id=pytest.HIDDEN_PARAM)])

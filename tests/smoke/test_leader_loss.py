@@ -9,18 +9,16 @@ import pytest
 
 from cloudless.adapters.host import procfs
 from cloudless.client.transport.rpc_catalog import SCALE_WORKLOAD
-from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.rpc.v1.workload_pb2 import ScaleWorkloadRequest
 from tests.integration.cluster import LocalCluster, manifest_of
-from tests.integration.running_cluster import run_cluster
+from tests.integration.cluster_spec import ClusterSpec, run_cluster
 
-AGENTS = {"agent-1": "zone-a", "agent-2": "zone-b"}
+AGENTS = ("agent-1", "agent-2")
 
 
 @pytest.fixture
-def cluster(tmp_path: Path, binary: EtcdBinary) -> Iterator[LocalCluster]:
-    """Three coordinators, each with its etcd member, and two agents."""
-    with run_cluster(tmp_path, binary.path, AGENTS) as cluster:
+def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
+    with run_cluster(ClusterSpec(agents=AGENTS, zoned=True), tmp_path) as cluster:
         yield cluster
 
 

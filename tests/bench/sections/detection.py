@@ -14,20 +14,20 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
+from dataclasses import replace
 from itertools import cycle, islice
 from pathlib import Path
 
 from cloudless.client.transport.rpc_catalog import PLAN_WORKLOAD
 from cloudless.errors import CloudlessError
-from cloudless.etcd.binary_lookup import SearchOptions, find
 from cloudless.rpc.v1.workload_pb2 import PlanWorkloadRequest
 from tests.bench.bench import Bench
 from tests.bench.figures import Figure, at_most
 from tests.free_ports import free_ports
 from tests.integration.cluster import COORDINATORS, HOST, LocalCluster, manifest_of
+from tests.integration.cluster_spec import STANDARD, declare_cluster, start_cluster
 from tests.integration.hostile_requests_fixtures import COSTLY, CROWD_S
 from tests.integration.names_fixtures import listed, services
-from tests.integration.running_cluster import AGENTS, run_cluster
 from tests.integration.timers import PRODUCTION
 from tests.waiting import DEADLINE_S
 
@@ -60,15 +60,14 @@ def _measure(bench: Bench) -> list[Figure]:
 @contextmanager
 def _running_cluster() -> Iterator[LocalCluster]:
     ports = dict(zip(COORDINATORS, free_ports(len(COORDINATORS)), strict=True))
-    settings = {name: {"DNS_ADDR": f"{HOST}:{port}", "DNS_DOMAIN": "cluster.test"} for name, port in ports.items()}
     with (
         tempfile.TemporaryDirectory(prefix="cloudless-bench-") as root,
-        run_cluster(
-            Path(root), Path(find(SearchOptions()).path), AGENTS, timers=PRODUCTION, settings=settings
-        ) as cluster,
+        declare_cluster(replace(STANDARD, timers=PRODUCTION), Path(root)) as cluster,
     ):
         for name, port in ports.items():
             cluster.processes[name].ports["dns"] = port
+            cluster.processes[name].settings |= {"DNS_ADDR": f"{HOST}:{port}", "DNS_DOMAIN": "cluster.test"}
+        start_cluster(cluster)
         spec = {"placement": {"spreadTopology": "node"}, "restartPolicy": {"policy": "ALWAYS", "backoff": "5s"}}
         cluster.apply(manifest_of("web", replicas=REPLICAS, ports=[{"name": "http"}], **spec))
         cluster.until(lambda: len(listed(cluster)) == REPLICAS, "all tasks are endpoints")

@@ -17,17 +17,16 @@ def browser():
 
 
 @pytest.fixture
-def team(tmp_path_factory, binary, docker_daemon, browser):
-    with closing(Team(tmp_path_factory.mktemp("team"), binary, docker_daemon, browser)) as team:
-        team.start()
+def team(cluster, docker_daemon, browser):
+    """Select `CONSOLE_CLUSTER` or `SHARED_CONSOLE_CLUSTER` with `with_cluster`."""
+    with closing(Team(cluster, docker_daemon, browser)) as team:
         yield team
 
 
 @pytest.fixture
-def published(tmp_path_factory, binary, docker_daemon, browser, caddy_binary):
-    root = tmp_path_factory.mktemp("published")
-    with closing(PublishedTeam(root, binary, docker_daemon, browser, caddy_binary)) as team:
-        team.start()
+def published(cluster, docker_daemon, browser):
+    """Select `PUBLISHED_CLUSTER` with `with_cluster`."""
+    with closing(PublishedTeam(cluster, docker_daemon, browser)) as team:
         yield team
 
 

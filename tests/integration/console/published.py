@@ -5,15 +5,16 @@ import json
 import socket
 import ssl
 from contextlib import closing, suppress
+from dataclasses import replace
 from typing import NamedTuple
 
-from tests.free_ports import free_ports
-from tests.integration.console.team import Team
+from tests.integration.console.team import CONSOLE_CLUSTER, Team
 from tests.integration.console_page import go, visit
 from tests.waiting import DEADLINE_S
 
 HOST = "console.team.localhost"
 SIBLING_HOST = "app.team.localhost"
+PUBLISHED_CLUSTER = replace(CONSOLE_CLUSTER, proxy=True)
 
 
 class Response(NamedTuple):
@@ -23,16 +24,11 @@ class Response(NamedTuple):
 
 
 class Proxy:
-    """The proxy of one agent. Create it before the agent starts."""
+    """The proxy of one agent."""
 
-    def __init__(self, agent, caddy_binary):
+    def __init__(self, agent):
         self.agent = agent
-        self.http_port, self.https_port = free_ports(2)
-        agent.settings |= {
-            "CADDY_BIN": str(caddy_binary),
-            "PROXY_HTTP_PORT": str(self.http_port),
-            "PROXY_HTTPS_PORT": str(self.https_port),
-        }
+        self.http_port, self.https_port = agent.ports["http"], agent.ports["https"]
 
     def request(self, host, root_pem, verb="GET", path="/", headers=None, body=None):
         """Send a request over verified HTTPS, or over plain HTTP if `root_pem` is None."""
@@ -54,13 +50,10 @@ class Proxy:
 
 
 class PublishedTeam(Team):
-    def __init__(self, root, binary, docker_daemon, browser, caddy_binary):
-        super().__init__(root, binary, docker_daemon, browser)
-        self.proxy = Proxy(self.cluster.processes["agent-1"], caddy_binary)
+    def __init__(self, cluster, docker_daemon, browser):
+        super().__init__(cluster, docker_daemon, browser)
+        self.proxy = Proxy(cluster.agents[0])
         self.origin = f"https://{HOST}:{self.proxy.https_port}"
-
-    def start(self):
-        super().start()
         self.run(f"console publish {HOST}")
         self.root_pem = self.run("certificate root")
 

@@ -1,45 +1,28 @@
-"""A cluster of one coordinator and one Docker node, with the CLI and the browser of its users."""
+"""The CLI and the browser of a cluster's users."""
 
 import json
 import shlex
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, suppress
+from dataclasses import replace
 
-from cloudless.client.transport.rpc_catalog import LIST_NODES
-from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from tests.integration.cloudless_cli import must, run_cli
-from tests.integration.cluster import LocalCluster
+from tests.integration.cluster_spec import ClusterSpec, Isolation
 from tests.integration.console_page import console, go, open_page
-from tests.integration.trusted import Trusted
-from tests.restic_repository import write_wrapper
+
+CONSOLE_CLUSTER = ClusterSpec(coordinators=1, agents=("agent-1",), tls=True, docker=True, quick_restic=True)
+"""For a test that changes cluster settings, or checks a page that lists all projects."""
+SHARED_CONSOLE_CLUSTER = replace(CONSOLE_CLUSTER, isolation=Isolation.NAMESPACE)
 
 
 class Team:
-    def __init__(self, root, binary, docker_daemon, browser):
-        self.browser = browser
+    def __init__(self, cluster, docker_daemon, browser):
+        self.cluster = cluster
         self.docker_daemon = docker_daemon
+        self.browser = browser
         self.stack = ExitStack()
-        self.cluster = self.stack.enter_context(closing(LocalCluster(root, binary.path, trust=Trusted(root))))
-        self.cluster.add_coordinators(["coordinator-1"])
-        self.cluster.found_together()
-        self.cluster.add_agent("agent-1")
-        self.cluster.processes["agent-1"].settings |= {"DOCKER_ENABLED": "true", "DOCKER_HOST": docker_daemon.host}
-
-    def start(self):
-        cluster, restic = self.cluster, write_wrapper(self.cluster.root)
-        for process in cluster.processes.values():
-            process.settings["RESTIC_BIN"] = restic
-        cluster.start(*(process.name for process in cluster.coordinators))
-        cluster.trust.begin(cluster.coordinators)
-        cluster.start(*(process.name for process in cluster.agents))
-        cluster.wait_ready()
-
-        def has_docker():
-            return any("docker" in node.info.executors for node in cluster.call(LIST_NODES, ListNodesRequest()).nodes)
-
-        cluster.until(has_docker, "a node can run containers")
 
     def close(self):
-        """Stop everything. The report of a failed test includes the printed text of the pages."""
+        """Close the pages. The report of a failed test includes the printed text of the pages."""
         with self.stack, suppress(Exception):
             for page in (page for context in self.browser.contexts for page in context.pages):
                 print(page.url, page.inner_text("body")[-3000:])
@@ -57,3 +40,10 @@ class Team:
         self.stack.callback(page.context.close)
         go(page, route)
         return page
+
+    def open_as(self, user, role, project, config, route=""):
+        """Return a page of a new user who is restricted to one project. `config` receives the context `user`."""
+        token = self.read_json(f"token create --role {role} --name {user} --namespace {project}")["token"]
+        address = self.cluster.coordinators[0].address("enrol")
+        self.run(f"login --token {token} --name {user} --as {user} --join-address {address}", CONFIG=config, CONTEXT="")
+        return self.open(route, CONFIG=config, CONTEXT=user)

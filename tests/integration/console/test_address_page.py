@@ -2,9 +2,10 @@
 
 import pytest
 
-from tests.integration.console.published import HOST
+from tests.integration.cluster_spec import with_cluster
+from tests.integration.console.published import HOST, PUBLISHED_CLUSTER
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, with_cluster(PUBLISHED_CLUSTER)]
 
 
 def click(page, name):

@@ -5,14 +5,16 @@ import shutil
 import pytest
 
 from tests.docker_engine import IMAGE
+from tests.integration.cluster_spec import with_cluster
 from tests.integration.console.dialog_steps import click, close_after, submit, wait_for_text
 from tests.integration.console.page_audit import audit
-from tests.integration.console.published import SIBLING_HOST
+from tests.integration.console.published import PUBLISHED_CLUSTER, SIBLING_HOST
 
 pytestmark = [
     pytest.mark.integration,
     pytest.mark.docker,
     pytest.mark.skipif(not shutil.which("restic"), reason="restic is not installed"),
+    with_cluster(PUBLISHED_CLUSTER),
 ]
 COMPOSE_FILE = f"""\
 services:

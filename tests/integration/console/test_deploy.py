@@ -3,12 +3,15 @@
 import pytest
 
 from tests.docker_engine import IMAGE, find_lack
+from tests.integration.cluster_spec import with_cluster
+from tests.integration.console.team import SHARED_CONSOLE_CLUSTER
 from tests.integration.console_page import go
 
 pytestmark = [
     pytest.mark.integration,
     pytest.mark.docker,
     pytest.mark.skipif(bool(find_lack()), reason=find_lack() or "runs here"),
+    with_cluster(SHARED_CONSOLE_CLUSTER),
 ]
 COMPOSE_FILE = f"""\
 services:
@@ -43,7 +46,7 @@ def confirm(page, button="Deploy"):
 
 
 def create_project(page):
-    page.get_by_label("Project name").fill("shop")
+    page.get_by_label("Project name").fill("pasted")
     page.get_by_label("Variables").fill("MODE=one\nKEY=canary")
     page.get_by_label("compose.yaml").fill(COMPOSE_FILE.replace('"data:', '"./data:'))
     press(page, "Review changes")
@@ -54,7 +57,7 @@ def create_project(page):
 
 
 def edit_variables(page):
-    go(page, "projects/shop/deploy")
+    go(page, "projects/pasted/deploy")
     page.get_by_text("This file was deployed").wait_for()
     assert page.get_by_label("Variables").input_value() == "MODE=one\nKEY=[redacted]"
     page.get_by_label("Variables").fill("MODE=two\nKEY=[redacted]")
@@ -66,7 +69,7 @@ def edit_variables(page):
 
 
 def edit_manifest_during_a_restart(page, team):
-    go(page, "projects/shop/deploy?workload=app")
+    go(page, "projects/pasted/deploy?workload=app")
     editor = page.get_by_label("manifest.yaml")
     text = editor.input_value()
     editor.fill(text.replace("mountPath: /data", "mountPath: data"))
@@ -74,7 +77,7 @@ def edit_manifest_during_a_restart(page, team):
     press(page, f"manifest.yaml, line {len(text.partition('mountPath:')[0].splitlines())}")
     editor.fill(text.replace("echo two", "echo three"))
     review(page)
-    team.run("workload restart shop/app")
+    team.run("workload restart pasted/app")
     press(page, "Deploy")
     review(page, "Review again")
     page.get_by_label("Type app to confirm").fill("app")
@@ -88,14 +91,14 @@ def remove_project(page):
     page.get_by_label("Also delete the volumes").check()
     review(page)
     assert "deleted with their data: data" in page.locator("dialog").inner_text()
-    page.get_by_label("Type shop to confirm").fill("shop")
+    page.get_by_label("Type pasted to confirm").fill("pasted")
     confirm(page, "Remove project")
 
 
 def test_the_lifecycle_of_a_pasted_project(team, tmp_path):
     (tmp_path / "compose.yaml").write_text(COMPOSE_FILE)
     (tmp_path / ".env").write_text("MODE=three\nKEY=canary")
-    compose = f"compose -p shop -f {tmp_path}/compose.yaml"
+    compose = f"compose -p pasted -f {tmp_path}/compose.yaml"
     page = team.open("deploy")
     create_project(page)
     edit_variables(page)
@@ -103,5 +106,5 @@ def test_the_lifecycle_of_a_pasted_project(team, tmp_path):
     team.run(f"{compose} up -d --same-project")
     assert team.run(f"{compose} exec -T app cat /data/first /run/secrets/key").split() == ["one", "canary"]
     remove_project(page)
-    assert "compose.source" not in team.run("config list -n shop")
+    assert "compose.source" not in team.run("config list -n pasted")
     assert not page.complaints

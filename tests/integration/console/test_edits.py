@@ -4,12 +4,13 @@ import json
 
 import pytest
 
-from cloudless.rpc.v1.objects_pb2 import ROLE_OPERATOR
 from tests.docker_engine import IMAGE
 from tests.integration.cloudless_cli import run_cli
+from tests.integration.cluster_spec import with_cluster
+from tests.integration.console.team import SHARED_CONSOLE_CLUSTER
 from tests.integration.console_page import go
 
-pytestmark = [pytest.mark.integration, pytest.mark.docker]
+pytestmark = [pytest.mark.integration, pytest.mark.docker, with_cluster(SHARED_CONSOLE_CLUSTER)]
 MARKUP = "<img src=x onerror=alert(1)>"
 SERVICE = {
     "image": IMAGE,
@@ -46,9 +47,11 @@ def lose_next_response(page, pattern):
 
 def test_a_compose_service_is_edited_and_a_failed_release_is_rolled_back(team, tmp_path):
     file = tmp_path / "compose.yaml"
-    file.write_text(json.dumps({"name": "shop", "services": {"web": SERVICE}, "x-cloudless": {"safeReleases": False}}))
+    file.write_text(
+        json.dumps({"name": "edited", "services": {"web": SERVICE}, "x-cloudless": {"safeReleases": False}})
+    )
     team.run(f"compose -f {file} up -d")
-    page = team.open("workloads/shop/web")
+    page = team.open("workloads/edited/web")
 
     click(page, "Variables")
     page.get_by_label("Remove OLD").click()
@@ -62,7 +65,7 @@ def test_a_compose_service_is_edited_and_a_failed_release_is_rolled_back(team, t
     assert MARKUP in read_plan(page)
     assert "LINES" not in read_plan(page)
 
-    team.run("workload restart shop/web")
+    team.run("workload restart edited/web")
     click(page, "Apply")
     page.wait_for_selector("text=The workload web has changed since this plan")
     click(page, "Review again")
@@ -74,7 +77,7 @@ def test_a_compose_service_is_edited_and_a_failed_release_is_rolled_back(team, t
     plan = run_cli(team.cluster, "compose", "-f", file, "plan", docker_host=team.docker_daemon.host).text
     assert "env.GREETING was edited in the console by person/admin" in plan
     assert "env.OLD was edited in the console" in plan
-    edits = [event for event in team.read_json("events") if event["message"].startswith("edited env")]
+    edits = [event for event in team.read_json("events -n edited") if event["message"].startswith("edited env")]
     assert [event["actor"] for event in edits] == ["person/admin"]
 
     click(page, "Variables")
@@ -82,23 +85,20 @@ def test_a_compose_service_is_edited_and_a_failed_release_is_rolled_back(team, t
     click(page, "Review changes")
     click(page, "Apply")
     page.wait_for_selector("[data-outcome=failed] >> text=Release 3 has failed")
-    assert page.get_by_label("View logs of web").get_attribute("href") == "#/projects/shop/logs?workload=web"
+    assert page.get_by_label("View logs of web").get_attribute("href") == "#/projects/edited/logs?workload=web"
     click(page, "Roll back")
     assert "The project is at release 3" in read_plan(page)
     assert page.locator("dialog .change-value").all_inner_texts()[:1] == ["bad"]
     confirm(page, "Roll back")
 
-    go(page, "projects/shop/releases")
+    go(page, "projects/edited/releases")
     click(page, "Roll back to release 1")
     assert "The project is at release 4. Release 1 will be restored" in read_plan(page)
     assert page.complaints == []
 
 
 def test_an_operator_of_one_namespace_changes_and_deletes_a_secret_and_a_workload(team, tmp_path):
-    token = team.cluster.trust.create_token(ROLE_OPERATOR, "ann", namespaces=["default"])
-    address = team.cluster.coordinators[0].address("enrol")
-    team.run(f"login --token {token} --name ann --as ann --join-address {address}", CONFIG=tmp_path, CONTEXT="")
-    page = team.open("projects/default/secrets", CONFIG=tmp_path, CONTEXT="ann")
+    page = team.open_as("ann", "operator", "vault", tmp_path, "projects/vault/secrets")
     click(page, "Add secret")
     page.get_by_label("Name", exact=True).fill("key")
     page.get_by_label("Or upload a file").set_input_files(
@@ -111,7 +111,8 @@ def test_an_operator_of_one_namespace_changes_and_deletes_a_secret_and_a_workloa
     spec = {"executor": "docker", "image": IMAGE, "command": ["sleep", "999"], "rollout": {"minReady": "0s"}}
     spec |= {"volumes": volumes, "secrets": [{"name": "key"}], "securityContext": {"runAsUser": 1000}}
     file = tmp_path / "app.json"
-    manifest = {"apiVersion": "cloudless/v1", "kind": "Workload", "metadata": {"name": "app"}, "spec": spec}
+    metadata = {"name": "app", "namespace": "vault"}
+    manifest = {"apiVersion": "cloudless/v1", "kind": "Workload", "metadata": metadata, "spec": spec}
     file.write_text(json.dumps(manifest))
     team.run(f"workload apply -f {file} --wait")
 
@@ -124,13 +125,13 @@ def test_an_operator_of_one_namespace_changes_and_deletes_a_secret_and_a_workloa
     assert "will restart" in read_plan(page)
     assert "pässword" not in page.content()
     confirm(page, "Save secret")
-    assert "pässword\nline two" in team.run("workload exec app -- cat /run/secrets/key")
+    assert "pässword\nline two" in team.run("workload exec vault/app -- cat /run/secrets/key")
 
-    go(page, "projects/default/releases")
+    go(page, "projects/vault/releases")
     click(page, "Roll back to generation 1")
     confirm(page, "Roll back")
 
-    go(page, "workloads/default/app")
+    go(page, "workloads/vault/app")
     click(page, "Image")
     page.get_by_label("Image", exact=True).fill("other:2")
     click(page, "Review changes")
@@ -147,7 +148,7 @@ def test_an_operator_of_one_namespace_changes_and_deletes_a_secret_and_a_workloa
     page.get_by_label("Type app to confirm").fill("app")
     confirm(page, "Delete")
 
-    go(page, "projects/default/secrets")
+    go(page, "projects/vault/secrets")
     click(page, "Delete key")
     page.get_by_label("Type key to confirm").fill("key")
     confirm(page, "Delete")

@@ -8,13 +8,17 @@ import pytest
 
 from tests.docker_engine import IMAGE
 from tests.integration.cluster import manifest_of
+from tests.integration.cluster_spec import with_cluster
 from tests.integration.console.page_audit import MARKUP, audit
+from tests.integration.console.published import PUBLISHED_CLUSTER
+from tests.integration.console.team import CONSOLE_CLUSTER
 from tests.integration.console_page import go, visit
 
 pytestmark = [
     pytest.mark.integration,
     pytest.mark.docker,
     pytest.mark.skipif(not shutil.which("restic"), reason="restic is not installed"),
+    with_cluster(PUBLISHED_CLUSTER),
 ]
 LIST_PATHS = """async () => {
   const {ROUTES, PROJECT_TABS, SETTINGS_TABS} = await import('./routes.js');
@@ -82,6 +86,7 @@ def open_route(page, route):
     previous.wait_for_element_state("hidden")
 
 
+@with_cluster(CONSOLE_CLUSTER)
 def test_markup_in_names_and_labels_stays_text(team):
     """The API rejects markup in names and labels, so this test adds the markup to the responses."""
 

@@ -10,10 +10,12 @@ from cloudless.core.monitoring.usage_history.history import UsageHistory
 from cloudless.core.monitoring.usage_history.series import CPU, ERRORS, MEMORY, NODE, REQUESTS, SeriesKey
 from cloudless.rpc.v1.usage_pb2 import ReadNodeHistoryRequest
 from tests.integration.cluster import manifest_of
+from tests.integration.cluster_spec import with_cluster
 from tests.integration.console.page_audit import audit
+from tests.integration.console.team import CONSOLE_CLUSTER
 from tests.integration.console_page import go
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, with_cluster(CONSOLE_CLUSTER)]
 
 ROUTE = "shop.test/<img src=x>"
 VALUES = {

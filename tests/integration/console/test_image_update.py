@@ -3,12 +3,18 @@
 import json
 from contextlib import closing
 
+import pytest
+
 from cloudless.errors import Denied, outcome_of
 from tests.distribution_registry import PASSWORD, USER, DistributionRegistry
 from tests.integration.cloudless_cli import run_cli
+from tests.integration.cluster_spec import with_cluster
 from tests.integration.console.dialog_steps import click, close_after, submit, wait_for_text
+from tests.integration.console.team import CONSOLE_CLUSTER
 from tests.integration.console_page import go
 from tests.notification_receivers import Webhook
+
+pytestmark = [pytest.mark.integration, with_cluster(CONSOLE_CLUSTER)]
 
 SERVICE = {"command": ["sleep", "999"], "init": True, "x-cloudless": {"rollout": {"minReady": "0s"}}}
 

@@ -9,10 +9,12 @@ import pytest
 
 from tests.integration.cloudless_cli import run_cli
 from tests.integration.cluster import manifest_of
+from tests.integration.cluster_spec import with_cluster
 from tests.integration.console.dialog_steps import click, close_after, lose_next_response, submit, wait_for_text
+from tests.integration.console.team import CONSOLE_CLUSTER
 from tests.integration.console_page import go
 
-pytestmark = [pytest.mark.integration, pytest.mark.root]
+pytestmark = [pytest.mark.integration, pytest.mark.root, with_cluster(CONSOLE_CLUSTER)]
 
 VOLUME = "db.data.0"
 

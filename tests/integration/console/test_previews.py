@@ -5,11 +5,13 @@ import pytest
 from cloudless.client.transport.rpc_catalog import PREPARE_PREVIEW, SET_PREVIEW_SETTINGS
 from cloudless.rpc.v1.preview_pb2 import PreparePreviewRequest, SetPreviewSettingsRequest
 from tests.docker_engine import IMAGE
+from tests.integration.cluster_spec import with_cluster
 from tests.integration.console.dialog_steps import click, submit, wait_for_text
 from tests.integration.console.page_audit import audit
+from tests.integration.console.team import CONSOLE_CLUSTER
 from tests.integration.console_page import go
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, with_cluster(CONSOLE_CLUSTER)]
 MANIFEST = f"""
 apiVersion: cloudless/v1
 kind: Workload
@@ -23,16 +25,9 @@ spec:
 """
 
 
-def open_as_bound_user(team, role, config):
-    token = team.read_json(f"token create --role {role} --name {role} --namespace shop")["token"]
-    address = team.cluster.coordinators[0].address("enrol")
-    team.run(f"login --token {token} --name {role} --as {role} --join-address {address}", CONFIG=config, CONTEXT="")
-    return team.open(CONFIG=config, CONTEXT=role)
-
-
 def test_previews_appear_under_their_project_and_an_operator_can_delete_them(team, tmp_path):
     admin = team.open()
-    viewer, operator = (open_as_bound_user(team, role, tmp_path) for role in ("viewer", "operator"))
+    viewer, operator = (team.open_as(role, role, "shop", tmp_path) for role in ("viewer", "operator"))
     settings = {"project": "shop", "enabled": True, "domain": "preview.localhost"}
     team.cluster.call(SET_PREVIEW_SETTINGS, SetPreviewSettingsRequest(settings=settings))
     for name in ("pr-2", "pr-1"):

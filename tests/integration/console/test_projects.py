@@ -6,10 +6,12 @@ import pytest
 
 from tests.docker_engine import IMAGE
 from tests.integration.cluster import manifest_of
+from tests.integration.cluster_spec import with_cluster
 from tests.integration.console.dialog_steps import click, submit, wait_for_text
+from tests.integration.console.team import CONSOLE_CLUSTER
 from tests.integration.console_page import go
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, with_cluster(CONSOLE_CLUSTER)]
 
 
 def apply(team, namespace, name, **spec):
@@ -24,10 +26,7 @@ def test_a_bound_user_sees_the_services_problems_routes_and_events_of_their_proj
     apply(team, "shop", "giant", resources={"requests": {"cpu": 640}})
     apply(team, "payroll", "web", replicas=0)
     team.run(f"image push -n shop {IMAGE}")
-    token = team.read_json("token create --role operator --name bob --namespace shop")["token"]
-    address = team.cluster.coordinators[0].address("enrol")
-    team.run(f"login --token {token} --name bob --as bob --join-address {address}", CONFIG=tmp_path, CONTEXT="")
-    page = team.open(CONFIG=tmp_path, CONTEXT="bob")
+    page = team.open_as("bob", "operator", "shop", tmp_path)
 
     page.wait_for_selector("[data-project=shop] .state.bad >> text=down")
     assert page.locator(".project h2").all_inner_texts() == ["shop"]

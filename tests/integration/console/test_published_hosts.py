@@ -1,15 +1,14 @@
 """The published console on several hosts, with real proxies and a real ACME server."""
 
 import json
-from contextlib import closing
 
 import pytest
 
 from tests.acme_authority import AcmeAuthority
 from tests.integration.cloudless_cli import must, run_cli
-from tests.integration.cluster import LocalCluster, Loopback
+from tests.integration.cluster import Loopback
+from tests.integration.cluster_spec import ClusterSpec, declare_cluster, enable_proxy, start_cluster
 from tests.integration.console.published import Proxy, build_application
-from tests.integration.trusted import Trusted
 
 pytestmark = pytest.mark.integration
 
@@ -22,24 +21,19 @@ class TwoHosts(Loopback):
 
 
 @pytest.fixture
-def cluster(tmp_path_factory, binary):
-    root = tmp_path_factory.mktemp("hosts")
-    with closing(LocalCluster(root, binary.path, place=TwoHosts(), trust=Trusted(root))) as cluster:
-        cluster.add_coordinators()
-        cluster.found_together()
-        cluster.add_agent("local")
-        cluster.add_agent("worker")
+def cluster(tmp_path_factory, caddy_binary):
+    spec = ClusterSpec(agents=("local", "worker"), tls=True)
+    with declare_cluster(spec, tmp_path_factory.mktemp("hosts"), place=TwoHosts()) as cluster:
+        for agent in cluster.agents:
+            enable_proxy(agent)
         yield cluster
 
 
 def test_only_coordinator_hosts_serve_the_console_and_it_survives_a_coordinator(cluster, caddy_binary, tmp_path):
-    local, worker = (Proxy(agent, caddy_binary) for agent in cluster.agents)
+    local, worker = (Proxy(agent) for agent in cluster.agents)
     # The worker claims to be on the coordinators' host, at the port of the agent that really is there.
     worker.agent.settings["ADVERTISE_ADDR"] = local.agent.address()
-    cluster.start(*(process.name for process in cluster.coordinators))
-    cluster.trust.begin(cluster.coordinators)
-    cluster.start("local", "worker")
-    cluster.wait_ready()
+    start_cluster(cluster)
 
     def run(*arguments):
         return must(run_cli(cluster, *arguments))

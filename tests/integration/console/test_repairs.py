@@ -6,11 +6,13 @@ import pytest
 
 from cloudless.adapters.pki.server_certificates import build_root, new_key_pem, sign_host
 from tests.docker_engine import IMAGE
+from tests.integration.cluster_spec import with_cluster
 from tests.integration.console.dialog_steps import click, close_after, submit, wait_for_text
 from tests.integration.console.page_audit import audit
+from tests.integration.console.published import PUBLISHED_CLUSTER
 from tests.integration.console_page import go
 
-pytestmark = [pytest.mark.integration, pytest.mark.docker]
+pytestmark = [pytest.mark.integration, pytest.mark.docker, with_cluster(PUBLISHED_CLUSTER)]
 HOST = "www.shop.localhost"
 COMPOSE_FILE = f"""\
 # The storefront

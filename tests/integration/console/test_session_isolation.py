@@ -3,9 +3,10 @@
 import pytest
 
 from cloudless.core.network.proxy.config import HEALTH_PATH
-from tests.integration.console.published import HOST
+from tests.integration.cluster_spec import with_cluster
+from tests.integration.console.published import HOST, PUBLISHED_CLUSTER
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, with_cluster(PUBLISHED_CLUSTER)]
 
 RESTART_PATH = "/v1/workloads/default/app/restart"
 OPEN_TERMINAL = """([origin, taskId]) => new Promise((resolve) => {

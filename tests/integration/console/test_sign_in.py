@@ -8,9 +8,11 @@ import pytest
 
 from tests.architecture.tree import ROOT
 from tests.integration.cloudless_cli import run_cli
+from tests.integration.cluster_spec import with_cluster
+from tests.integration.console.published import PUBLISHED_CLUSTER
 from tests.integration.console_page import go, visit
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, with_cluster(PUBLISHED_CLUSTER)]
 SECRET = "a+client/secret:with%reserved=characters"
 
 

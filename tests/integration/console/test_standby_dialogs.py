@@ -1,15 +1,13 @@
 """Protect, revert, drain and fail over a volume in Chromium, with two agents on Btrfs."""
 
-from contextlib import closing
-
 import pytest
 
 from cloudless.adapters.btrfs.support import check_pool_support
-from cloudless.client.transport.rpc_catalog import GET_VOLUME, LIST_NODES
-from cloudless.rpc.v1.node_pb2 import ListNodesRequest
+from cloudless.client.transport.rpc_catalog import GET_VOLUME
 from cloudless.rpc.v1.volume_pb2 import GetVolumeRequest
 from tests.integration.cloudless_cli import must, run_cli
-from tests.integration.cluster import LocalCluster, manifest_of
+from tests.integration.cluster import manifest_of
+from tests.integration.cluster_spec import ClusterSpec, declare_cluster, move_agents_to, start_cluster, wait_for_pools
 from tests.integration.console.dialog_steps import click, close_after, submit, wait_for_text
 from tests.integration.console_page import console, go, open_page
 from tests.processes.capture.node import mounted_filesystem
@@ -20,23 +18,14 @@ VOLUME = "db.data.0"
 
 
 @pytest.fixture
-def cluster(tmp_path, binary):
+def cluster(tmp_path):
     if reason := check_pool_support(tmp_path):
         pytest.skip(reason)
-    with mounted_filesystem(tmp_path, "btrfs", 8192) as disk, closing(LocalCluster(tmp_path, binary.path)) as cluster:
-        cluster.add_coordinators(["coordinator-1"])
-        cluster.bootstrap_with("coordinator-1")
-        for name in ("agent-1", "agent-2"):
-            cluster.add_agent(name)
-            cluster.processes[name].data_dir = disk / name
-            cluster.processes[name].settings["DATA_DIR"] = str(disk / name)
-        cluster.start(*cluster.processes)
-
-        def count_pools():
-            nodes = cluster.call(LIST_NODES, ListNodesRequest()).nodes
-            return sum("protect-volumes" in node.info.capabilities for node in nodes)
-
-        cluster.until(lambda: count_pools() == 2, "both nodes support pools")
+    spec = ClusterSpec(coordinators=1, agents=("agent-1", "agent-2"))
+    with mounted_filesystem(tmp_path, "btrfs", 8192) as disk, declare_cluster(spec, tmp_path) as cluster:
+        move_agents_to(disk, cluster)
+        start_cluster(cluster)
+        wait_for_pools(cluster)
         yield cluster
 
 

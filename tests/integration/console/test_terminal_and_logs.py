@@ -7,27 +7,22 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.docker_engine import IMAGE
+from tests.integration.cluster_spec import with_cluster
+from tests.integration.console.team import SHARED_CONSOLE_CLUSTER
 from tests.integration.console_page import SHOWN_MS, go
 
-pytestmark = [pytest.mark.integration, pytest.mark.docker]
+pytestmark = [pytest.mark.integration, pytest.mark.docker, with_cluster(SHARED_CONSOLE_CLUSTER)]
 HOSTILE = "<img src=x onerror=alert(1)>"
 IDLE = "trap 'exit 1' TERM; while true; do sleep 1 & wait; done"
 
 
-def deploy(team, tmp_path, name, script, replicas=1):
+def deploy(team, tmp_path, workload, script, replicas=1):
+    namespace, name = workload.split("/")
     spec = {"executor": "docker", "image": IMAGE, "command": ["sh", "-c", f"{script}; {IDLE}"], "replicas": replicas}
-    metadata = {"name": name, "namespace": "shop"}
+    metadata = {"name": name, "namespace": namespace}
     path = tmp_path / f"{name}.yaml"
     path.write_text(json.dumps({"apiVersion": "cloudless/v1", "kind": "Workload", "metadata": metadata, "spec": spec}))
     team.run(f"workload apply -f {path}")
-
-
-def open_as_operator(team, tmp_path, route):
-    """Open a page as the user bob, who is restricted to the namespace shop."""
-    token = team.read_json("token create --role operator --name bob --namespace shop")["token"]
-    address = team.cluster.coordinators[0].address("enrol")
-    team.run(f"login --token {token} --name bob --as bob --join-address {address}", CONFIG=tmp_path, CONTEXT="")
-    return team.open(route, CONFIG=tmp_path, CONTEXT="bob")
 
 
 def see(locator, text):
@@ -40,8 +35,8 @@ def click(page, name):
 
 @pytest.mark.usefixtures("terminal_bundle")
 def test_the_terminal_and_single_commands(team, tmp_path):
-    deploy(team, tmp_path, "web", "true")
-    page = open_as_operator(team, tmp_path, "workloads/shop/web")
+    deploy(team, tmp_path, "terminal/web", "true")
+    page = team.open_as("bob", "operator", "terminal", tmp_path, "workloads/terminal/web")
     page.get_by_role("link", name="Open terminal").click()
     status, screen = page.locator(".terminal-status"), page.frame_locator("iframe").locator(".xterm-rows")
     see(page.get_by_label("Task", exact=True), "web/0 on agent-1")
@@ -80,19 +75,19 @@ def test_the_terminal_and_single_commands(team, tmp_path):
     click(page, "Run")
     see(status, "exited with code 3")
     see(page.get_by_role("log"), f"42{HOSTILE}")
-    events = page.evaluate("async () => (await (await import('./api.js')).get('/v1/events?namespace=shop')).events")
+    events = page.evaluate("async () => (await (await import('./api.js')).get('/v1/events?namespace=terminal')).events")
     actors = [event["actor"] for event in events if "ran the program 'sh'" in event["message"]]
     assert actors == ["person/bob"] * 2
     assert page.complaints == []
 
 
 def test_the_logs_of_a_project(team, tmp_path):
-    deploy(team, tmp_path, "db", f"echo 'Crash (é) {HOSTILE}' >&2; seq 2500")
-    page = open_as_operator(team, tmp_path, "projects/shop/logs")
+    deploy(team, tmp_path, "logged/db", f"echo 'Crash (é) {HOSTILE}' >&2; seq 2500")
+    page = team.open_as("kim", "operator", "logged", tmp_path, "projects/logged/logs")
     logs, status, search = page.get_by_role("log"), page.locator(".log-status"), page.get_by_label("Search")
     see(logs, " 2500")
     see(status, "Earlier lines are not shown")
-    deploy(team, tmp_path, "web", "echo listening", replicas=2)
+    deploy(team, tmp_path, "logged/web", "echo listening", replicas=2)
     see(logs, re.compile("listening.*listening"))
 
     search.fill("crash (é")
@@ -111,7 +106,7 @@ def test_the_logs_of_a_project(team, tmp_path):
     page.unroute("**/v1/logs?*")
     see(status, "Following. 2 matching lines.")
 
-    deploy(team, tmp_path, "db", "echo crash \\(é fixed")
+    deploy(team, tmp_path, "logged/db", "echo crash \\(é fixed")
     see(status, "3 matching lines.")
     page.get_by_label("Task", exact=True).select_option(task_id)
     see(status, "End of the logs. 2 matching lines.")
@@ -123,7 +118,7 @@ def test_the_logs_of_a_project(team, tmp_path):
         click(page, "Download")
     assert len(download.value.path().read_text().splitlines()) == 2501
 
-    go(page, "projects/shop/logs?search=fixed&range=900")
+    go(page, "projects/logged/logs?search=fixed&range=900")
     see(logs, "fixed")
     logs.locator("time.context").click()
     see(status, "1 line.")
@@ -131,7 +126,7 @@ def test_the_logs_of_a_project(team, tmp_path):
     page.get_by_label("To", exact=True).fill("2020-01-01T00:00")
     see(status, "No lines.")
 
-    go(page, "workloads/shop/web")
+    go(page, "workloads/logged/web")
     see(status, "Following. 2 lines.")
     read = "async path => (await import('./api.js')).get(path).catch(error => error.code)"
     for namespace in ("payroll", ""):

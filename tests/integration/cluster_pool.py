@@ -1,14 +1,17 @@
-"""A cluster that several tests use in turn. Every test finds it in the state of a new cluster.
+"""Reuse a cluster for consecutive tests with the same spec.
 
 A reset restarts dead coordinators, deletes all workloads, and restores the records that exist only in etcd. It then
 compares the whole store and the settings of all processes with their initial state. If anything differs, such as a
 volume on a node, the cluster is replaced. A kind of record that is not listed here is therefore isolated too.
+
+If the tests are isolated by namespaces, no record is restored, and the comparison covers the cluster-wide records.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -21,9 +24,9 @@ from cloudless.rpc.codec import decode_record
 from cloudless.rpc.v1.cluster_pb2 import ListMembersRequest
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from cloudless.rpc.v1.workload_pb2 import DeleteWorkloadRequest, ListWorkloadsRequest
+from tests.docker_engine import DockerDaemon
 from tests.integration.cluster import LocalCluster, stale
-from tests.integration.running_cluster import AGENTS, SettingsByProcess, run_cluster
-from tests.integration.timers import GENEROUS, Timers
+from tests.integration.cluster_spec import ClusterSpec, Isolation, run_cluster
 
 VOLATILE = frozenset({
     Kind.COORDINATOR, Kind.ELECTION, Kind.SUSPICION, Kind.AUTOPILOT_STATUS, Kind.EVENT, Kind.REQUEST, Kind.AUDIT_ENTRY,
@@ -35,44 +38,61 @@ RESTORABLE = frozenset({
     Kind.SERVICE_ADDRESS, Kind.TASK_DESIRED, Kind.TASK_OBSERVED, Kind.TOKEN, Kind.PROJECT, Kind.RELEASE,
 })  # fmt: skip
 """Once all workloads are gone, no data outside of etcd belongs to these records."""
+NAMESPACED = frozenset({
+    Kind.ARTIFACT, Kind.CLAIMS, Kind.CONFIG, Kind.IDENTITY, Kind.NAMESPACE, Kind.PROJECT, Kind.REGISTRY_LOGIN,
+    Kind.RELEASE, Kind.REVISION, Kind.ROLLOUT, Kind.RUNS, Kind.SECRET, Kind.SERVICE_ADDRESS, Kind.TASK_DESIRED,
+    Kind.TASK_OBSERVED, Kind.TOKEN, Kind.VOLUME,
+})  # fmt: skip
+"""These do not affect a test that uses another namespace and other user names."""
 OPERATIONS_PER_TXN = 100
 
 Records = dict[str, bytes]
+SettingsByProcess = dict[str, dict[str, str]]
 
 
-class SharedCluster:
-    """Starts its cluster on first use. `make_root` returns a new directory for each cluster."""
+class ClusterPool:
+    """Keeps at most one cluster, because an idle cluster uses a third of a core and 370 MB of disk space.
 
-    def __init__(self, make_root: Callable[[], Path], etcd_binary: Path) -> None:
+    `make_root` returns a new directory for each cluster.
+    """
+
+    def __init__(self, make_root: Callable[[], Path]) -> None:
         self._make_root = make_root
-        self._etcd_binary = etcd_binary
         self._exit_stack = ExitStack()
         self._cluster: LocalCluster | None = None
-        self._options: tuple[Timers, SettingsByProcess | None] | None = None
+        self._spec: ClusterSpec | None = None
         self._initial_settings: SettingsByProcess = {}
         self._initial_records: Records = {}
 
-    def acquire(self, timers: Timers = GENEROUS, settings: SettingsByProcess | None = None) -> LocalCluster:
-        """Return a ready cluster in its initial state, with these timers and additional settings."""
+    def acquire(self, spec: ClusterSpec, docker_daemon: DockerDaemon | None = None) -> LocalCluster:
+        """Return a ready cluster that the previous tests have not affected."""
         # If the reset raises an error, only this test fails: the next test gets a new cluster.
         cluster, self._cluster = self._cluster, None
-        if cluster is None or self._options != (timers, settings) or not self._reset(cluster):
+        if cluster is None or self._spec != spec or not self._reset(cluster, spec):
             self.close()
-            running = run_cluster(self._make_root(), self._etcd_binary, AGENTS, timers=timers, settings=settings)
-            cluster = self._exit_stack.enter_context(running)
-            self._options = (timers, settings)
+            cluster = self._exit_stack.enter_context(run_cluster(spec, self._make_root(), docker_daemon))
+            self._spec = spec
             self._initial_settings = _copy_settings(cluster)
             self._initial_records = read_records(cluster)
         self._cluster = cluster
         return cluster
 
+    def release(self) -> None:
+        """End a test. Its containers must be gone before `docker_daemon` cleans up, or the agents recreate them."""
+        cluster, self._cluster = self._cluster, None
+        if cluster is None or self._spec is None or self._spec.isolation is Isolation.NEW_CLUSTER:
+            self.close()
+            return
+        if self._spec.docker:
+            _delete_workloads(cluster)
+        self._cluster = cluster
+
     def close(self) -> None:
-        """Stop the cluster. A later `acquire` starts a new cluster."""
         self._cluster = None
         self._exit_stack.close()
 
-    def _reset(self, cluster: LocalCluster) -> bool:
-        """Undo what the previous test did. Return whether the cluster is in its initial state again."""
+    def _reset(self, cluster: LocalCluster, spec: ClusterSpec) -> bool:
+        """Undo what the previous test did. Return whether the next test can use the cluster."""
         if _copy_settings(cluster) != self._initial_settings:
             return False
         if not all(process.lives for process in cluster.agents):
@@ -82,12 +102,16 @@ class SharedCluster:
         if {member.name for member in members} != {process.name for process in cluster.coordinators}:
             return False
         cluster.wait_formed()
-        if cluster.phases().keys() != AGENTS.keys():
+        if cluster.phases().keys() != set(spec.agents):
             return False
         _delete_workloads(cluster)
-        _restore_records(cluster, self._initial_records)
+        if spec.isolation is Isolation.RESET:
+            _restore_records(cluster, self._initial_records)
+        elif set(cluster.phases().values()) != {"READY"}:
+            return False
         cluster.wait_ready()
-        initial, current = _to_comparable(self._initial_records), _to_comparable(read_records(cluster))
+        initial = _to_comparable(self._initial_records, spec.isolation)
+        current = _to_comparable(read_records(cluster), spec.isolation)
         differences = sorted(key for key in initial.keys() | current.keys() if initial.get(key) != current.get(key))
         if differences:
             print("Replacing the shared cluster because these records have changed:", *differences)
@@ -107,7 +131,9 @@ def read_records(cluster: LocalCluster) -> Records:
             await store.close()
         return records
 
-    return cluster.until(lambda: asyncio.run(read()), "etcd can be read")
+    # In a browser test, Playwright's event loop occupies the main thread.
+    with ThreadPoolExecutor(1) as thread:
+        return cluster.until(lambda: thread.submit(asyncio.run, read()).result(), "etcd can be read")
 
 
 def _copy_settings(cluster: LocalCluster) -> SettingsByProcess:
@@ -142,16 +168,19 @@ def _kind_of(key: str) -> Kind | None:
     return parsed.kind if parsed else None
 
 
-def _to_comparable(records: Records) -> dict[str, object]:
+def _to_comparable(records: Records, isolation: Isolation) -> dict[str, object]:
     """Leave out what changes when a coordinator restarts or another leader is elected."""
-    comparable: dict[str, object] = {key: value for key, value in records.items() if _kind_of(key) not in VOLATILE}
+    is_namespaced = isolation is Isolation.NAMESPACE
+    ignored = VOLATILE | NAMESPACED if is_namespaced else VOLATILE
+    comparable: dict[str, object] = {key: value for key, value in records.items() if _kind_of(key) not in ignored}
     for key, value in records.items():
         parsed = keys.parse(key)
         if parsed and parsed.kind in (Kind.NODE_INFO, Kind.NODE_STATUS):
             match decode_record(parsed, value):
                 case NodeInfo() as info:
                     # An agent restart lowers the reliability of its node, but only some seconds later.
-                    comparable[key] = (info.incarnation, info.labels, info.volumes, info.trash)
+                    stored_data = None if is_namespaced else (info.volumes, info.trash)
+                    comparable[key] = (info.incarnation, info.labels, stored_data)
                 case NodeStatus() as status:
                     comparable[key] = (status.reachability, status.reliability)
     return comparable

@@ -1,34 +1,27 @@
-"""A cluster with TLS, and a workload that continuously writes to a volume whose backups a test controls."""
+"""Workloads that write to a volume, for the tests of backups and restores."""
 
-from contextlib import closing, contextmanager
+import json
+import shlex
+import tarfile
 
 from cloudless.client.transport import rpc_catalog
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
 from cloudless.rpc.v1.volume_pb2 import GetVolumeRequest
-from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
-from tests.integration.trusted import Trusted
+from tests.integration.cloudless_cli import must, run_cli
+from tests.integration.cluster import manifest_of
+from tests.integration.cluster_spec import ClusterSpec
 from tests.live_files import glob_live
 
 VOLUME = "ledger.data.0"
 AGENTS = ("agent-1", "agent-2")
+BACKUP_CLUSTER = ClusterSpec(coordinators=1, agents=AGENTS, tls=True)
+SERVER = 'echo "$VERSION" >> /mnt/rows; cp /mnt/rows "$SEEN.new"; mv "$SEEN.new" "$SEEN"; exec sleep 1000000'
 KEEP_ONE = {"keep_last": 1, "keep_daily": 0, "keep_weekly": 0, "keep_monthly": 0}
 
 
-@contextmanager
-def run_ledger(root, etcd_binary, coordinators=COORDINATORS):
-    with closing(LocalCluster(root, etcd_binary, trust=Trusted(root))) as cluster:
-        cluster.add_coordinators(coordinators)
-        cluster.found_together()
-        for name in AGENTS:
-            cluster.add_agent(name)
-        cluster.start(*coordinators)
-        cluster.trust.begin(cluster.coordinators)
-        cluster.start(*AGENTS)
-        cluster.wait_ready()
-        yield Ledger(cluster)
-
-
 class Ledger:
+    """A task that continuously appends rows to a volume whose backups the test controls."""
+
     def __init__(self, cluster):
         self.cluster, self.target = cluster, cluster.root / "target"
         self.target.mkdir()
@@ -88,3 +81,51 @@ class Ledger:
         except Exception as error:
             error.add_note(str(self.repository))
             raise
+
+
+class Database:
+    """A task that appends its version to a file in the claim `data` whenever it starts."""
+
+    def __init__(self, cluster):
+        self.cluster, self.seen = cluster, cluster.root / "seen"
+
+    def run(self, line):
+        text = must(run_cli(self.cluster, *shlex.split(line)))
+        print(f"$ cloudless {line}\n{text}")
+        return text
+
+    def deploy(self, version, claim="data"):
+        manifest = manifest_of(
+            "db",
+            command=["sh", "-c", SERVER],
+            env={"SEEN": str(self.seen), "VERSION": version},
+            volumes=[{"name": "data", "mountPath": "/mnt", "persistent": True, "claim": claim}],
+            securityContext={"runAsNonRoot": False},
+        )
+        self.cluster.apply(manifest)
+
+    def expect(self, rows):
+        self.cluster.until(lambda: self.seen.exists() and self.seen.read_text().split() == list(rows), f"rows {rows}")
+
+    def get_volume(self):
+        return json.loads(must(run_cli(self.cluster, "volume", "get", "data", "-o", "json")))["volume"]
+
+    def export(self, arguments, member="rows"):
+        self.run(f"volume export {arguments} -y -f {self.cluster.root}/data.tar.gz")
+        with tarfile.open(self.cluster.root / "data.tar.gz") as archive:
+            return archive.extractfile(f"./{member}").read().decode().replace("\n", "")
+
+    def download(self, arguments):
+        self.run(f"backup download {arguments} -y -f {self.cluster.root}/download")
+        return (self.cluster.root / "download").read_text()
+
+    def add_target(self):
+        (self.cluster.root / "target").mkdir()
+        assert "Recovery key: " in self.run(f"backup target add disk {self.cluster.root}/target")
+
+
+def start_database(cluster):
+    database = Database(cluster)
+    database.deploy("1")
+    database.expect("1")
+    return database

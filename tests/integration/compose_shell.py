@@ -1,4 +1,4 @@
-"""The setup that `test_compose_commands` shares with other test modules."""
+"""A user's shell in a Compose project, and the cluster that the Compose tests share."""
 
 import json
 import os
@@ -9,21 +9,14 @@ import textwrap
 from dataclasses import dataclass
 from pathlib import Path
 
-import pytest
-
-from cloudless.client.transport.rpc_catalog import LIST_NODES
-from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from tests import preloaded
 from tests.architecture.tree import ROOT
-from tests.docker_engine import find_lack
 from tests.integration.cluster import LocalCluster
-from tests.integration.trusted import Trusted
+from tests.integration.cluster_spec import ClusterSpec, Isolation
 
-pytestmark = [
-    pytest.mark.integration,
-    pytest.mark.docker,
-    pytest.mark.skipif(bool(find_lack()), reason=find_lack() or "runs here"),
-]
+COMPOSE_CLUSTER = ClusterSpec(
+    coordinators=1, agents=("agent-1", "agent-2"), tls=True, docker=True, isolation=Isolation.NAMESPACE
+)
 TIMEOUT_S = 150.0
 QUICK = "stop_grace_period: 1s, init: true, x-cloudless: {rollout: {minReady: 1s}}"
 
@@ -80,48 +73,18 @@ class Shell:
         return sorted(volume["name"] for volume in json.loads(listed.stdout))
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory, binary, _docker_daemon):
-    yield from run_cluster(tmp_path_factory.mktemp("compose"), binary, _docker_daemon, {})
-
-
-def run_cluster(root, binary, docker_daemon, first_agent_settings, agents=("agent-1", "agent-2")):
-    made = LocalCluster(root, binary.path, trust=Trusted(root))
-    try:
-        made.add_coordinators(["coordinator-1"])
-        made.found_together()
-        for name in agents:
-            made.add_agent(name)
-            made.processes[name].settings |= {"DOCKER_ENABLED": "true", "DOCKER_HOST": docker_daemon.host}
-        made.processes[agents[0]].settings |= first_agent_settings
-        made.start("coordinator-1")
-        made.trust.begin(made.coordinators)
-        made.start(*agents)
-        made.wait_ready()
-        made.until(
-            lambda: all("docker" in one.info.executors for one in made.call(LIST_NODES, ListNodesRequest()).nodes),
-            "the nodes have an engine",
-        )
-        yield made
-    finally:
-        made.close()
-
-
-@pytest.fixture
-def shell(cluster, docker_daemon, tmp_path, request):
-    """The folder is named as the test's first word; `docker` is the client that came with the engine."""
-    folder = tmp_path / request.node.name.split("_")[1]
+def open_shell(cluster, docker_daemon, folder):
+    """Create the project directory. Its parent becomes the user's home, with the `docker` client of the engine."""
+    home = folder.parent
     folder.mkdir()
-    (tmp_path / "bin").mkdir()
-    (tmp_path / "bin/docker").symlink_to(shutil.which("docker", path="/usr/bin") or shutil.which("docker"))
+    (home / "bin").mkdir()
+    (home / "bin/docker").symlink_to(shutil.which("docker", path="/usr/bin") or shutil.which("docker"))
     settings = {"COORDINATORS": ",".join(cluster.api_addresses())} | cluster.trust.cli_settings()
     environment = {key: value for key, value in os.environ.items() if key.startswith("XDG_")} | {
-        "PATH": f"{tmp_path / 'bin'}:{os.environ['PATH']}",
-        "HOME": str(tmp_path),
+        "PATH": f"{home / 'bin'}:{os.environ['PATH']}",
+        "HOME": str(home),
         "PYTHONPATH": str(ROOT),
         "DOCKER_HOST": docker_daemon.host,
         **{f"CLOUDLESS_{name}": str(value) for name, value in settings.items()},
     }
-    made = Shell(cluster, folder, environment)
-    yield made
-    made.compose("-p", folder.name, "down", "-v")
+    return Shell(cluster, folder, environment)
