@@ -29,7 +29,10 @@ pytest_plugins = [
     "tests.integration.etcd_fixture",
     "tests.plugins.hypothesis_profiles",
     "tests.plugins.tiers",
+    "tests.plugins.durations",
     "tests.plugins.parallelism",
+    "tests.plugins.repeat_commands",
+    "tests.plugins.selection",
     "tests.plugins.strict_skips",
 ]
 

@@ -4,18 +4,29 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 3 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
   ci:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        # A push or a pull request gets a normal run. The daily run and a manual run execute all tests.
+        options: >-
+          ${{ fromJSON(contains(fromJSON('["push", "pull_request"]'), github.event_name)
+          && '[""]'
+          || '["--full --part 1/3", "--full --part 2/3", "--full --part 3/3"]') }}
     container:
       image: debian:12
       # The system tests create namespaces, mounts and a Docker engine. The engine keeps its data in /tmp, which must not
@@ -29,7 +40,7 @@ jobs:
           git config --system --add safe.directory '*'
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # The compatibility tests extract earlier releases from the history.
+          fetch-depth: 0 # The compatibility tests and the selection of system tests need the history.
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
         with:
@@ -38,7 +49,7 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: 22
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.options }}
 
   dependency-audit:
     runs-on: ubuntu-24.04

@@ -16,8 +16,8 @@ from cloudless.rpc.v1.volume_backup_pb2 import SetBackupTargetRequest
 from cloudless.rpc.v1.volume_pb2 import GetVolumeRequest
 from tests.faults.rig.leading import pass_time
 from tests.faults.rig.scenario import Need, scenario
-from tests.integration.backed_up_ledger import Ledger
 from tests.integration.cluster import manifest_of
+from tests.integration.stateful_workloads import Ledger
 from tests.processes.capture.node import mounted_filesystem
 from tests.restic_binary import needs_restic
 

@@ -7,21 +7,19 @@ cores, which runs only tests without a cluster.
 
 from __future__ import annotations
 
+import functools
 import os
+from collections import Counter
 
 import pytest
 from xdist.remote import Producer
 from xdist.scheduler import LoadGroupScheduling
 from xdist.workermanage import WorkerController
 
-CLUSTER_DIRECTORIES = ("tests/cluster/", "tests/integration/", "tests/smoke/")
-LONGEST_GROUPS = (
-    "tests/integration/test_kept_data.py",
-    "tests/integration/test_compose_commands.py",
-    "shared cluster",
-    "tests/integration/test_tls.py",
-)
-"""These groups start first, so that no worker is still busy with one of them when the others have finished."""
+from tests.integration.cluster_spec import ClusterSpec, find_shared_spec
+from tests.plugins.tiers import selected_tier
+from tests.selection.suites import CLUSTER_DIRECTORIES, Suite, get_suite, load_durations
+
 MAX_CORES = 8
 """Every worker collects all tests, so more workers would use much memory and save little time."""
 
@@ -41,30 +39,49 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Cluster
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Send tests to the same worker if they share a file, the fixed ports of the Compose stack, or a cluster."""
+    """Send tests to the same worker if they share a suite, the fixed ports of the Compose stack, or a cluster."""
+    shared_clusters: dict[ClusterSpec, str] = {}
     for item in items:
-        fixtures = getattr(item, "fixturenames", ())
         if item.get_closest_marker("cluster"):
             group = "Compose stack"
-        elif "running_cluster" in fixtures and "own_cluster" not in fixtures:
-            group = "shared cluster"
+        elif spec := find_shared_spec(item):
+            group = shared_clusters.setdefault(spec, f"shared cluster {len(shared_clusters) + 1}")
         else:
-            group = item.nodeid.partition("::")[0]
+            group = " ".join(get_suite(item)).strip()  # xdist does not accept brackets in the name of a group.
         item.add_marker(pytest.mark.xdist_group(group))
 
 
 class ClusterLimitScheduling(LoadGroupScheduling):
-    """Assigns the cluster tests first, because the additional workers cannot help with them."""
+    """Assigns the cluster tests first, because the additional workers cannot help with them.
+
+    Long groups start before short ones, so that no worker is still busy with one when the others have finished.
+    """
+
+    @functools.cached_property
+    def _longest_groups(self) -> list[str]:
+        tier = selected_tier(self.config)
+        recorded_s: Counter[str] = Counter()
+        for recorded_tier, suites in load_durations(self.config.rootpath).items():
+            if tier in (recorded_tier, "all"):
+                recorded_s.update(suites)
+
+        def estimate_s(group: str) -> float:
+            release = group.partition(".py ")[2]
+            paths = {test_id.partition("::")[0] for test_id in self.workqueue[group]}
+            return sum(recorded_s[str(Suite(path, release))] for path in paths)
+
+        return sorted(self.workqueue, key=estimate_s, reverse=True)
 
     def _assign_work_unit(self, node: WorkerController) -> None:
         may_run_cluster = node in self.nodes[: count_cores()]
-        candidates = (group for group in (*LONGEST_GROUPS, *self.workqueue) if group in self.workqueue)
+        candidates = (group for group in self._longest_groups if group in self.workqueue)
         group = next((group for group in candidates if _has_cluster(self.workqueue[group]) == may_run_cluster), None)
-        if group is not None:
-            self.workqueue.move_to_end(group, last=False)
-        elif not may_run_cluster:
+        if group is None and may_run_cluster:
+            group = next((group for group in self._longest_groups if group in self.workqueue), None)
+        if group is None:
             node.shutdown()
             return
+        self.workqueue.move_to_end(group, last=False)
         super()._assign_work_unit(node)
 
 

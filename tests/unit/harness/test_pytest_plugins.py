@@ -20,6 +20,8 @@ def test_docker(): pass
 def test_root(): pass
 @pytest.mark.any_user
 def test_any_user(): pass
+@pytest.mark.extended
+def test_extended(): pass
 """
 SKIPS = """
 import pytest
@@ -56,12 +58,14 @@ def run_pytest(tmp_path):
     [
         ([], "any_user plain"),
         (["--tier=system"], "any_user cluster docker root system"),
-        (["--tier=all"], "any_user cluster docker plain root system"),
+        (["--tier=extended"], "extended seeds"),
+        (["--tier=all"], "any_user cluster docker extended plain root seeds system"),
         (["tests/integration"], "cluster"),
     ],
 )
 def test_each_test_belongs_to_a_tier(run_pytest, arguments, expected):
     files = {"tests/unit/test_a.py": TIERS, "tests/integration/test_b.py": "def test_cluster(): pass"}
+    files["tests/simulation/test_c.py"] = "def test_seeds(): pass"
     result = run_pytest("tiers", files, "--collect-only", "-q", *arguments)
     assert sorted(re.findall(r"::test_(\w+)", result.stdout)) == expected.split()
 
@@ -73,7 +77,7 @@ def test_a_system_test_that_its_tier_would_not_find_is_rejected(run_pytest):
     }
     result = run_pytest("tiers", files)
     assert result.returncode == pytest.ExitCode.INTERRUPTED
-    assert "test_hidden is a system test" in result.stdout
+    assert "test_hidden is in the system tier" in result.stdout
 
 
 def test_two_cores_run_at_most_two_clusters(run_pytest, tmp_path):

@@ -1,0 +1,95 @@
+"""Together, the parts of the full run in the GitHub workflow contain every test, and each takes less than an hour."""
+
+import functools
+import re
+import subprocess
+import sys
+from collections import Counter
+
+import pytest
+
+from tests.architecture.tree import ROOT
+from tests.selection.budget import RUN_S, compute_budget_s
+from tests.selection.parts import split_into_parts
+from tests.selection.suites import Suite, estimate_elapsed_s, load_durations
+
+PARTS = re.findall(r"--full --part (\d+/\d+)", (ROOT / ".github/workflows/ci.yml").read_text())
+PURE_LOGIC = tuple(f"tests/{name}/" for name in ("architecture", "properties", "scenarios", "simulation", "unit/core"))
+HOUR_S = 3600
+
+
+def run(*command):
+    result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert result.returncode == 0, result.stdout + result.stderr
+    return result.stdout.splitlines()
+
+
+def list_commands(*options):
+    return [line.partition(": ")[2] for line in run(".ci/run", "--list", *options)]
+
+
+def to_test_ids(lines):
+    return [line for line in lines if line.startswith("tests/") and "::" in line]
+
+
+@functools.cache
+def collect(*runners):
+    """Count the tests that the parts run with one of these shell functions, or as root with "scripts/test"."""
+    tests = Counter()
+    for part in PARTS:
+        for command in map(str.split, list_commands("--full", "--part", part)):
+            if command[0] in runners and "scripts/test" in command:
+                tests.update(to_test_ids(run(*command[command.index("scripts/test") :], "--collect-only")))
+    return tests
+
+
+@pytest.mark.timeout(900)
+def test_the_parts_contain_every_test_except_the_slow_tests_and_the_fault_scenarios():
+    def collect_with_pytest(markers):
+        return set(to_test_ids(run(sys.executable, "-m", "pytest", "tests", "--collect-only", "-q", "-m", markers)))
+
+    unprivileged, privileged, newest = collect("as_nobody"), collect("scripts/test"), collect("on_newest_python")
+    assert unprivileged.keys() | privileged.keys() == collect_with_pytest("not slow and not fault")
+    assert {*unprivileged.values(), *privileged.values()} == {1}
+    assert unprivileged.keys() & privileged.keys(), "the tests with the marker any_user run as both users"
+    assert newest.keys() == {test for test in unprivileged if not test.startswith(PURE_LOGIC)}
+
+
+def test_the_parts_contain_every_other_stage_of_the_full_run():
+    in_parts = [command for part in PARTS for command in list_commands("--full", "--part", part)]
+    assert {re.sub(r" --part=\S+", "", command) for command in in_parts} == set(list_commands("--full"))
+
+
+def test_each_part_is_expected_to_take_less_than_an_hour():
+    """If this test fails, add a part to the workflow."""
+    durations = load_durations(ROOT)
+    other_stages_s = RUN_S - compute_budget_s(durations)
+    assert 2 * other_stages_s < HOUR_S, "part 1 repeats most tests on the newest Python"
+    recorded = durations["system"]
+    for suites in split_into_parts(map(Suite, recorded), recorded, len(PARTS) - 1):
+        assert sum(estimate_elapsed_s(str(suite), recorded) for suite in suites) < HOUR_S
+
+
+def test_a_normal_run_has_the_checks_the_manual_and_the_command_of_the_readme():
+    commands = [re.sub(r" --(quiet|strict-skips|durations=\d+)", "", command) for command in list_commands()]
+    expected = {"as_nobody scripts/test", "scripts/test --system --budget", "nice scripts/check", "nice scripts/docs"}
+    assert expected <= set(commands)
+    assert list_commands("--only", "manual") == ["nice scripts/docs"]
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ("--part 1/3", "Add --full"),
+        ("--full --part 4/3", "K at most N"),
+        ("--full --part=two", "Write K/N"),
+        ("--only", "needs a value"),
+        ("--full --part 1/3 --only system", "has no stage system. Its stages are: fast"),
+        ("--ful", "Unknown argument: --ful"),
+    ],
+)
+def test_bad_options_are_rejected(options, message):
+    command = [".ci/run", "--list", *options.split()]
+    result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert result.returncode == 2
+    assert message in result.stderr
