@@ -10,6 +10,7 @@ If the tests are isolated by namespaces, no record is restored, and the comparis
 from __future__ import annotations
 
 import asyncio
+import shutil
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -60,7 +61,9 @@ class ClusterPool:
         self._make_root = make_root
         self._exit_stack = ExitStack()
         self._cluster: LocalCluster | None = None
+        self._root: Path | None = None
         self._spec: ClusterSpec | None = None
+        self._docker_daemon: DockerDaemon | None = None
         self._initial_settings: SettingsByProcess = {}
         self._initial_records: Records = {}
 
@@ -71,7 +74,9 @@ class ClusterPool:
         if cluster is None or self._spec != spec or not self._reset(cluster, spec):
             self.close()
             cluster = self._exit_stack.enter_context(run_cluster(spec, self._make_root(), docker_daemon))
+            self._root = cluster.root
             self._spec = spec
+            self._docker_daemon = docker_daemon
             self._initial_settings = _copy_settings(cluster)
             self._initial_records = read_records(cluster)
         self._cluster = cluster
@@ -83,13 +88,27 @@ class ClusterPool:
         if cluster is None or self._spec is None or self._spec.isolation is Isolation.NEW_CLUSTER:
             self.close()
             return
-        if self._spec.docker:
+        if self._docker_daemon is not None:
             _delete_workloads(cluster)
+            cluster.until(lambda: not self._list_task_containers(), "the containers of the tasks are removed")
         self._cluster = cluster
 
+    def keep_files(self) -> None:
+        """Keep the directory of the current cluster, so that its logs can be read after a failure."""
+        self._root = None
+
     def close(self) -> None:
+        """Stop the cluster, and delete its files."""
+        root, self._root = self._root, None
         self._cluster = None
         self._exit_stack.close()
+        if root is not None:
+            shutil.rmtree(root, ignore_errors=True)
+
+    def _list_task_containers(self) -> list[str]:
+        assert self._docker_daemon is not None
+        names = [name for container in self._docker_daemon.containers() for name in container["Names"]]
+        return [name for name in names if name.startswith("/cloudless-")]
 
     def _reset(self, cluster: LocalCluster, spec: ClusterSpec) -> bool:
         """Undo what the previous test did. Return whether the next test can use the cluster."""

@@ -77,6 +77,8 @@ def _delete_etcd_logs(root: Path) -> None:
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, Any]:
     report = yield
     if report.failed:
+        if POOL in item.config.stash:
+            item.config.stash[POOL].keep_files()
         values = {id(value): value for value in getattr(item, "funcargs", {}).values()}  # one by several names
         for value in values.values():
             if isinstance(value, LocalCluster):

@@ -126,7 +126,7 @@ def test_ended_or_stopped_database_is_back_before_a_changed_service(shell):
 
 @pytest.mark.slow
 @pytest.mark.timeout(400)
-def test_jobs_run_before_each_release_and_on_a_schedule(shell):
+def test_steps_run_before_each_release_and_on_a_schedule(shell):
     def write(step, failure_action="rollback"):
         shell.write(
             "compose.yaml",
@@ -147,7 +147,7 @@ def test_jobs_run_before_each_release_and_on_a_schedule(shell):
         )
 
     def list_states(service):
-        listed = shell.cloudless("workload", "runs", f"jobs/{service}", "-o", "json")
+        listed = shell.cloudless("workload", "runs", f"steps/{service}", "-o", "json")
         return [run["state"] for run in json.loads(listed.stdout)]
 
     write("echo first >> /data/log")
@@ -156,7 +156,7 @@ def test_jobs_run_before_each_release_and_on_a_schedule(shell):
         write("echo no such table; exit 4", failure_action)
         output = shell.compose("up", "-d", code=10).stderr
         assert "no such table" in output
-        assert "cloudless workload runs jobs/web" in output
+        assert "cloudless workload runs steps/web" in output
     assert "pre-deploy step 1 failed" in shell.compose("ps").stderr
     shell.compose("rollback", "-y")
     write("echo second >> /data/log")

@@ -1,6 +1,7 @@
 """With `--record-durations`, write the time of each suite to `tests/durations.json`.
 
-The time includes the fixtures. A suite keeps its previous record if a test failed, or if all its tests were skipped.
+The time includes the fixtures. A file keeps its previous records if one of its tests failed. `scripts/test` adds
+`--strict-skips`, so that a missing program or privilege does not cause a record that is too short.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ class DurationRecorder:
         self._config = config
         self._seconds: dict[tuple[str, str], float] = defaultdict(float)
         self._passed: set[tuple[str, str]] = set()
-        self._failed: set[tuple[str, str]] = set()
+        self._failed_paths: set[str] = set()
 
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
         selected = selected_tier(self._config)
@@ -47,12 +48,12 @@ class DurationRecorder:
             item.user_properties.append((PROPERTY, keys))
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        if report.failed:
+            self._failed_paths.add(report.nodeid.partition("::")[0])
         # The report of a crashed worker has no properties.
         for tier, suite in dict(report.user_properties).get(PROPERTY, ()):
             self._seconds[tier, suite] += report.duration
-            if report.failed:
-                self._failed.add((tier, suite))
-            elif report.passed and report.when == "call":
+            if report.passed and report.when == "call":
                 self._passed.add((tier, suite))
 
     def pytest_sessionfinish(self, session: pytest.Session, exitstatus: int) -> None:
@@ -64,6 +65,7 @@ class DurationRecorder:
             tier: {suite: seconds for suite, seconds in suites.items() if (root / suite.partition("[")[0]).exists()}
             for tier, suites in load_durations(root).items()
         }
-        for tier, suite in self._passed - self._failed:
-            durations.setdefault(tier, {})[suite] = round(self._seconds[tier, suite], 1)
+        for tier, suite in self._passed:
+            if suite.partition("[")[0] not in self._failed_paths:
+                durations.setdefault(tier, {})[suite] = round(self._seconds[tier, suite], 1)
         save_durations(root, durations)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import functools
 import os
 from collections import Counter
+from pathlib import Path
 
 import pytest
 from xdist.remote import Producer
@@ -40,12 +41,16 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Cluster
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Send tests to the same worker if they share a suite, the fixed ports of the Compose stack, or a cluster."""
-    shared_clusters: dict[ClusterSpec, str] = {}
+    files_by_spec: dict[ClusterSpec, dict[Path, int]] = {}
+    cores = count_cores()
     for item in items:
         if item.get_closest_marker("cluster"):
             group = "Compose stack"
         elif spec := find_shared_spec(item):
-            group = shared_clusters.setdefault(spec, f"shared cluster {len(shared_clusters) + 1}")
+            # The files take turns among one cluster per core, because a single group would keep one worker too long.
+            files = files_by_spec.setdefault(spec, {})
+            position = files.setdefault(item.path, len(files))
+            group = f"shared cluster {list(files_by_spec).index(spec) + 1}-{position % cores + 1}"
         else:
             group = " ".join(get_suite(item)).strip()  # xdist does not accept brackets in the name of a group.
         item.add_marker(pytest.mark.xdist_group(group))

@@ -17,7 +17,7 @@ from xdist.workermanage import WorkerController
 from tests.integration.earlier_release import COMMITS
 from tests.plugins.tiers import keep_items, list_tiers, selected_tier
 from tests.selection.budget import Selection, select_within_budget
-from tests.selection.history import HistoryError, find_upstream, list_changed_paths, read_commits
+from tests.selection.history import HistoryError, find_main_branch, list_changed_paths, read_commits
 from tests.selection.parts import split_into_parts
 from tests.selection.subjects import load_subject_map
 from tests.selection.suites import Suite, get_suite, load_durations
@@ -35,7 +35,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         nargs="?",
         const="",
         metavar="BASE",
-        help="run the system tests that the changes since this commit affect (default: the upstream branch, or HEAD)",
+        help="run the system tests that the changes since this commit affect (default: the main branch)",
     )
     group.addoption("--part", type=_parse_part, metavar="K/N", help="run part K of the system tests, such as 1/2")
 
@@ -54,15 +54,27 @@ def pytest_configure(config: pytest.Config) -> None:
         raise pytest.UsageError("Use only one of --budget, --changed and --part.")
     if _is_requested(config) and selected_tier(config) not in ("system", "all"):
         raise pytest.UsageError("--budget, --changed and --part select system tests. Add --system or --all.")
+    if options.budget:
+        _check_history(config.rootpath)
+    elif options.changed is not None:
+        _check_changes(config.rootpath, _get_base(config))
+
+
+def _check_history(root: Path) -> None:
     try:
-        if options.budget:
-            read_commits(config.rootpath)
-        elif options.changed is not None:
-            list_changed_paths(config.rootpath, _get_base(config))
+        read_commits(root)
     except HistoryError as error:
-        raise pytest.UsageError(
-            f"Cannot find the changed files: {error}. Use a git clone, and give --changed a commit or a branch."
-        ) from error
+        raise pytest.UsageError(f"--budget needs the git history, but cannot read it: {error}") from error
+
+
+def _check_changes(root: Path, base: str) -> None:
+    hint = "Name the commit before your changes, such as --changed HEAD~3."
+    try:
+        paths = list_changed_paths(root, base)
+    except HistoryError as error:
+        raise pytest.UsageError(f"Cannot compare the files with {base}: {error}. {hint}") from error
+    if not paths:
+        raise pytest.UsageError(f"No file has changed since {base}. {hint}")
 
 
 @pytest.hookimpl(trylast=True)
@@ -100,7 +112,7 @@ def _is_requested(config: pytest.Config) -> bool:
 
 
 def _get_base(config: pytest.Config) -> str:
-    return config.option.changed or find_upstream(config.rootpath) or "HEAD"
+    return config.option.changed or find_main_branch(config.rootpath)
 
 
 def _select(config: pytest.Config, suites: Collection[Suite]) -> Selection:
@@ -138,5 +150,6 @@ def _describe(selection: Selection, test_counts: Counter[Suite]) -> list[str]:
     lines.append(f"Selected: {summarize(selection.reasons)}.")
     lines.append(f"Left out: {summarize(test_counts.keys() - selection.reasons.keys())}.")
     if omitted := selection.affected - selection.reasons.keys():
-        lines.append(f"Of those, the examined commits affect {summarize(omitted)}. scripts/test --changed runs them.")
+        lines.append(f"Changed, but over the budget: {summarize(omitted)}.")
+        lines.append(f"To run all changed tests: scripts/test --system --changed {selection.oldest_commit[:9]}^")
     return lines

@@ -22,6 +22,8 @@ RUN_S = 30 * 60
 OTHER_STAGES_S = 6 * 60
 """The time that the installation, the static checks, the manual and the newest Python add to a run."""
 ROTATION_S = 3 * 60
+CHANGES_MIN_S = 5 * 60
+"""The changed subjects get this time even if the core and the earlier releases have used the budget."""
 
 
 @dataclass
@@ -31,6 +33,8 @@ class Selection:
     """Why each suite was selected, in the order of selection."""
     affected: set[Suite] = field(default_factory=set)
     """The suites that the examined changes affect, including those that did not fit."""
+    oldest_commit: str = "HEAD"
+    """The last commit that was examined."""
 
     @property
     def elapsed_s(self) -> float:
@@ -71,13 +75,15 @@ def select_within_budget(
                 selection.add(impact.suites, f"{impact.reason}, commit {commit.id[:9]}")
 
     budget_s = compute_budget_s(durations)
+    limit_s = max(budget_s - ROTATION_S, selection.elapsed_s + CHANGES_MIN_S)
     unrecorded = Impact(
         "no recorded duration", tuple(suite for suite in suites if str(suite) not in selection.recorded)
     )
-    _add_impacts(selection, [unrecorded], "", budget_s - ROTATION_S)
+    _add_impacts(selection, [unrecorded], "", limit_s)
     for commit in commits:
+        selection.oldest_commit = commit.id
         impacts = subject_map.list_impacts(commit.paths, suites)
-        if not _add_impacts(selection, impacts, f", commit {commit.id[:9]}", budget_s - ROTATION_S):
+        if not _add_impacts(selection, impacts, f", commit {commit.id[:9]}", limit_s):
             break
 
     seed = commits[0].id if commits else ""

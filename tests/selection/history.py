@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import subprocess
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 COMMITS_MAX = 300
 """The budget is full long before the selection has walked this many commits."""
 RECENT_S = 24 * 3600
+MAIN_BRANCHES = ("origin/HEAD", "origin/main", "main")
 
 
 class HistoryError(Exception):
-    """git is missing, the directory is not a clone, or a revision does not exist."""
+    """git is missing, the directory is not a full clone, or a revision does not exist."""
 
 
 @dataclass(frozen=True)
@@ -24,6 +26,8 @@ class Commit:
 
 def read_commits(root: Path) -> list[Commit]:
     """Return the commits from HEAD backward. A merge contains all changes of the merged branch."""
+    if _run_git(root, "rev-parse", "--is-shallow-repository").strip() == "true":
+        raise HistoryError("the clone is shallow; run `git fetch --unshallow`")
     options = ("--first-parent", "--diff-merges=first-parent", "--no-renames", "--no-show-signature", "--name-only")
     output = _run_git(root, "log", *options, "-z", "--format=%x01%H %ct", f"--max-count={COMMITS_MAX}", "HEAD")
     commits = []
@@ -47,11 +51,13 @@ def list_changed_paths(root: Path, base: str) -> tuple[str, ...]:
     return _split_paths(changed + untracked)
 
 
-def find_upstream(root: Path) -> str | None:
-    try:
-        return _run_git(root, "rev-parse", "--abbrev-ref", "@{upstream}").strip()
-    except HistoryError:
-        return None
+def find_main_branch(root: Path) -> str:
+    """Return the branch that changes are merged into, or HEAD if the clone has none."""
+    for branch in MAIN_BRANCHES:
+        with suppress(HistoryError):
+            _run_git(root, "rev-parse", "--verify", branch)
+            return branch
+    return "HEAD"
 
 
 def _split_paths(text: str) -> tuple[str, ...]:

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 
@@ -11,9 +12,11 @@ import pytest
 from tests.architecture.tree import ROOT
 from tests.plugins.selection import LATEST_RELEASE
 from tests.selection.budget import OTHER_STAGES_S, ROTATION_S, RUN_S, select_within_budget
-from tests.selection.history import RECENT_S, Commit, list_changed_paths, read_commits
+from tests.selection.history import RECENT_S, Commit, HistoryError, list_changed_paths, read_commits
 from tests.selection.subjects import load_subject_map, matches
 from tests.selection.suites import WORKERS, Suite
+
+pytestmark = pytest.mark.skipif(not shutil.which("git"), reason="needs git")
 
 SUBJECTS = """
 core = {deployment = "tests/processes/test_deploy.py", upgrade = "tests/processes/test_upgrade.py"}
@@ -55,7 +58,7 @@ def build_durations(budget_minutes):
 class Project:
     def __init__(self, root):
         self.root = root
-        self.git("init")
+        self.git("init", "--initial-branch=main")
         files = {to_suite(name).path: UPGRADE if "[" in name else PLAIN for name in MINUTES}
         files["tests/unit/test_fast.py"] = PLAIN
         files["tests/subjects.toml"] = SUBJECTS
@@ -128,10 +131,10 @@ def test_the_history_is_walked_until_a_commit_does_not_fit(project):
     assert sum(MINUTES[name] for name in reasons) == 11
 
 
-def test_the_core_and_a_rotation_run_even_if_the_other_stages_use_the_whole_budget(project):
+def test_the_core_some_changes_and_a_rotation_run_even_if_the_other_stages_use_the_whole_budget(project):
     reasons = project.select("src/backups/a.py", minutes=0)
-    assert without_rotation(reasons) == CORE
-    assert sum(MINUTES[name] for name in reasons.keys() - CORE.keys()) == ROTATION_S / 60
+    assert without_rotation(reasons) == CORE | {"backups": "subject: backups, commit head~0"}
+    assert sum(MINUTES[name] for name, reason in reasons.items() if reason == "rotation") == ROTATION_S / 60
 
 
 def test_a_recent_change_of_a_stored_format_selects_all_releases_before_the_newer_changes(project):
@@ -182,7 +185,7 @@ def test_parallel_workers_run_the_selection_and_report_what_they_left_out(projec
     selected, left_out = map(int, re.findall(r"(?:Selected|Left out): (\d+) tests", output))
     assert f"{selected} passed" in output
     assert selected + left_out == 2 * len(MINUTES) - 2
-    assert "the examined commits affect 2 tests in 1 suites" in output
+    assert "Changed, but over the budget: 2 tests in 1 suites" in output
 
 
 def test_changed_runs_the_other_tiers_and_all_tests_of_the_changed_subjects(project):
@@ -190,17 +193,26 @@ def test_changed_runs_the_other_tiers_and_all_tests_of_the_changed_subjects(proj
         output = project.run_pytest("--tier=all", *options, "--collect-only", "-q").stdout
         return set(re.findall(r"test_(\w+)\.py::", output))
 
+    project.git("checkout", "-b", "topic")
     project.commit({"src/backups/a.py": ""})
-    assert collect("--changed") == {"fast"}
     project.write({"src/core/proxy/a.py": ""})
-    assert collect("--changed") == {"fast", "proxy", "upgrade"}
-    assert collect("--changed", "HEAD~1") == {"fast", "proxy", "upgrade", "backups", "backup_faults"}
+    assert collect("--changed") == {"fast", "proxy", "upgrade", "backups", "backup_faults"}
+    assert collect("--changed", "HEAD") == {"fast", "proxy", "upgrade"}
+
+
+def test_a_shallow_clone_is_rejected_because_it_would_select_other_tests(project, tmp_path_factory):
+    project.commit({"src/backups/a.py": ""})
+    clone = tmp_path_factory.mktemp("clone")
+    project.git("clone", "--depth=1", f"file://{project.root}", str(clone))
+    with pytest.raises(HistoryError, match="git fetch --unshallow"):
+        read_commits(clone)
 
 
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ("--tier=all --changed=nowhere", "give --changed a commit or a branch"),
+        ("--tier=all --changed=nowhere", "Cannot compare the files with nowhere"),
+        ("--tier=all --changed", "No file has changed since main"),
         ("--tier=all --changed --budget", "Use only one of"),
         ("--budget", "Add --system or --all"),
         ("--tier=system --part=0/2", "Write K/N"),
@@ -215,6 +227,7 @@ def test_bad_options_are_rejected(project, arguments, message):
 
 def test_a_failed_file_keeps_its_record_and_gets_a_command_that_repeats_it(project):
     project.write({"tests/processes/test_proxy.py": PLAIN + "def test_c(): assert False"})
+    project.write({"tests/processes/test_backups.py": PLAIN + "def test_c(): __import__('os')._exit(1)"})
     project.write({"tests/processes/test_new.py": PLAIN})
     (project.root / "tests/processes/test_volumes.py").unlink()
     output = project.run_pytest("--tier=system", "--record-durations", "-n2").stdout
@@ -223,5 +236,5 @@ def test_a_failed_file_keeps_its_record_and_gets_a_command_that_repeats_it(proje
     before, after = build_durations(10), json.loads((project.root / "tests/durations.json").read_text())
     assert after["fast"] == before["fast"]
     unchanged = {to_name(name) for name, seconds in after["system"].items() if before["system"].get(name) == seconds}
-    assert unchanged == {"proxy"}
+    assert unchanged == {"proxy", "backups"}
     assert set(map(to_name, after["system"])) == MINUTES.keys() - {"volumes"} | {"new"}
