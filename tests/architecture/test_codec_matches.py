@@ -159,12 +159,14 @@ def test_enum_and_wire_have_the_same_members(enum: type[Enum], field: Any) -> No
     assert wire[f"{prefix}_UNSPECIFIED"].number == 0
 
 
+@pytest.mark.extended
 @given(record=ANY_RECORD)
 def test_record_survives_the_message(record: Any) -> None:
     message = codec.to_message(record, getattr(pb, type(record).__name__))
     assert codec.from_message(message, type(record)) == record
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("record_class", RECORDS, ids=class_name)
 def test_each_record_survives_the_store(record_class: type[Any]) -> None:
     @settings(max_examples=20)  # All records use the same codec.
@@ -176,6 +178,7 @@ def test_each_record_survives_the_store(record_class: type[Any]) -> None:
     survives()
 
 
+@pytest.mark.extended
 @given(record=ANY_RECORD)
 def test_equal_records_give_equal_bytes_whatever_the_order_of_their_maps(record: Any) -> None:
     turned = {
@@ -186,6 +189,7 @@ def test_equal_records_give_equal_bytes_whatever_the_order_of_their_maps(record:
     assert codec.encode_record(dataclasses.replace(record, **turned)) == codec.encode_record(record)
 
 
+@pytest.mark.extended
 @given(record=ANY_RECORD, other=st.sampled_from(Kind))
 def test_record_under_a_key_of_another_kind_is_malformed(record: Any, other: Kind) -> None:
     key = key_of(record)
@@ -243,6 +247,7 @@ ALWAYS_WRITTEN = {
 """Fields of the first version: a zero of theirs is stored as absence, so absence cannot mean another default."""
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("value_class", "descriptor"), PAIRS, ids=class_name)
 def test_a_field_that_a_record_of_before_does_not_have_is_read_as_its_default(
     value_class: type[Any], descriptor: Any

@@ -51,6 +51,7 @@ PURE = [
 ]
 
 
+@pytest.mark.extended
 def test_the_core_is_pure() -> None:
     found = [f"{name_of(path)}:{offence.line} {offence.what}" for path in CORE for offence in offences(parsed(path))]
     assert not found, "\n".join(found)
@@ -68,6 +69,7 @@ def list_deferred_imports(tree: ast.AST) -> set[str]:
     return {module for module in modules if module.partition(".")[0] in ("cloudless", "")}
 
 
+@pytest.mark.extended
 def test_the_core_imports_no_project_module_inside_a_function() -> None:
     found = {(name_of(path), module) for path in CORE for module in list_deferred_imports(parsed(path))}
     assert not found

@@ -8,8 +8,10 @@ from __future__ import annotations
 from graphlib import CycleError, TopologicalSorter
 
 import grimp
+import pytest
 
 
+@pytest.mark.extended
 def test_no_modules_import_each_other_in_a_circle() -> None:
     graph = grimp.build_graph("cloudless", cache_dir=None)
     imports = {module: graph.find_modules_directly_imported_by(module) for module in sorted(graph.modules)}

@@ -29,6 +29,7 @@ def lower_bound(requirement: Requirement) -> Version:
     return max(Version(bound.version) for bound in requirement.specifier if bound.operator in (">=", "=="))
 
 
+@pytest.mark.extended
 def test_generated_code_is_fresh() -> None:
     environment = {**os.environ, "PYTHON": sys.executable}
     done = subprocess.run(

@@ -57,6 +57,7 @@ def _number(text: str, notation: int) -> int | None:
         return None
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", BUILDERS)
 def test_key_is_taken_apart_into_what_it_was_built_from(name: str) -> None:
     builder = BUILDERS[name]

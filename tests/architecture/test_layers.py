@@ -16,6 +16,7 @@ from tests.architecture.tree import ROOT, python_files
 CONTRACTS = set("layers cli thin client silent coordinator agent core backups adapters pure seams shipped".split())
 
 
+@pytest.mark.extended
 def test_all_import_contracts_hold() -> None:
     lint_imports = Path(sys.executable).with_name("lint-imports")
     done = subprocess.run(

@@ -63,6 +63,7 @@ def test_the_check_detects_a_search(source):
     assert any(map(parses_message, ast.walk(ast.parse(source))))
 
 
+@pytest.mark.extended
 def test_python_code_parses_no_message():
     paths = (path for path in python_files("cloudless") if not path.is_relative_to(ROOT / "cloudless/adapters"))
     found = (path for path in paths if any(map(parses_message, ast.walk(parsed(path)))))

@@ -50,6 +50,7 @@ def find_forbidden(path: Path, places: set[str]) -> dict[str, str]:
     return found
 
 
+@pytest.mark.extended
 def test_no_file_names_a_registry_a_machine_or_a_secret() -> None:
     places = machine_paths()
     assert {name_of(path): found for path in FILES if (found := find_forbidden(path, places))} == {}

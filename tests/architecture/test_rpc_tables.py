@@ -76,6 +76,7 @@ def current_tables():
     return ask_release(ROOT, CURRENT_IMPORTS + PRINT_TABLES)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("table", OLD_SIZES)
 def test_every_entry_of_the_hand_written_table_is_generated(old_tables, current_tables, table):
     assert len(old_tables[table]) == OLD_SIZES[table]

@@ -13,6 +13,7 @@ UNWANTED = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("role", UNWANTED)
 def test_a_server_starts_without_heavy_libraries_or_the_other_server(role):
     modules = f"cloudless.cli.root_command, cloudless.cli.commands.run, cloudless.{role}.main, cloudless.{role}.runtime"

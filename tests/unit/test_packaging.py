@@ -7,6 +7,8 @@ import re
 import subprocess
 import sys
 
+import pytest
+
 from cloudless.client.operations.manifests import examples
 from tests.architecture.no_secrets_or_hosts_fixtures import FILES, text_of
 from tests.architecture.tree import ROOT, name_of
@@ -23,6 +25,7 @@ for _, folder, _, names in build.data_files:
 """
 
 
+@pytest.mark.extended
 def test_the_wheel_holds_the_examples_and_every_other_file_of_the_packages():
     done = subprocess.run([sys.executable, "-c", LIST], cwd=ROOT, capture_output=True, text=True, check=True)
     packed = set(done.stdout.split())
@@ -44,6 +47,7 @@ def test_every_python_that_is_named_may_install_it():
     assert config["options"]["python_requires"] == ">=3.11"
 
 
+@pytest.mark.extended
 def test_no_file_recommends_installing_this_name_from_a_package_index():
     """What is published there as cloudless is somebody else's, and would run beside the cluster's keys."""
     told = re.compile(r"(pip|pipx|uv tool|add|inject) install (-\S+ )*['\"]?cloudless(?!-)\b")

@@ -19,6 +19,7 @@ _VALUES = st.recursive(
 )
 
 
+@pytest.mark.extended
 @given(st.lists(st.dictionaries(_TEXTS, _VALUES, min_size=1, max_size=4), min_size=1, max_size=3))
 def test_json_is_read_as_it_was_written(documents: list[dict[str, Any]]) -> None:
     text = "\n---\n".join(json.dumps(document, ensure_ascii=False) for document in documents)

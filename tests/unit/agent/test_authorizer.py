@@ -102,6 +102,7 @@ async def refusal_of(call):
     raise AssertionError("it was not refused")
 
 
+@pytest.mark.extended
 async def test_a_revoked_coordinator_runs_nothing_more_and_loses_what_it_runs(tmp_path):
     c1, c3 = build(IdentityKind.COORDINATOR, "c1"), build(IdentityKind.COORDINATOR, "c3")
     known = [enrolled(1, c1=c1, c3=c3)]

@@ -69,6 +69,7 @@ async def test_who_connects_to_the_metrics_and_says_nothing_holds_up_nobody(
         end()
 
 
+@pytest.mark.extended
 async def test_a_crowd_at_the_metrics_is_answered_by_few_threads(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -72,6 +72,7 @@ async def test_an_engine_without_tasks_is_not_even_asked(tmp_path: Path) -> None
         assert scripted.connections == 0
 
 
+@pytest.mark.extended
 async def test_a_runtime_added_by_an_engine_restart_is_reported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -87,6 +88,7 @@ async def test_a_runtime_added_by_an_engine_restart_is_reported(
             await until(lambda: supply.engine_info.nvidia)
 
 
+@pytest.mark.extended
 async def test_an_engine_restart_between_two_probes_is_noticed(tmp_path: Path) -> None:
     async with serving() as scripted:
         scripted.more = {"info": {"DockerRootDir": "/var/snap/docker/common/var-lib-docker"}}

@@ -81,6 +81,7 @@ async def test_a_caller_that_goes_away_takes_the_command_with_it(world: World) -
     await until(lambda: world.machine.executions == 0)
 
 
+@pytest.mark.extended
 async def test_losing_the_agent_is_reported(world: World) -> None:
     call = world.open()
     await call.write(start("hang"))

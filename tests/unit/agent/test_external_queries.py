@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from cloudless.adapters.nftables.host_change_journal import Footprint
 from cloudless.agent.network.kernel import host_service_queries
 from cloudless.errors import TemporaryError
@@ -48,6 +50,7 @@ async def test_a_result_is_used_even_if_all_callers_timed_out(monkeypatch):
     await until(lambda: footprint.bridges == ("late",))
 
 
+@pytest.mark.extended
 async def test_a_request_that_hangs_holds_up_the_next_no_longer_than_its_callers(monkeypatch):
     monkeypatch.setattr(host_service_queries, "DOCKER_TIMEOUT_S", 0.5)
     async with serving() as scripted:

@@ -78,6 +78,7 @@ def test_data_that_were_there_before_the_folder_count_as_a_tasks(volume):
     assert read(volume) == {"same": "2", "other": "T"}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("then", [V1, V2, {"a": "3", "one": "33", "kind": "3"}])
 def test_any_version_can_follow_an_update_that_was_killed_at_any_step(tmp_path, monkeypatch, then):
     class Killed(BaseException):

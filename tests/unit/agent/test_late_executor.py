@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from cloudless.core.model import ExecutorKind, TaskState
 from cloudless.core.tasks.state_machine_types import LocalTask
 from tests.harness.fake_executor import FakeMachine
@@ -21,6 +23,7 @@ async def one_life(root: Path, machine: FakeMachine, *task_ids: str) -> list[Loc
         return list(world.runner.tasks.values())
 
 
+@pytest.mark.extended
 async def test_tasks_of_an_executor_that_is_late_are_unknown_and_then_found_again(tmp_path: Path) -> None:
     machine = FakeMachine()
     tasks = await one_life(tmp_path, machine, "t1", "t2")
@@ -36,6 +39,7 @@ async def test_tasks_of_an_executor_that_is_late_are_unknown_and_then_found_agai
         assert machine.starts == 3
 
 
+@pytest.mark.extended
 async def test_a_task_that_came_first_waits_for_its_executor_without_counting_restarts(tmp_path: Path) -> None:
     machine = FakeMachine()
     async with living(tmp_path, machine) as world:

@@ -253,6 +253,7 @@ async def test_an_attempt_that_ends_while_the_agent_is_down_is_retained(world):
     assert await world.read() == "last words\n"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("tail_lines", [-1, 1])
 async def test_follow_continues_the_history_without_a_gap_or_a_duplicate(world, tail_lines):
     await crash_three_times(world.n1, "web-a")
@@ -273,6 +274,7 @@ async def test_follow_continues_the_history_without_a_gap_or_a_duplicate(world, 
     await stream.aclose()
 
 
+@pytest.mark.extended
 async def test_follow_retries_an_agent_that_is_still_starting(world):
     await world.n1.run("web-a")
     world.n1.write("web-a", "one\n")
@@ -328,6 +330,7 @@ async def test_a_recreated_workload_does_not_inherit_retained_logs(world):
         await world.read(task_id="web-a")
 
 
+@pytest.mark.extended
 async def test_a_node_that_does_not_respond_is_reported(world):
     await crash_three_times(world.n1, "web-a")
     await world.n2.run("web-b")

@@ -152,6 +152,7 @@ async def test_a_task_that_never_started_has_no_output_that_could_be_missing(wor
     assert b"has no output on this node" in said
 
 
+@pytest.mark.extended
 async def test_a_task_whose_agent_does_not_answer_hides_nobody_elses_output(world: World) -> None:
     world.cluster.add_node("n2", address="127.0.0.1:1")
     ids = await world.run(replicas=2, command=("print", "line", "1"), restart_policy=NEVER)
@@ -164,6 +165,7 @@ async def test_a_task_whose_agent_does_not_answer_hides_nobody_elses_output(worl
     assert {task for task, _ in found} == {*ids}
 
 
+@pytest.mark.extended
 async def test_following_a_task_resumes_when_its_agent_returns(world: World) -> None:
     (task,) = await world.run(command=("run",))
     world.machine.write(task, 1, b"one\n")

@@ -42,6 +42,7 @@ async def test_a_task_is_ready_while_its_port_answers(tmp_path: Path) -> None:
         assert (world.task().attempt, world.runs()) == (1, True), "readiness ends nothing"
 
 
+@pytest.mark.extended
 async def test_a_task_that_listens_soon_is_ready_long_before_the_second_period(tmp_path: Path) -> None:
     async with living(tmp_path, FakeMachine()) as world:
         world.runner.assign(build_task(ports=(Port(name="http"),), readiness_probe=tcp_probe(period_s=600.0)))
@@ -79,6 +80,7 @@ async def test_a_probe_that_hangs_fails_at_its_timeout_and_leaves_nothing(tmp_pa
     assert world.machine.executions == 0
 
 
+@pytest.mark.extended
 async def test_two_hundred_tasks_are_probed_while_one_of_each_kind_hangs(tmp_path: Path) -> None:
     async with living(tmp_path, FakeMachine()) as world:
         for number in range(10):

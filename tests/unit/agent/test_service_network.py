@@ -144,6 +144,7 @@ async def crash_after_endless_changes(directory):
         await eventually(lambda: kernel.task_ids == ["last"])
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_full", [False, True])
 @virtually
 async def test_after_a_crash_no_component_reverts_to_an_older_map(tmp_path, monkeypatch, is_full):

@@ -570,6 +570,7 @@ async def test_with_both_cut_off_the_rest_is_asked_only_if_it_can_be_a_quorum() 
             assert links.ends[EndKind.SHED] == (2 if finds else 0)
 
 
+@pytest.mark.extended
 @virtually
 async def test_in_a_large_cluster_the_second_session_is_dialed_after_a_random_delay_and_the_first_immediately() -> None:
     """A coordinator's end sends a part of thousands of agents to the others."""

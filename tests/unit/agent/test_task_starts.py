@@ -8,6 +8,8 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.lifecycle_hooks import TaskHooks
@@ -65,6 +67,7 @@ async def test_a_task_that_is_withdrawn_while_others_start_is_never_started(tmp_
         assert (executor.asked, machine.starts) == (at_once, at_once)
 
 
+@pytest.mark.extended
 async def test_a_stop_that_fails_is_asked_for_again(tmp_path: Path) -> None:
     machine = FakeMachine()
     executor = HeldUp(machine, faults=1)

@@ -87,6 +87,7 @@ def test_the_coordinator_that_answered_is_asked_first_next_time(coordinators: li
     assert [len(c.requests) for c in coordinators] == [1, 2, 0]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("attempts_time_out", [True])
 def test_a_coordinator_that_hangs_is_left_after_one_attempt(coordinators: list[FakeCoordinator], hang) -> None:
     coordinators[0].answer(LIST_NODES, hang)
@@ -95,6 +96,7 @@ def test_a_coordinator_that_hangs_is_left_after_one_attempt(coordinators: list[F
         assert client.call(LIST_NODES, ListNodesRequest()).nodes
 
 
+@pytest.mark.extended
 def test_an_unreachable_cluster_is_reported_before_the_timeout() -> None:
     with (
         Client((CLOSED,), timeout_s=NEVER_S) as client,

@@ -4,6 +4,7 @@ import ast
 import re
 
 import click
+import pytest
 
 from cloudless.cli.main import cli
 from tests.architecture.tree import ROOT, name_of, parsed, python_files
@@ -52,6 +53,7 @@ def find_invalid(commands):
     return invalid
 
 
+@pytest.mark.extended
 def test_every_command_in_a_message_exists():
     texts = {path: path.read_text(encoding="utf-8") for pattern in OTHER_FILES for path in ROOT.glob(pattern)}
     commands = {path: commands_in(text) for path, text in texts.items()}

@@ -123,6 +123,7 @@ async def test_help_and_the_completion_of_commands_load_no_connection_library(ru
     assert select_modules(loaded, SERVER_CODE | HEAVY_LIBRARIES | CONNECTION_LIBRARIES) == {}
 
 
+@pytest.mark.extended
 async def test_everyday_commands_and_the_completion_of_names_load_no_server_code_and_no_heavy_library(run_all):
     loaded = await run_all([*EVERYDAY, "workload get "])
     assert select_modules(loaded, SERVER_CODE | HEAVY_LIBRARIES) == {}

@@ -61,6 +61,7 @@ def call(request):
     return call_async if request.param == "asyncio" else lambda *args: asyncio.to_thread(call_blocking, *args)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("method", "error"), [(SCALE_WORKLOAD, CommitUncertain), (LIST_NODES, NoCoordinatorReachable)])
 async def test_only_a_write_has_an_unknown_outcome(call, dying, method, error):
     with pytest.raises(error):
@@ -84,6 +85,7 @@ def test_a_command_is_not_repeated(dying, healthy):
     assert not healthy.requests
 
 
+@pytest.mark.extended
 async def test_a_refused_connection_has_delivered_nothing(call, healthy):
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))

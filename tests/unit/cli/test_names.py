@@ -228,6 +228,7 @@ def test_an_option_of_an_executed_command_needs_a_separator(group):
     assert "put `--` before that command" in result.stderr
 
 
+@pytest.mark.extended
 def test_names_are_completed(coordinator):
     assert complete("workload", "logs", "w") == ["web", "worker"]
     assert complete("workload", "delete", "web", "w") == ["worker"]

@@ -115,6 +115,7 @@ def test_the_lists_name_only_existing_commands():
     assert {*ARGUMENTS, *NOT_RUN, *TASK_COMMANDS, *ALWAYS_LINEARIZABLE, *REVIEWED} <= COMMANDS.keys()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("path", RUNNABLE)
 def test_the_namespace_option_is_used_or_rejected(coordinator, run, path):
     result = run(path, "-n", "audit")
@@ -122,11 +123,13 @@ def test_the_namespace_option_is_used_or_rejected(coordinator, run, path):
     assert is_used or any(f"{path} ".startswith(f"{prefix} ") for prefix in WITHOUT_NAMESPACE)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("path", RUNNABLE)
 def test_the_namespace_variable_is_never_rejected(run, path):
     assert run(path, CLOUDLESS_NAMESPACE="audit") is not None
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("output", ["json", "yaml", "name"])
 @pytest.mark.parametrize("path", sorted(set(RUNNABLE) - FIXED_OUTPUT))
 def test_the_output_format_is_used_or_rejected(run, path, output):
@@ -140,6 +143,7 @@ def test_the_output_format_is_used_or_rejected(run, path, output):
         text = text[json.JSONDecoder().raw_decode(text)[1] :].strip()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("path", sorted(set(RUNNABLE) - ALWAYS_LINEARIZABLE))
 def test_commands_that_only_read_use_the_consistency(coordinator, run, path):
     run(path, "--consistency", "stale")

@@ -95,6 +95,7 @@ def read_until(descriptor, text):
         assert data, received
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "words",
     [pytest.param(build_arguments(path), id=path, marks=() if path in QUICK else pytest.mark.slow) for path in RUNNABLE]
@@ -109,6 +110,7 @@ def test_every_command_runs_under_an_ascii_locale_with_a_closed_stdout(start, cl
 # --- closed pipes ---
 
 
+@pytest.mark.extended
 def test_a_closed_pipe_does_not_change_the_exit_code(coordinator, start, closed_pipe):
     coordinator.answer(rpc_catalog.GET_STATUS, cluster_pb2.GetStatusResponse(health="unavailable"))
     coordinator.answer(rpc_catalog.GET_NODE, NotFound("no such node"))
@@ -121,6 +123,7 @@ def test_a_closed_pipe_does_not_abort_a_series_of_changes(coordinator, start, cl
     assert [request.name for request in coordinator.requests] == ["a", "b", "c"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("words", ENDLESS)
 def test_a_closed_pipe_ends_a_stream(start, closed_pipe, endless_streams, words):
     assert finish(start(words, stdout=closed_pipe)) == (0, "", "")
@@ -167,6 +170,7 @@ sys.meta_path.insert(0, Finder())
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("action", ["interrupt", "wrap", "swallow"])
 @pytest.mark.parametrize(
     ("module", "words"), [("click", "workload list"), ("ssl", "workload list"), ("grpc", "workload logs web")]
@@ -183,6 +187,7 @@ def test_ctrl_c_during_shutdown_exits_with_130(start, tmp_path):
     assert finish(start("version"))[0] == 130
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("words", ENDLESS)
 def test_ctrl_c_ends_a_stream(start, endless_streams, words):
     process = start(words)
@@ -191,6 +196,7 @@ def test_ctrl_c_ends_a_stream(start, endless_streams, words):
     assert finish(process)[0] == 130
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("words", "prompt"), [("cluster remove c1", b"[y/N]"), ("workload init", b"Name"), ("secret set key", b"Value")]
 )
@@ -210,12 +216,14 @@ def test_ctrl_c_ends_a_prompt(coordinator, start, words, prompt):
 # --- encodings ---
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("locale", [ASCII, {"PYTHONIOENCODING": "ascii"}], ids=["locale", "streams"])
 def test_output_is_utf8_under_an_ascii_locale(start, locale):
     code, stdout, _ = finish(start("compose convert", locale))
     assert (code, "OWNER: Zoë" in stdout) == (0, True)
 
 
+@pytest.mark.extended
 def test_arguments_and_paths_are_utf8_under_an_ascii_locale(coordinator, start, tmp_path):
     assert finish(start("node label n1 owner=Zoë", ASCII))[0] == 0
     assert coordinator.requests[0].set_labels == {"owner": "Zoë"}
@@ -230,6 +238,7 @@ def test_control_characters_are_escaped_under_an_ascii_locale(coordinator, start
     assert "no node \\u001b]0;title" in finish(start("node get n1", ASCII))[2]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("words", ["workload get", "node label n1", "workload apply", "--context", "-n", "-c"])
 def test_an_argument_that_is_not_utf8_is_an_error(start, words):
     rest = ["--timeout", "0.1", "workload", "list"] if words.startswith("-") else []

@@ -49,6 +49,7 @@ def test_the_platform_of_most_nodes_is_taken_and_another_node_is_named(tmp_path)
     assert "was built for architecture arm64, but node n1" in choose(save("arm64"), tmp_path, n1="x86_64")[2]
 
 
+@pytest.mark.extended
 def test_a_layer_has_the_same_digest_if_it_is_compressed_during_or_after_the_export(tmp_path):
     layer = save("amd64", pack=lambda _: os.urandom(300_000) * 40)
     compressed = {}

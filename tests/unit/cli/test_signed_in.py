@@ -113,6 +113,7 @@ async def test_an_address_of_another_context_than_the_current_one_takes_that_ide
         assert answer.exit_code == 0, answer.output
 
 
+@pytest.mark.extended
 def test_an_address_that_stays_silent_is_waited_for_once(file, cluster):
     sign_in(file, cluster, CLOSED)
     with socket.create_server(("127.0.0.1", 0)) as silent:
@@ -123,6 +124,7 @@ def test_an_address_that_stays_silent_is_waited_for_once(file, cluster):
             silent.accept()
 
 
+@pytest.mark.extended
 async def test_a_user_who_is_not_signed_in_gets_an_error_that_says_so(file, cluster):
     async with coordinator(cluster) as address:
         answer = await run("-c", address, "node", "list")
@@ -132,6 +134,7 @@ async def test_a_user_who_is_not_signed_in_gets_an_error_that_says_so(file, clus
     assert "set CLOUDLESS_CREDENTIAL" in answer.stderr
 
 
+@pytest.mark.extended
 def test_the_hint_mentions_the_ci_credential_if_nothing_selects_a_cluster(file):
     with ConnectionSettings(coordinators=(CLOSED,)).client() as client, pytest.raises(Unavailable) as caught:
         client.call(LIST_NODES, LIST_NODES.request())
@@ -151,6 +154,7 @@ async def test_signing_in_at_the_api_port_reports_the_wrong_port(file, cluster):
     assert "--join-address" in answer.stderr
 
 
+@pytest.mark.extended
 async def test_the_doctor_does_not_take_a_coordinator_for_a_stranger_because_nobody_is_signed_in(
     file, cluster, monkeypatch
 ):
@@ -162,6 +166,7 @@ async def test_the_doctor_does_not_take_a_coordinator_for_a_stranger_because_nob
     assert "not signed in" in found["denied"]["evidence"][0]
 
 
+@pytest.mark.extended
 async def test_another_cluster_than_the_one_of_the_context_is_named(file, cluster):
     async with coordinator(cluster) as address:
         sign_in(file, cluster, address)
@@ -171,6 +176,7 @@ async def test_another_cluster_than_the_one_of_the_context_is_named(file, cluste
     assert "a different cluster" in answer.stderr
 
 
+@pytest.mark.extended
 async def test_a_port_where_something_else_listens_is_called_wrong(file):
     server = await asyncio.start_server(lambda reader, writer: writer.close(), "127.0.0.1", 0)
     address = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
@@ -180,6 +186,7 @@ async def test_a_port_where_something_else_listens_is_called_wrong(file):
     assert "port" in answer.stderr
 
 
+@pytest.mark.extended
 async def test_where_nobody_listens_nobody_answers(file):
     answer = await run("-c", CLOSED, "node", "list")
     assert answer.exit_code == 3

@@ -108,6 +108,7 @@ def test_inspect_needs_no_key_and_verify_does(coordinator: FakeCoordinator, tmp_
     assert run(None, "verify", "--quick", file, "--key-file", key_file).exit_code == REFUSED
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("change", [lambda raw: raw[:-1], lambda raw: raw[:-2000], lambda raw: raw + b"x"])
 def test_inspect_detects_a_truncated_file(
     coordinator: FakeCoordinator, tmp_path: Path, key_file: Path, change: Callable[[bytes], bytes]

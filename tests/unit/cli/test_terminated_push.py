@@ -12,6 +12,7 @@ from tests.unit.client.operations.uploads_fixtures import client, install_docker
 from tests.waiting import DEADLINE_S
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("command", ["image push web", "compose -p shop build --push"])
 def test_sigterm_removes_the_exported_files(client, install_docker, tmp_path, command):  # noqa: F811
     install_docker("sleep 0.1; ls $TMPDIR > $TMPDIR/listing; kill $PPID; exec sleep 30")

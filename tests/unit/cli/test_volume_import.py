@@ -131,6 +131,7 @@ def test_holes_are_not_trusted_on_a_file_system_that_reports_no_blocks(source):
         assert not any(member.issparse() for member in files)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("compress", [bytes, gzip.compress])
 def test_ctrl_c_ends_an_import_from_a_silent_pipe_cleanly(importer, tmp_path, compress):
     command = [sys.executable, "-m", "cloudless.cli.main", "volume", "import", "data", "-f", "-"]

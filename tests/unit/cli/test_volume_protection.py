@@ -85,6 +85,7 @@ def test_unprotect_asks_first(coordinator):
     assert run(coordinator, "unprotect data -y").stdout == "volume/data is no longer protected\n"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("state", "restarts", "waits"), [("STARTING", 0, True), ("STARTING", 1, False), ("RUNNING", 0, False)]
 )

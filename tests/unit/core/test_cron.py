@@ -7,6 +7,7 @@ from cloudless.errors import UserError
 from tests.harness.sim.calendars import CLOCK_CHANGES, CRONS, HOUR_MS, MINUTE_MS
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("change", CLOCK_CHANGES, ids=lambda change: change.at)
 def test_due_times_match_the_calendar_from_every_point_of_a_clock_change(change):
     start_ms = change.at_ms - 30 * HOUR_MS

@@ -97,6 +97,7 @@ def test_the_settings_page_lists_exactly_the_known_settings() -> None:
     assert named == known_settings()
 
 
+@pytest.mark.extended
 def test_the_pages_that_the_source_and_earlier_releases_name_exist() -> None:
     patterns = ("cloudless/**/*.py", "compose/**/*.yml", "console/src/**/*.js", "examples/*.yaml")
     texts = (path.read_text(encoding="utf-8") for pattern in patterns for path in ROOT.glob(pattern))

@@ -302,6 +302,7 @@ def test_the_rules_are_clean() -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("alert", sorted(alerts()))
 def test_an_alert_says_how_bad_it_is_what_it_is_and_what_to_do(alert: str) -> None:
     rule = alerts()[alert]

@@ -53,6 +53,7 @@ def test_a_dashboard_asks_for_what_is_declared(file: Path) -> None:
     assert named, "asks for nothing of ours"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)
 def test_a_dashboards_panels_have_a_place_a_unit_a_legend_and_a_source(file: Path) -> None:
     dashboard = load(file)

@@ -30,6 +30,7 @@ def test_off_a_span_is_nothing_at_all() -> None:
     assert (span.traceparent, tracing.metadata(), tracing.current_ids(), tracing.now_ns()) == ("", None, ("", ""), None)
 
 
+@pytest.mark.extended
 def test_off_the_library_is_not_imported() -> None:
     program = (
         "import sys, cloudless.coordinator.main, cloudless.agent.runtime, cloudless.client.transport.sync_client\n"

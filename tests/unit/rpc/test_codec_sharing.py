@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from cloudless.core import keys
 from cloudless.core.model import TaskDesired
 from cloudless.rpc.codec import decode_record, encode_record
@@ -23,6 +25,7 @@ def test_equal_specs_of_two_records_are_one_value_in_memory() -> None:
     assert first.spec == DESIRED.spec
 
 
+@pytest.mark.extended
 def test_a_changed_spec_is_never_taken_for_the_one_before() -> None:
     assert KEY is not None
     for count in range(3_000):  # more than are remembered

@@ -66,6 +66,7 @@ async def agent(scripted: ScriptedEngine) -> AsyncIterator[Agent]:
     await asyncio.gather(running, return_exceptions=True)
 
 
+@pytest.mark.extended
 async def test_a_task_whose_container_hangs_is_unknown_until_the_engine_answers_about_it(
     agent: Agent, scripted: ScriptedEngine
 ) -> None:
@@ -135,6 +136,7 @@ async def test_only_a_container_that_was_terminated_since_an_earlier_boot_is_att
     }
 
 
+@pytest.mark.extended
 async def test_a_task_is_looked_at_again_when_anything_asked_about_its_container_hangs(
     agent: Agent, scripted: ScriptedEngine
 ) -> None:
@@ -147,6 +149,7 @@ async def test_a_task_is_looked_at_again_when_anything_asked_about_its_container
     waiting.cancel()
 
 
+@pytest.mark.extended
 async def test_a_container_that_hangs_keeps_no_other_from_being_adopted_or_measured(
     agent: Agent, scripted: ScriptedEngine
 ) -> None:
@@ -203,6 +206,7 @@ async def test_out_of_memory_is_reported_even_if_the_engine_detects_it_after_the
     assert (await waiting).message == "the task was killed because it ran out of memory (limit 16 MB)"
 
 
+@pytest.mark.extended
 async def test_a_killed_container_is_inspected_for_longer_if_it_has_a_memory_limit(
     agent: Agent, scripted: ScriptedEngine
 ) -> None:

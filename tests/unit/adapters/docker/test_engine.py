@@ -177,6 +177,7 @@ async def test_a_slow_engine_is_not_called_away_because_many_starts_ask_for_it(s
     assert scripted.asked == ["/_ping"], "nor does asking for its version take any of the time"
 
 
+@pytest.mark.extended
 async def test_an_event_loop_that_is_held_up_is_not_taken_for_a_silent_engine(tmp_path_factory) -> None:
     path = tmp_path_factory.mktemp("s") / "s"
     engine = Engine(f"unix://{path}", EngineLimits(probe_timeout_s=5.0))

@@ -80,6 +80,7 @@ async def read_to_the_end(call):
     return None
 
 
+@pytest.mark.extended
 async def test_a_silent_stream_and_one_that_nobody_reads_end_when_their_caller_is_locked_out():
     door = Door()
     async with asyncio.timeout(DEADLINE_S), serving(door) as (channel, streams, outcomes):

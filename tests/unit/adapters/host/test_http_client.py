@@ -165,6 +165,7 @@ def test_docker_can_reject_an_archive_before_its_end(run):
     run(send())
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("stalled", ["upload", "engine", "consumer"])
 def test_a_stalled_copy_is_aborted(run, monkeypatch, stalled):
     monkeypatch.setattr(http_exchange, "STALL_TIMEOUT_S", 0.1)

@@ -49,6 +49,7 @@ def file_of(tmp_path: Path, name: str, content: bytes = b"content") -> Path:
     return path
 
 
+@pytest.mark.extended
 def test_backups_are_put_listed_read_and_deleted(target: BackupTarget, tmp_path: Path) -> None:
     assert target.list() == []
     for name in reversed(NAMES):
@@ -60,6 +61,7 @@ def test_backups_are_put_listed_read_and_deleted(target: BackupTarget, tmp_path:
     assert [kept.named.name for kept in target.list()] == [NAMES[0], NAMES[2]]
 
 
+@pytest.mark.extended
 def test_a_backup_comes_back_byte_for_byte_and_is_verified(target: BackupTarget, tmp_path: Path) -> None:
     path = tmp_path / NAMES[0]
     write_backup(path, manifest_of(CONTENTS), pieces_of(CONTENTS), SECRET)
@@ -76,6 +78,7 @@ def test_a_backup_comes_back_byte_for_byte_and_is_verified(target: BackupTarget,
     assert [kept.verified for kept in target.list()] == [False]
 
 
+@pytest.mark.extended
 def test_a_download_that_ends_early_is_not_damage(target, tmp_path, monkeypatch):
     write_backup(tmp_path / NAMES[0], manifest_of(CONTENTS), pieces_of(CONTENTS), SECRET)
     target.put(tmp_path / NAMES[0])
@@ -93,6 +96,7 @@ def test_nothing_is_left_of_a_deleted_backup(tmp_path: Path, bucket: dict[str, b
     assert list((tmp_path / "there").iterdir()) == []
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", ["../secret", "/etc/passwd", NAMES[0]])
 def test_what_is_not_there_or_no_backup_is_not_found(target: BackupTarget, name: str) -> None:
     with pytest.raises(NotFound):

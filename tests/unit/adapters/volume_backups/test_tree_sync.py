@@ -40,6 +40,7 @@ def test_a_write_through_mmap_is_copied_although_no_timestamp_changes(volume):
     assert (volume.copy / "shm").read_bytes().endswith(b"ac")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", range(10))
 def test_random_changes_during_the_live_pass_are_corrected(volume, tmp_path, seed):
     generator, outside = random.Random(seed), tmp_path / "outside"

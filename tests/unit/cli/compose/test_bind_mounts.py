@@ -169,6 +169,7 @@ def test_only_a_terminal_is_asked_before_a_large_copy(compose, coordinator, monk
     assert "Copy the files?" not in compose("up", "-d").stderr
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_removed", [True, False])
 @pytest.mark.parametrize("is_switch_recorded", [True, False])
 def test_after_a_rollback_to_bind_mounts_the_older_copy_needs_a_confirmation(

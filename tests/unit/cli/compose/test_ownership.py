@@ -54,6 +54,7 @@ def test_a_local_remote_identifies_no_repository(url):
     assert normalize_remote(url) == ""
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "command",
     [
@@ -95,6 +96,7 @@ def test_kept_volumes_reserve_the_name_until_they_are_deleted(compose, checkout,
     compose("up", "-d", code=5)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("remote", "path", "services", "code"),
     [
@@ -150,6 +152,7 @@ def test_a_git_worktree_has_the_origin_of_its_repository(compose, checkout, tmp_
     compose("up", "-d")
 
 
+@pytest.mark.extended
 def test_deployments_without_git_do_not_erase_the_repository(compose, checkout):
     checkout("ann", FIRST, "git@example.com:acme/shop.git")
     compose("up", "-d")
@@ -195,6 +198,7 @@ def test_a_project_without_a_record_keeps_working(compose, checkout, cluster):
     assert cluster.volume_names() == []
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("command", ["up -d", "down -v", "-p shop down -v"])
 @pytest.mark.parametrize(
     ("services", "code"),

@@ -48,6 +48,7 @@ def test_the_file_overrides_the_default(coordinator, compose, folder, default, l
     assert manifest["spec"]["rollout"].get("rollbackRelease", False) is is_safe
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("state", "fields", "expected"),
     [
@@ -66,6 +67,7 @@ def test_a_failed_release_exits_with_10_although_the_old_tasks_are_running(coord
     assert expected in " ".join(done.stderr.split())
 
 
+@pytest.mark.extended
 def test_up_does_not_succeed_while_the_cluster_may_still_roll_back(coordinator):
     answer_decision(coordinator, "MONITORING", "DEPLOYING")
     assert run(coordinator, "compose", "up", "-d", "--wait-timeout", "1").exit_code == 3

@@ -95,6 +95,7 @@ def test_a_cluster_id_may_look_like_a_number_but_must_not_be_empty(up):
     assert "the cluster ID in compose.yaml:3 is empty" in up("", code=5)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_recorded", [True, False], ids=["current-client", "older-client"])
 @pytest.mark.parametrize("env", ["", "KEY="])
 @pytest.mark.parametrize(
@@ -142,6 +143,7 @@ def test_inputs_that_were_always_missing_raise_nothing(up):
         assert "would" not in up("")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("variable", "code"),
     [
@@ -218,6 +220,7 @@ def test_an_ignored_override_file_is_confirmed_once(up, git):
     up("")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_fetched", [True, False])
 def test_an_older_commit_needs_a_confirmation(up, compose, git, releases, monkeypatch, is_fetched):
     monkeypatch.setattr(git_checkout, "ANCESTORS_MAX", 0 if is_fetched else 1)

@@ -97,6 +97,7 @@ def test_convert_names_the_claim_that_up_would_use(compose, cluster):
         assert specs(compose("convert").stdout)["db"]["volumes"][0]["claim"] == claim
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("verb", ["apply", "plan"])
 @pytest.mark.parametrize("history", ["0.3", "0.3 and down", "0.4 with another key"])
 def test_converted_manifests_do_not_replace_a_volume_with_an_empty_claim(compose, cluster, coordinator, verb, history):
@@ -194,6 +195,7 @@ def test_a_new_anonymous_mount_is_compared_with_the_deployed_image(compose, clus
     compose(*UP, code=code)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("before", "after", "code"),
     [

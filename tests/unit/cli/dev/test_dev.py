@@ -347,6 +347,7 @@ def test_a_kind_of_fault_nobody_knows_is_a_usage_error(tmp_path: Path) -> None:
     assert "kill-leader" in result.output
 
 
+@pytest.mark.extended
 def test_a_start_that_fails_shows_the_log_and_leaves_nothing(tmp_path: Path, offset: int) -> None:
     state_dir = tmp_path / "dev"
     program = (

@@ -116,6 +116,7 @@ def test_a_healthy_cluster_is_found_by_one_address_and_nothing_is_said_of_it(clu
     assert cluster.codes() == set()
 
 
+@pytest.mark.extended
 def test_an_unresponsive_coordinator_is_reported_with_a_fix_and_an_exit_code(cluster: Cluster) -> None:
     cluster.fakes["c3"].stop()
     result = cluster.run("doctor", "-o", "json")
@@ -241,6 +242,7 @@ def test_a_coordinator_that_waits_says_for_what(cluster: Cluster) -> None:
     assert waiting["evidence"] == ["waiting to join (c1: no)"]
 
 
+@pytest.mark.extended
 def test_a_misspelt_setting_is_found_without_a_cluster() -> None:
     env = CLEAN_ENVIRONMENT | {"CLOUDLESS_NODEID": "c1"}
     result = CliRunner().invoke(cli, ["cluster", "doctor", "-o", "json"], env=env)
@@ -272,6 +274,7 @@ def test_hygiene_status_shows_every_members_file(cluster: Cluster) -> None:
     assert "15.0 MiB" in result.stdout
 
 
+@pytest.mark.extended
 def test_an_upgrade_is_allowed_with_its_order_or_refused_with_reasons(cluster: Cluster) -> None:
     allowed = cluster.run("upgrade", "--check", "--to", "1.1.0")
     assert allowed.exit_code == 0, allowed.output

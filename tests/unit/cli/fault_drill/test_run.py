@@ -196,6 +196,7 @@ def drill(cluster: Cluster, tmp_path: Path, rounds: int = 1) -> DrillReport:
     return run_drill(table, DrillSettings(rounds=rounds, kinds=(DrillFault.TRANSFER,), settle_s=DEADLINE_S))
 
 
+@pytest.mark.extended
 def test_an_honest_cluster_passes_and_is_measured(cluster: Cluster, tmp_path: Path) -> None:
     started_s = time.monotonic()
     report = drill(cluster, tmp_path, rounds=2)
@@ -210,21 +211,25 @@ def test_an_honest_cluster_passes_and_is_measured(cluster: Cluster, tmp_path: Pa
     assert first.agent_reconnect_s is not None
 
 
+@pytest.mark.extended
 def test_a_write_acknowledged_but_not_kept_is_found(cluster: Cluster, tmp_path: Path) -> None:
     cluster.drop_every = 10
     assert any("acknowledged write lost" in finding for finding in drill(cluster, tmp_path).findings)
 
 
+@pytest.mark.extended
 def test_two_leaders_in_one_term_are_found(cluster: Cluster, tmp_path: Path) -> None:
     cluster.second_leader = True
     assert any("several leaders were active" in finding for finding in drill(cluster, tmp_path).findings)
 
 
+@pytest.mark.extended
 def test_a_restarted_task_is_found(cluster: Cluster, tmp_path: Path) -> None:
     cluster.new_pid_after_transfer = True
     assert any("task restarted: task t1" in finding for finding in drill(cluster, tmp_path).findings)
 
 
+@pytest.mark.extended
 def test_history_that_is_gone_is_noted_and_newest_values_still_count(cluster: Cluster, tmp_path: Path) -> None:
     refused = iter([True])
 
@@ -241,6 +246,7 @@ def test_history_that_is_gone_is_noted_and_newest_values_still_count(cluster: Cl
     assert any("the history of revisions" in note and " is missing" in note for note in report.notes)
 
 
+@pytest.mark.extended
 def test_a_cluster_that_is_not_whole_is_not_drilled(
     cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -59,6 +59,7 @@ def test_a_newer_version_restarts_it_and_keeps_the_settings(installer, agent, sy
     assert file.read_text().endswith("CLOUDLESS_ZONE=by-hand\n")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("had_env_file", "zone"), [(False, "a"), (True, "b")])
 def test_an_upgrade_does_not_activate_export_lines_that_systemd_has_ignored(
     installer, agent, capsys, had_env_file, zone
@@ -85,6 +86,7 @@ def test_an_upgrade_does_not_reload_systemd(installer, agent, systemd, monkeypat
     assert systemd.count_reloads() == 1
 
 
+@pytest.mark.extended
 def test_a_changed_unit_is_reloaded_even_if_the_installer_was_killed_after_writing_it(
     installer, agent, systemd, monkeypatch
 ):

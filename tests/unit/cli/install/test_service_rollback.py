@@ -56,6 +56,7 @@ def run(*arguments):
     return CliRunner().invoke(service_switch.main, arguments, catch_exceptions=False)
 
 
+@pytest.mark.extended
 def test_a_failed_service_keeps_its_old_build_until_an_upgrade_succeeds(host):
     old, broken = host.read_environment(), host.stage("environments/env.broken", CRASH)
     for _ in range(2):
@@ -72,6 +73,7 @@ def test_a_failed_service_keeps_its_old_build_until_an_upgrade_succeeds(host):
     assert list(fixed.parent.iterdir()) == [fixed]
 
 
+@pytest.mark.extended
 def test_a_disk_that_fills_after_the_restart_does_not_prevent_the_rollback(host, monkeypatch):
     def fill_disk(service, duration_s):
         error = OSError(errno.ENOSPC, "No space left on device")
@@ -86,12 +88,14 @@ def test_a_disk_that_fills_after_the_restart_does_not_prevent_the_rollback(host,
     assert host.read_environment() == old
 
 
+@pytest.mark.extended
 def test_an_unsafe_rollback_is_skipped(host):
     host.stage("environments/env.broken", CRASH)
     assert "was not rolled back" in run("switch", "agent", "15", "--no-rollback").output
     assert host.systemd.calls().count(f"restart {UNIT}") == 2
 
 
+@pytest.mark.extended
 def test_a_failure_before_the_restart_leaves_the_service_running(host, monkeypatch):
     pid = host.systemd.pid(UNIT)
     host.stage("environments/env.new", SERVICE)

@@ -86,6 +86,7 @@ def host(tmp_path):
     return host
 
 
+@pytest.mark.extended
 def test_what_an_interrupted_installation_left_half_done_is_installed_again(host):
     libraries = host.programs / "lib" / MINOR / "site-packages"
     for name, file in (("whole-1.dist-info", "RECORD"), ("half-1.dist-info", "METADATA")):
@@ -96,6 +97,7 @@ def test_what_an_interrupted_installation_left_half_done_is_installed_again(host
     assert (host.root / "seen").read_text().splitlines()[-1] == "whole-1.dist-info"
 
 
+@pytest.mark.extended
 def test_restic_is_installed_only_if_it_runs_on_the_host_and_is_not_older(host):
     working = b"#!/bin/sh\necho restic 0.18.1\n"
     for binary in (working, b"\x7fELF for another CPU", b"#!/bin/sh\necho restic 0.9.6\n"):
@@ -104,6 +106,7 @@ def test_restic_is_installed_only_if_it_runs_on_the_host_and_is_not_older(host):
         assert {path.name: path.read_bytes() for path in (host.root / "cache").iterdir()} == {"restic": working}
 
 
+@pytest.mark.extended
 def test_an_environment_of_another_minor_version_is_detected_and_rebuilt(host):
     (host.programs / "lib" / MINOR).rename(host.programs / "lib/python3.2")
     assert host.inspect() == ("", True)
@@ -128,11 +131,13 @@ def test_a_python_that_creates_no_working_environment_is_reported(host, capfd):
     assert "python3 cannot create a working virtual environment" in capfd.readouterr().err
 
 
+@pytest.mark.extended
 def test_a_failed_rebuild_restores_the_working_environment(host):
     assert host.install("build-2", rebuild="yes", PIP_FAILS="yes") != 0
     assert host.inspect() == ("build-1", False)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("environ", [{}, {"PIP_FAILS": "yes"}])
 def test_a_rebuild_keeps_a_data_directory_inside_the_installation_directory(host, environ):
     (host.programs / "data").mkdir()
@@ -142,6 +147,7 @@ def test_a_rebuild_keeps_a_data_directory_inside_the_installation_directory(host
     assert len(host.list_environments()) == 1
 
 
+@pytest.mark.extended
 def test_a_killed_installation_changes_nothing_and_is_removed_by_the_next_attempt(host):
     assert host.install("build-2", PIP_KILLS="yes") != 0
     assert (host.run(), host.inspect()) == ("build-1", ("build-1", False))
@@ -149,6 +155,7 @@ def test_a_killed_installation_changes_nothing_and_is_removed_by_the_next_attemp
     assert len(host.list_environments()) == 2
 
 
+@pytest.mark.extended
 def test_a_staged_build_is_unused_until_it_is_activated(host):
     assert host.install("build-2", activate="no") == 0
     assert (host.run(), host.inspect()) == ("build-1", ("build-1", False))
@@ -156,12 +163,14 @@ def test_a_staged_build_is_unused_until_it_is_activated(host):
     assert (host.run(), host.inspect()) == ("build-2", ("build-2", False))
 
 
+@pytest.mark.extended
 def test_adding_etcd_keeps_the_environment(host):
     before = host.list_environments()
     assert host.install("build-1+etcd") == 0
     assert (host.list_environments(), host.inspect()) == (before, ("build-1+etcd", False))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("install", [Host.install, Host.install_like_0_11])
 def test_a_running_process_keeps_its_modules_and_added_libraries_survive(tmp_path, install):
     install(host := Host(tmp_path))

@@ -72,6 +72,7 @@ def test_a_coordinator_that_does_not_come_back_is_the_last_that_is_restarted(rig
     assert not (home / "archive").exists()
 
 
+@pytest.mark.extended
 def test_coordinators_that_get_an_agent_restart_one_after_the_other(rig, tmp_path):
     """Installing the agent also replaces the coordinators' executables, which could restart them concurrently."""
     running = tmp_path / "running"

@@ -35,6 +35,7 @@ def test_only_a_global_address_of_a_single_host_is_public(ssh_addresses, first, 
     assert public_addresses.find_public_addresses(machines) == expected
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("installed", "advertised", "labels", "expected"),
     [

@@ -19,6 +19,7 @@ def list_reboots(world):
     return [change.split()[1] for change in world.changes if change.startswith("reboot")]
 
 
+@pytest.mark.extended
 def test_an_interruption_at_any_step_loses_neither_the_cordon_state_nor_the_progress(monkeypatch):
     for step in count(1):
         world = World(monkeypatch)

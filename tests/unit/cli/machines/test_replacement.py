@@ -68,6 +68,7 @@ def assert_replaced(world, name):
     assert (world.volumes[0].state, world.replacements, world.marker) == ("RELEASED", {}, "")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", ["h1", "h4"])
 def test_a_replacement_can_be_repeated_after_an_interruption_at_any_step(new_world, name):
     for steps in count(1):

@@ -20,6 +20,7 @@ def world(monkeypatch, tmp_path):
     return World(monkeypatch)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("option", ["", "--delete-data"])
 def test_an_interruption_at_any_step_is_continued(monkeypatch, option):
     command = f"retire h1 -y --ssh-target h1=root@192.0.2.1 {option}"

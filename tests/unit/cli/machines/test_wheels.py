@@ -11,6 +11,7 @@ from cloudless.cli.machines.install_bundle import pip_settings
 from cloudless.cli.machines.wheels import find_libraries, write_own_wheel, write_wheel
 
 
+@pytest.mark.extended
 def test_the_wheel_of_this_very_cloudless_has_all_its_files(tmp_path):
     path = write_own_wheel(tmp_path)
     assert path.name == f"cloudless-{__version__}-py3-none-any.whl"

@@ -51,10 +51,12 @@ def run_commands(tmp_path):
     coordinator.stop()
 
 
+@pytest.mark.extended
 def test_every_module_of_the_client_can_be_imported():
     run_python("-c", IMPORT_ALL)
 
 
+@pytest.mark.extended
 def test_the_commands_of_a_laptop_run(run_commands):
     paths = [path for path in RUNNABLE if path != "context delete"]  # `logout` removes the same context
     commands = [*map(build_arguments, paths), ["doctor"], ["cluster", "debug"]]
@@ -62,6 +64,7 @@ def test_the_commands_of_a_laptop_run(run_commands):
     assert [(words, output) for words, (code, output) in results if code not in (0, 1)] == []
 
 
+@pytest.mark.extended
 def test_the_commands_of_a_server_say_that_they_require_linux(run_commands):
     commands = ["dev status", "agent run", "coordinator run", "etcd show", "doctor --preflight agent"]
     commands += ["doctor --data-dir .", "cluster recover --data-dir . --dry-run"]
@@ -69,6 +72,7 @@ def test_the_commands_of_a_server_say_that_they_require_linux(run_commands):
         assert (code, "requires Linux" in output) == (2, True), output
 
 
+@pytest.mark.extended
 def test_the_suites_with_platform_specific_code_pass(tmp_path):
     paths = (f"tests/unit/cli/{suite}" for suite in SUITES)
     run_python("-m", "pytest", "--confcutdir=tests/unit", f"--basetemp={tmp_path}", "-pno:cacheprovider", "-q", *paths)

@@ -60,6 +60,7 @@ async def test_invalid_arguments_fail_before_the_first_call(contexts, arguments,
         await cloudless.connect_async(**arguments).__aenter__()
 
 
+@pytest.mark.extended
 async def test_the_blocking_api_diagnoses_an_unreachable_cluster_inside_an_event_loop():
     with cloudless.connect(coordinators=[CLOSED]) as cluster, pytest.raises(Unavailable, match="no coordinator is"):
         cluster.nodes.list()
@@ -158,6 +159,7 @@ assert not {"click", "rich", "loguru", "cloudless.cli", "cloudless.client.compos
 """
 
 
+@pytest.mark.extended
 def test_the_library_loads_lazily_prints_nothing_and_changes_no_global_state(coordinator):
     coordinator.answer(rpc.READ_LOGS, [workload_pb2.ReadLogsResponse(data=b"hello\n")])
     command = [sys.executable, "-c", HOST_PROGRAM, f"{CLOSED},{coordinator.address}"]

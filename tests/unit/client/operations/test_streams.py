@@ -66,6 +66,7 @@ def test_an_event_watch_yields_only_new_events_after_a_compaction():
     assert [event.id for event in (*feed.past, *islice(feed.watch(), 3))] == ["e2", "e3", "e4", "e5"]
 
 
+@pytest.mark.extended
 def test_a_long_event_watch_uses_bounded_memory_and_repeats_nothing_after_a_compaction():
     count = 20_000
 

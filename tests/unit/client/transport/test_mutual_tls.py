@@ -42,6 +42,7 @@ def test_a_user_reaches_a_coordinator_of_the_same_cluster():
     assert call(COORDINATOR, ANN) == LIST_NODES.response()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("server_credentials", "client_credentials"),
     [

@@ -79,6 +79,7 @@ async def test_no_map_is_sent_before_the_feature_level_and_old_agents_are_neithe
         assert not old.updates
 
 
+@pytest.mark.extended
 @virtually
 async def test_a_large_map_comes_in_parts_counts_whole_and_is_not_sent_again_by_the_next_coordinator():
     async with serving() as (cluster, sessions):

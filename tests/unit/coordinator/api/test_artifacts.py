@@ -86,6 +86,7 @@ async def test_a_file_that_changes_during_a_push_is_reported_and_the_next_push_r
         assert (pushed.sent_bytes, len(pushed.node_ids)) == (len("another") + (len(lost) << 20), 2)
 
 
+@pytest.mark.extended
 async def test_a_node_fetches_only_what_its_tasks_name_and_from_a_holder_whose_copy_is_good(tmp_path, site):
     async with serving(tmp_path, n1=0, n2=0, n3=0) as made:
         pushed = await made.push(site)

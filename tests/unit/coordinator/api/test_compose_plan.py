@@ -445,6 +445,7 @@ async def test_expanding_variables_are_a_problem(coordinator):
     assert response.problems[0].file == ".env"
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("with_subprocess")
 async def test_an_expensive_project_exhausts_only_the_subprocess(coordinator):
     services = "".join(f"  s{number}: {{image: x}}\n" for number in range(30_000))

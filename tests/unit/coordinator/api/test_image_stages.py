@@ -59,6 +59,7 @@ async def read_next_stage(store):
     return read_layers(store, (await store.wait_for_preload()).digest)
 
 
+@pytest.mark.extended
 async def test_layers_are_uploaded_once_and_reach_every_node_that_will_run_them(tmp_path, push):
     async with serving(tmp_path, "0.12", n1=0, n2=0, n3=0, n4=0) as cluster:
         pushed = await push(cluster, ["n2", "n3", "n4"])
@@ -92,6 +93,7 @@ async def test_a_node_without_the_base_layer_gets_it_from_another_node(tmp_path,
         assert await read_next_stage(cluster.stores["n3"]) == [BASE, PACKAGES]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("full", ["n1", "n2"])
 async def test_a_push_has_two_copies_although_a_node_is_full(tmp_path, push, full):
     async with serving(tmp_path, "0.12", **{"n1": 0, "n2": 0, "n3": 0, full: FULL_MB}) as cluster:
@@ -126,6 +128,7 @@ async def test_zstd_layers_are_not_reused_after_an_old_agent_has_joined(tmp_path
         assert (await push(cluster, layers=[BASE, CODE])).sent_bytes > len(BASE)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("offset", [0, 5, 100])
 async def test_a_layer_that_is_damaged_on_disk_is_fetched_again(tmp_path, push, offset):
     async with serving(tmp_path, "0.12", n1=0) as cluster:

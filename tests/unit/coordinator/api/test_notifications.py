@@ -22,6 +22,7 @@ from tests.notification_receivers import TOKEN, Webhook
 from tests.unit.coordinator.api.notifications_fixtures import URL, serving_api
 
 
+@pytest.mark.extended
 async def test_a_test_reports_the_real_result_and_the_url_is_never_disclosed(tmp_path):
     async with serving_api(tmp_path) as api:
         with Webhook() as webhook:
@@ -142,6 +143,7 @@ async def test_a_key_rotation_re_encrypts_the_urls(tmp_path):
         assert plan_secret_reencryption(view, issuer, key) is None
 
 
+@pytest.mark.extended
 async def test_a_new_destination_skips_the_existing_events_but_a_new_url_does_not(tmp_path):
     async with serving_api(tmp_path) as api:
         for name in ("before", "after"):

@@ -46,6 +46,7 @@ async def change_something(cluster: Cluster, rng: random.Random) -> None:
             await cluster.memory.txn(Txn(then=(Put(rng.choice(every), b"\xff not a record"),)), timeout_s=1)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", range(10))
 @virtually
 async def test_a_kept_message_is_what_would_be_made_now(seed: int) -> None:

@@ -46,6 +46,7 @@ def list_routes(shop):
     return {host[0] + path: route.port for route in routes for host in route.hosts for path in route.prefixes}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "setting",
     [
@@ -106,6 +107,7 @@ async def test_concurrent_edits_are_detected_and_a_retry_is_not(shop):
     assert (await shop.plan(loaded.compose_file, ENV, source_version=loaded.version)).confirmations
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "settings",
     [

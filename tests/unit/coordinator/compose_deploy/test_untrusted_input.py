@@ -66,6 +66,7 @@ async def test_files_and_variables_of_the_host_are_not_available(shop, tmp_path,
         assert "canary" not in str(planned)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "value", ["", "\0", "..", "a/b", "é", "\u202e", "x" * 300, "{}", "[]", "~", "-1", "${", r'"\ud800"'], ids=ascii
 )

@@ -100,6 +100,7 @@ async def test_a_new_leader_continues_the_schedule() -> None:
             await eventually(lambda: status_of(cluster).last_coordinator_id == "other", within_s=EVERY_S)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("error", [CorruptBackup("damaged"), Unavailable("not now"), OSError(28, "No space left")])
 @virtually
 async def test_failures_are_reported_and_retried_with_backoff(error: Exception) -> None:
@@ -134,6 +135,7 @@ async def test_damage_to_the_newest_backup_is_reported_until_a_later_backup_is_i
             assert problems_of(cluster) == []
 
 
+@pytest.mark.extended
 @virtually
 async def test_a_missing_backup_is_replaced_ten_minutes_after_it_was_created() -> None:
     async with leading() as cluster:
@@ -149,6 +151,7 @@ async def test_a_missing_backup_is_replaced_ten_minutes_after_it_was_created() -
         assert second_s - first_s == pytest.approx(600, abs=1)
 
 
+@pytest.mark.extended
 @virtually
 async def test_changed_settings_take_effect_immediately() -> None:
     async with leading() as cluster:

@@ -214,6 +214,7 @@ async def test_a_caller_that_may_not_is_refused_before_its_body_is_looked_at() -
         assert [outcome for _, outcome in served.outcomes] == ["denied", "denied"]
 
 
+@pytest.mark.extended
 async def test_a_call_ends_at_the_time_it_was_given(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(api, "GRACE_S", 0.05)
     async with serving() as served:

@@ -140,6 +140,7 @@ async def test_a_stream_that_nobody_reads_is_ended(monkeypatch: pytest.MonkeyPat
         writer.close()
 
 
+@pytest.mark.extended
 async def test_who_does_not_read_its_answers_is_sent_away(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connection_acceptor, "SEND_TIMEOUT_S", 0.5)
     async with serving() as served:

@@ -22,6 +22,7 @@ DOCUMENT: dict[str, Any] = json.loads(build_document(ROUTES))
 OPERATIONS = [one for operations in DOCUMENT["paths"].values() for one in operations.values()]
 
 
+@pytest.mark.extended
 def test_the_document_is_valid() -> None:
     validate(DOCUMENT)  # type: ignore[arg-type]
 

@@ -108,6 +108,7 @@ class Closing(AllowAllAuthorizer):
             raise Denied("you were revoked")
 
 
+@pytest.mark.extended
 async def test_a_silent_stream_ends_when_its_caller_is_locked_out() -> None:
     door, ended = Closing(), asyncio.Event()
 

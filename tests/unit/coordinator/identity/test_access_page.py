@@ -268,6 +268,7 @@ async def is_let_in(channel, service, method, request):
     return True
 
 
+@pytest.mark.extended
 async def test_every_method_answers_as_the_page_says(tmp_path):
     page, cluster = read_page(), TestCluster()
     callers = build_callers(cluster)
@@ -321,6 +322,7 @@ def to_http(route, *, own):
     return path, values if route.in_query else {}, None if route.in_query else json.dumps(values)
 
 
+@pytest.mark.extended
 async def test_every_path_and_page_over_http_answers_as_the_page_says(tmp_path):
     page, cluster = read_page(), TestCluster()
     callers, routes = build_callers(cluster), build_routes(SERVICES)

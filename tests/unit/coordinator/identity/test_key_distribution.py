@@ -165,6 +165,7 @@ async def three(folder: Path, *down: str) -> AsyncIterator[World]:
         yield world
 
 
+@pytest.mark.extended
 @virtually
 async def test_the_new_key_is_everywhere_before_anything_is_sealed_with_it(tmp_path: Path) -> None:
     async with three(tmp_path) as world:

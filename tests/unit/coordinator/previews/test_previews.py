@@ -212,6 +212,7 @@ async def test_a_preview_credential_is_limited_to_its_number_of_previews_of_one_
                 assert isinstance(decision, Allowed) == (namespace == NAMESPACE), (method, namespace)
 
 
+@pytest.mark.extended
 @virtually
 @pytest.mark.parametrize("cause", ["down", "expiry", "disable", "full pool"])
 async def test_only_certificates_are_left_although_the_leader_keeps_changing(cause):

@@ -28,6 +28,7 @@ def list_problems(shop):
     return [(problem.severity, problem.message) for problem in find_release_problems(shop.view, lambda _: True)]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("mode", "spec", "reason"),
     [
@@ -125,6 +126,7 @@ async def test_a_version_that_became_healthy_in_an_interrupted_release_is_not_do
         assert map_versions(shop) == {"web": 2, "worker": 1}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("image", ["postgres", "custom"])
 @virtually
 async def test_a_database_that_has_started_with_a_new_image_is_never_downgraded(tmp_path, image):
@@ -149,6 +151,7 @@ async def test_a_database_that_fails_on_a_new_setting_is_rolled_back(tmp_path):
         assert map_versions(shop) == {"db": 1}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("after", [AFTER_MIGRATION, []])
 @virtually
 async def test_a_migration_is_never_interrupted_or_repeated(tmp_path, after):
@@ -171,6 +174,7 @@ async def test_a_failed_migration_does_not_disturb_the_services_that_wait_for_it
         assert shop.started.count("web") == 1
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("recovers", [False, True])
 @virtually
 async def test_an_unready_task_with_a_volume_has_until_the_progress_deadline(tmp_path, recovers):
@@ -193,6 +197,7 @@ async def test_crashes_are_tolerated_until_a_restarted_database_is_available(tmp
         assert shop.list_statuses() == ROLLED_BACK
 
 
+@pytest.mark.extended
 @virtually
 async def test_a_new_service_that_never_starts_fails_the_release_at_the_deadline(tmp_path):
     async with run_shop(tmp_path, "0.12") as shop:
@@ -212,6 +217,7 @@ async def test_a_service_is_not_moved_to_another_volume_without_a_confirmation(t
         assert "would use volume old instead of volume new" in get_release(shop, 2).auto_rollback.notes[0]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("action", ["scale", "remove"])
 @virtually
 async def test_a_rollback_does_not_undo_what_a_user_did_during_the_release(tmp_path, action):

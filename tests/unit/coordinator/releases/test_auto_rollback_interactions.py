@@ -72,6 +72,7 @@ async def test_the_old_migration_does_not_run_after_the_new_migration_has_failed
         assert (shop.started.count("migrate"), shop.list_statuses()[3]) == (2, "HEALTHY")
 
 
+@pytest.mark.extended
 @virtually
 async def test_a_job_that_never_starts_delays_the_rollback_only_until_the_deadline(tmp_path):
     async with run_shop(tmp_path, "0.12") as shop:
@@ -80,6 +81,7 @@ async def test_a_job_that_never_starts_delays_the_rollback_only_until_the_deadli
         assert map_versions(shop) == {"web": 1}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_hook", [False, True])
 @virtually
 async def test_a_crashing_service_gets_another_attempt_after_a_long_migration(tmp_path, is_hook):
@@ -95,6 +97,7 @@ async def test_a_crashing_service_gets_another_attempt_after_a_long_migration(tm
         assert shop.list_statuses() == {1: "HEALTHY", 2: "HEALTHY"}
 
 
+@pytest.mark.extended
 @virtually
 async def test_crashes_during_an_outage_of_an_unchanged_database_are_tolerated_until_the_deadline(tmp_path):
     async with run_shop(tmp_path, "0.12") as shop:

@@ -62,6 +62,7 @@ async def test_the_baseline_outlasts_a_task_that_stops_first(tmp_path, spec):
         assert (shop.list_statuses(), map_versions(shop)) == (ROLLED_BACK, {"web": 1})
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("level", "old_mode", "spec"),
     [

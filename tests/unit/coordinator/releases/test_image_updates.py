@@ -89,6 +89,7 @@ async def test_namespaces_share_a_lookup_only_if_they_share_the_login(tmp_path):
         assert shop.images.head_queries == [TAG, TAG]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("refresh", "registry", "lookups"), [(False, {TAG: NEW}, 1), (True, {TAG: NEW}, 2), (True, {}, 2)]
 )

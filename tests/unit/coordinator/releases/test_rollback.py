@@ -177,6 +177,7 @@ async def test_a_stopped_service_is_restored_but_stays_stopped(tmp_path):
         assert list(response.notes) == ["service worker stays stopped"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("later_values", "expected_version"),
     [([True], 1), ([True, True], 1), ([False], 2), ([True, False], 3), ([False, True], 2)],
@@ -316,6 +317,7 @@ async def test_a_rollback_without_a_clear_target_is_rejected(tmp_path):
         assert sorted(shop.map_running()) == ["web", "worker"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("mount_path", "declared_paths", "expected"),
     [

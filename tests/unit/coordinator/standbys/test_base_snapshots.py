@@ -68,6 +68,7 @@ async def test_the_standby_is_ready_as_soon_as_a_planned_reboot_ends():
         assert (cluster.status.state.name, full_copies) == ("READY", [])
 
 
+@pytest.mark.extended
 @virtually
 @pytest.mark.parametrize("has_spare_node", [True, False])
 async def test_a_planned_reboot_breaks_the_standby_only_when_it_is_overdue(has_spare_node):
@@ -133,6 +134,7 @@ async def test_uncordoning_a_drained_node_cancels_the_full_copy(node_id):
         await wait_for_cleanup(cluster, [1, 0, 1])
 
 
+@pytest.mark.extended
 @virtually
 @pytest.mark.parametrize(("has_base", "node_id"), [(True, "n1"), (False, "n2")])
 async def test_a_failed_primary_that_returns_with_the_base_gets_the_standby(has_base, node_id):
@@ -147,6 +149,7 @@ async def test_a_failed_primary_that_returns_with_the_base_gets_the_standby(has_
         assert (full_copies, list(cluster.pools.directories["n1"])) == (["n2"], [old_id])
 
 
+@pytest.mark.extended
 @virtually
 @pytest.mark.parametrize("cause", ["expiry", "full pool", "other standby"])
 async def test_the_primary_deletes_the_base_of_a_node_that_stays_offline(monkeypatch, cause):

@@ -55,6 +55,7 @@ async def test_a_manual_failover_needs_a_lost_primary_and_a_confirmation():
         await cluster.wait_for_task("n3")
 
 
+@pytest.mark.extended
 @virtually
 @pytest.mark.parametrize("restarts", [False, True])
 async def test_only_a_user_promotes_a_standby_that_was_too_far_behind(restarts):
@@ -70,6 +71,7 @@ async def test_only_a_user_promotes_a_standby_that_was_too_far_behind(restarts):
         await cluster.wait_for_task("n3")
 
 
+@pytest.mark.extended
 @virtually
 async def test_the_wait_after_a_restart_does_not_count_as_lag():
     async with protected_cluster() as cluster:

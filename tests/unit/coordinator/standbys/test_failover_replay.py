@@ -13,6 +13,7 @@ from tests.unit.coordinator.standbys.protected_cluster import protected_cluster
 from tests.unit.core.backups.restores.restores import build_repository
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("error", ["", "the log is damaged"])
 @virtually
 async def test_a_new_leader_finishes_the_replay_and_reports_the_time_of_the_data(error):

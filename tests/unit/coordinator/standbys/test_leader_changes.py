@@ -49,6 +49,7 @@ async def test_the_lag_stays_within_its_limit_if_each_transfer_outlasts_a_term()
             assert cluster.status.lag_s < 35
 
 
+@pytest.mark.extended
 @virtually
 @pytest.mark.parametrize("fault", ["offline", "cordoned"])
 async def test_an_unusable_standby_is_replaced(fault):

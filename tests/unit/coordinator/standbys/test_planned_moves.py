@@ -126,6 +126,7 @@ async def test_a_move_waits_for_a_pre_deploy_step():
         assert CLOCK.wall_ms() - cluster.standby.captured_at_ms < 10_000
 
 
+@pytest.mark.extended
 @virtually
 @pytest.mark.parametrize(("target", "end"), [("n2", "download"), ("n2", "timeout"), ("n3", "shutdown")])
 async def test_the_task_keeps_running_while_the_target_downloads_its_image(target, end):

@@ -77,6 +77,7 @@ async def test_a_volume_does_not_fail_back_immediately():
         assert "less than 15 minutes ago" in cluster.status.message
 
 
+@pytest.mark.extended
 @virtually
 async def test_a_volume_on_a_failed_disk_returns_to_a_node_that_was_only_offline():
     async with protected_cluster(level="0.13") as cluster:

@@ -36,6 +36,7 @@ async def test_a_new_volume_of_the_group_is_protected_from_its_first_task():
         await cluster.wait_for_standby("n3")
 
 
+@pytest.mark.extended
 @virtually
 @pytest.mark.parametrize("operation", ["convert", "final"])
 async def test_a_failed_conversion_is_reported_and_retried(operation):
@@ -74,6 +75,7 @@ async def test_partial_transfers_keep_the_last_good_copy_and_do_not_accumulate()
         assert max(cluster.pools.count_snapshots()) <= 4
 
 
+@pytest.mark.extended
 @virtually
 @pytest.mark.parametrize("fault", ["offline", "full", "drained"])
 async def test_an_unusable_standby_is_kept_until_its_replacement_is_complete(fault):

@@ -28,6 +28,7 @@ def shut_down(cluster):
     return asyncio.create_task(wait_for_replication(store, cluster.group.ids, CLOCK))
 
 
+@pytest.mark.extended
 @virtually
 @pytest.mark.parametrize("leader_changes", [False, True])
 async def test_a_shutdown_moves_the_volumes_without_a_failover(leader_changes):
@@ -83,6 +84,7 @@ async def test_nothing_new_is_stored_before_the_upgrade_is_finished():
         assert (cluster.volume.node_id, cluster.standby.writer_stop) == ("n1", None)
 
 
+@pytest.mark.extended
 @virtually
 @pytest.mark.parametrize(("writing_s", "node_id"), [(30, "n3"), (70, "n1")])
 async def test_only_the_lag_before_the_stop_decides_the_failover(writing_s, node_id):
@@ -99,6 +101,7 @@ async def test_only_the_lag_before_the_stop_decides_the_failover(writing_s, node
         assert cluster.volume.node_id == node_id
 
 
+@pytest.mark.extended
 @virtually
 async def test_a_recorded_stop_does_not_apply_after_the_writer_has_resumed():
     async with protected_cluster() as cluster:

@@ -93,6 +93,7 @@ async def test_a_failed_snapshot_is_reported_and_the_release_starts(delay_s):
         assert "VolumeSnapshotFailed" in {event.kind for event in cluster.view.events.values()}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "spec",
     [{"rollout": {"requireSnapshot": True}}, {"rollout": {"rollbackRelease": True}, "preDeploy": [{"command": ["m"]}]}],

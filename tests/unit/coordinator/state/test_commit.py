@@ -521,6 +521,7 @@ async def test_a_steady_stream_of_writes_shares_transactions_and_a_single_write_
         assert await timed("lone") == pytest.approx(answer_s, abs=0.001)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("fault", [REQUEST_LOST, ANSWER_LOST, REFUSED])
 @virtually
 async def test_faults_in_a_steady_stream_of_repeated_requests_lose_none_and_double_none(fault: Fault) -> None:

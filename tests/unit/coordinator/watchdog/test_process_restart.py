@@ -40,6 +40,7 @@ LATER = (
 )
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "how", ["restart_process(RestartHistory().with_restart('stood still'))", LATER, BLOCKED.strip()]
 )

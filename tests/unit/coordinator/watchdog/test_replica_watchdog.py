@@ -70,6 +70,7 @@ async def test_each_restart_in_a_row_takes_twice_the_patience(in_a_row: int) -> 
         assert stage.told == [RestartHistory(8, in_a_row + 1, stage.told[0].reason)]
 
 
+@pytest.mark.extended
 @virtually
 async def test_a_coordinator_disconnected_from_the_majority_keeps_running() -> None:
     stage = Stage()

@@ -31,6 +31,7 @@ def convert_cases():
     ]
 
 
+@pytest.mark.extended
 def test_every_honoured_key_has_a_case_or_a_reason():
     covered = {key for case, honoured in convert_cases() for key in honoured.intersection(case.keys)}
     uncovered = sorted(derive_honoured_keys() - covered - UNOBSERVABLE)

@@ -82,6 +82,7 @@ def test_a_file_that_is_not_utf_8_is_redacted_too():
     assert redact_file(b"# caf\xe9\npassword=tiger\n") == b"# caf\xe9\npassword=[redacted]\n"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("unit", ["a:", "=a:", "a://b:", ",a:b", "key=", "key=/a", "-u a", "a", "A1", "$1$", "SG."])
 def test_redaction_takes_linear_time(unit):
     assert_linear(

@@ -58,6 +58,7 @@ def test_every_example_and_sample_is_accepted():
     assert list_errors([*list_examples(), *samples, *list_base_documents()]) == []
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("values_per_field", [1, pytest.param(len(VALUES), marks=pytest.mark.slow)])
 def test_whatever_the_parser_accepts_is_accepted(values_per_field):
     errors = list_errors(filter(is_parsed, generate_cases(values_per_field, combinations=0)))

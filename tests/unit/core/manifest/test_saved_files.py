@@ -52,6 +52,7 @@ def read(raw):
     return parse_manifests(load_documents(text))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("form", [*SAME, *OF_YAML])
 def test_every_example_is_read_the_same(form):
     save = {**SAME, **OF_YAML}[form]

@@ -168,6 +168,7 @@ def specs(draw):
     return valid(ports=ports, ingress=routes, aliases=["www"] if ports else [])
 
 
+@pytest.mark.extended
 @given(specs(), specs())
 def test_any_rollback_leaves_a_valid_manifest_whose_only_new_claims_are_host_ports(present, earlier):
     back = with_template(present, earlier)

@@ -47,6 +47,7 @@ def test_a_backup_that_is_damaged_when_read_back_is_reported_and_removed(tmp_pat
     assert [kept.verified for kept in DirectoryTarget(there, shared=True).list()] == [True]
 
 
+@pytest.mark.extended
 async def test_damage_to_the_newest_is_found_and_the_good_one_before_it_stays(tmp_path: Path) -> None:
     async with leading() as cluster:
         maker = await maker_in(cluster, tmp_path)
@@ -90,6 +91,7 @@ async def test_one_made_with_an_earlier_key_is_no_damage(tmp_path: Path) -> None
         assert await maker.check_newest(ONE) == ""
 
 
+@pytest.mark.extended
 async def test_other_clusters_backups_are_left_alone(tmp_path: Path) -> None:
     async with leading() as cluster:
         maker = await maker_in(cluster, tmp_path)

@@ -113,6 +113,7 @@ async def test_a_leaked_key_opens_no_later_backup_and_is_removed_only_after_a_co
         assert len(snapshots) == 1
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("leaked", [False, True])
 @virtually
 async def test_backups_and_one_key_work_after_an_interruption_at_any_step(tmp_path, leaked):

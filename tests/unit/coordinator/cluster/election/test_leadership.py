@@ -405,6 +405,7 @@ def quiet() -> Iterator[None]:
     logger.enable("cloudless")
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("quiet")
 @pytest.mark.parametrize("block", [*range(4), *(pytest.param(block, marks=pytest.mark.slow) for block in range(4, 10))])
 def test_random_faults_never_make_two_effective_leaders_and_one_leads_after_they_end(block: int) -> None:

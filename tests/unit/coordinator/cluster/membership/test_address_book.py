@@ -63,6 +63,7 @@ async def unregister(cluster: Cluster, id: str) -> None:
     await cluster.memory.txn(Txn(then=(Delete(keys.coordinator(id)),)), timeout_s=1)
 
 
+@pytest.mark.extended
 async def test_a_coordinator_that_is_down_is_still_listed_and_a_removed_coordinator_is_not(tmp_path: Path) -> None:
     path = tmp_path / "coordinators.json"
     async with serving(path) as (cluster, members, directory):
@@ -80,6 +81,7 @@ async def test_a_coordinator_that_is_down_is_still_listed_and_a_removed_coordina
         assert CoordinatorCache.read(path).cluster_id == f"{CLUSTER_ID:x}"
 
 
+@pytest.mark.extended
 async def test_stored_addresses_are_listed_before_the_member_list_is_known(tmp_path: Path) -> None:
     path = tmp_path / "coordinators.json"
     CoordinatorCache(f"{CLUSTER_ID:x}", (KnownCoordinator("c2", "b:1", CLOCK.wall_ms()),)).write(path)
@@ -98,6 +100,7 @@ async def test_addresses_from_another_cluster_are_not_listed(tmp_path: Path) -> 
         await eventually(lambda: directory.addresses() == {"c1": ""})
 
 
+@pytest.mark.extended
 async def test_agents_are_notified_of_every_change_and_of_coordinators_that_are_down(tmp_path: Path) -> None:
     async with serving(tmp_path / "coordinators.json") as (cluster, members, directory):
         members.name("c1", "c2")

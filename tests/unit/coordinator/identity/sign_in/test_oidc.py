@@ -123,6 +123,7 @@ async def test_a_callback_must_match_a_recent_attempt_of_the_same_browser(site, 
     await browser.call("POST", "/auth/oidc/finish", callback, status=401)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("cause", ["expiry", "account", "provider", "user"])
 async def test_an_invalid_session_never_becomes_valid_again(site, provider, cause):
     ana, account_id = await provider.add_user()
@@ -184,6 +185,7 @@ async def test_a_public_client_sends_no_secret(provider):
     await provider.add_user()
 
 
+@pytest.mark.extended
 async def test_an_https_provider_must_have_a_trusted_certificate(site, tmp_path, monkeypatch):
     key, root_key, now_ms = new_key_pem(), new_key_pem(), int(time.time() * 1000)
     root, root_file, server_file = build_root(root_key, now_ms), tmp_path / "root.pem", tmp_path / "server.pem"

@@ -24,6 +24,7 @@ def list_labels(titles):
     return [title.partition(":")[0] for title in titles]
 
 
+@pytest.mark.extended
 @virtually
 async def test_a_power_cut_sends_one_notification_and_one_all_clear_to_a_webhook_and_a_mail_server(tmp_path):
     with Webhook() as webhook, Mailbox() as mailbox:
@@ -80,6 +81,7 @@ async def test_restarts_and_lost_responses_of_the_store_repeat_nothing(tmp_path)
         assert cluster.received["ops"] == [f"{OFFLINE} (and 1 more)"]
 
 
+@pytest.mark.extended
 @virtually
 async def test_a_hanging_destination_is_reported_to_the_others_and_catches_up(tmp_path):
     async with notifying(tmp_path, "broken", "ops") as cluster:

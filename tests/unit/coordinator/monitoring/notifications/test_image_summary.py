@@ -1,5 +1,7 @@
 """The daily image check announces each digest once."""
 
+import pytest
+
 from cloudless.coordinator.monitoring.notifications import image_check
 from cloudless.core.model import NotificationStatus
 from cloudless.core.monitoring.notifications import image_summary
@@ -28,6 +30,7 @@ def test_unchanged_news_are_not_repeated_and_a_lasting_failure_is_reported_once(
     assert titles == {1: ONE, 7: ONE, 9: "Cannot check 1 image for updates"}
 
 
+@pytest.mark.extended
 @virtually
 async def test_one_summary_is_sent_across_leader_changes_and_failed_deliveries(tmp_path, monkeypatch):
     monkeypatch.setattr(image_summary, "PERIOD_MS", 1000 * DAY_S)

@@ -41,6 +41,7 @@ async def test_the_last_tenth_of_the_quota_serves_renewals_and_nothing_new(tmp_p
             await rig.call("SetCertificate", **own(rig, name="another"))
 
 
+@pytest.mark.extended
 @virtually
 async def test_nothing_is_ordered_that_etcd_cannot_store_and_it_is_made_up_for(tmp_path):
     async with rigged(tmp_path) as rig, rig.leading(authority := Authority(rig)):

@@ -155,6 +155,7 @@ async def test_invalid_settings_do_not_replace_a_zone(tmp_path):
         assert (await cluster.read_zone()).settings.ttl_s == 30
 
 
+@pytest.mark.extended
 @virtually
 @pytest.mark.parametrize("is_snapshot", [False, True])
 async def test_a_restored_cluster_takes_over_when_it_is_resumed(tmp_path, is_snapshot):
@@ -205,6 +206,7 @@ async def test_an_unrelated_cluster_shares_the_zone_but_not_a_name(tmp_path):
         assert ((await first.read_zone(70)).error, dns.values()) == ("", first.addresses(1, 2, 3))
 
 
+@pytest.mark.extended
 @virtually
 @pytest.mark.parametrize("seed", range(4))
 async def test_competing_leaders_with_delayed_requests_never_empty_a_name_or_change_a_foreign_record(tmp_path, seed):

@@ -185,6 +185,7 @@ class World:
         node.refused = decision.verdict is BootstrapAction.REFUSE
 
 
+@pytest.mark.extended
 def test_however_dns_lies_no_two_clusters_are_founded_that_share_a_node() -> None:
     """With at most five nodes, any two sets of three share one."""
     founded = [World(seed).run(600) for seed in range(500)]
@@ -192,6 +193,7 @@ def test_however_dns_lies_no_two_clusters_are_founded_that_share_a_node() -> Non
     assert sum(map(len, founded)) > 50
 
 
+@pytest.mark.extended
 def test_founders_that_forget_their_word_would_found_two_clusters() -> None:
     """The test above can fail."""
     assert max(len(World(seed, forget_chance=0.2).run(600)) for seed in range(500)) == 2

@@ -37,6 +37,7 @@ def test_the_base_documents_are_valid():
     assert [result for result in map(observe.observe, list_base_documents()) if "problems" in result] == []
 
 
+@pytest.mark.extended
 def test_a_sample_of_manifests_gives_the_same_results(tmp_path):
     assert find_differences(list(generate_cases(values_per_field=1, combinations=50)), tmp_path)[:3] == []
 

@@ -35,6 +35,7 @@ def ops():
     return Destination()
 
 
+@pytest.mark.extended
 def test_every_kind_of_problem_is_sent_once_and_resolved_once(ops):
     for kind in (*KINDS, "kind-of-a-later-release"):
         assert ops.run(200, problem(kind, "x")) == [f"Error: {kind} x"]
@@ -100,6 +101,7 @@ def test_an_unacknowledged_failover_does_not_delay_the_all_clear_of_its_node(ops
     assert f"Remaining: {failover.message}" in ops.messages[-1].body
 
 
+@pytest.mark.extended
 def test_a_long_power_cut_of_a_host_with_a_database_jobs_and_backups_is_one_message_and_one_all_clear(ops):
     coordinator = problem("coordinator-down", "h1")
     database = problem("workload-waiting", "shop/db", CRITICAL)

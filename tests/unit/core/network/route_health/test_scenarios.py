@@ -9,6 +9,7 @@ from cloudless.core.network.route_health.traffic import Traffic
 from tests.unit.core.network.route_health.simulated_site import PAGES, Site, working_site
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("build", [Site, working_site])
 @pytest.mark.parametrize("every_s", [0.01, 3, 3600])
 @pytest.mark.parametrize(("status", "reason"), [(500, "application-error"), (0, "timeout")])

@@ -225,6 +225,7 @@ async def test_one_that_asks_too_much_is_not_answered_and_keeps_nobody_else_wait
         await made.server.stop()
 
 
+@pytest.mark.extended
 async def test_the_total_query_rate_is_limited_and_recovers_afterward() -> None:
     limits = replace(DnsLimits(), all_per_s=100.0, all_burst=10.0, full_pause_s=0.01, question_s=1.0)
     made = Responder(limits)
@@ -240,6 +241,7 @@ async def test_the_total_query_rate_is_limited_and_recovers_afterward() -> None:
         await made.server.stop()
 
 
+@pytest.mark.extended
 async def test_a_question_that_takes_long_counts_as_several() -> None:
     made = Responder(DnsLimits(client_per_s=1.0))
     answer = made.server._respond
