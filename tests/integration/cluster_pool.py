@@ -14,12 +14,13 @@ import shutil
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 
 from cloudless.client.transport.rpc_catalog import DELETE_WORKLOAD, LIST_MEMBERS, LIST_NODES, LIST_WORKLOADS
 from cloudless.core import keys
 from cloudless.core.keys import Kind
-from cloudless.core.model import NodeInfo, NodeStatus
+from cloudless.core.model import NodeInfo, NodeSpec, NodeStatus
 from cloudless.ports import Delete, Put
 from cloudless.rpc.codec import decode_record
 from cloudless.rpc.v1.cluster_pb2 import ListMembersRequest
@@ -194,12 +195,17 @@ def _to_comparable(records: Records, isolation: Isolation) -> dict[str, object]:
     comparable: dict[str, object] = {key: value for key, value in records.items() if _kind_of(key) not in ignored}
     for key, value in records.items():
         parsed = keys.parse(key)
-        if parsed and parsed.kind in (Kind.NODE_INFO, Kind.NODE_STATUS):
+        if parsed and parsed.kind in (Kind.NODE_INFO, Kind.NODE_SPEC, Kind.NODE_STATUS):
             match decode_record(parsed, value):
                 case NodeInfo() as info:
                     # An agent restart lowers the reliability of its node, but only some seconds later.
                     stored_data = None if is_namespaced else (info.volumes, info.trash)
                     comparable[key] = (info.incarnation, info.labels, stored_data)
                 case NodeStatus() as status:
-                    comparable[key] = (status.reachability, status.reliability)
+                    comparable[key] = (status.reachability, None if is_namespaced else status.reliability)
+                case NodeSpec() as node if is_namespaced:
+                    # The first deletion of a volume creates this record.
+                    comparable[key] = replace(node, deleted_volumes=(), trashed_volumes=(), trashed_hostnames=())
+                    if comparable[key] == NodeSpec():
+                        del comparable[key]
     return comparable

@@ -12,6 +12,7 @@ from tests.integration.earlier_release import CommandLine, includes
 
 State = dict[str, Any]
 
+AUDIT_TRAIL = "events --audit 1d"
 _QUERIES = {
     "0.1": (
         "workload list", "node list", "task list", "token list --all", "identity list", "ca status", "ca key",
@@ -22,7 +23,7 @@ _QUERIES = {
     "0.3": ("config list", "registry list", "ingress list", "network get", "image list", "folder list"),
     "0.7": ("credential list", "compose -p blog history"),
     "0.9": ("workload runs report", "notify list", "backup target list", "backup list"),
-    "0.13": ("events --audit 1d",),
+    "0.13": (AUDIT_TRAIL,),
 }  # fmt: skip
 """The commands that show stored records, by the version that introduced them."""
 _VOLATILE = re.compile(

@@ -3,14 +3,17 @@
 import json
 import re
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
 from tests.docker_engine import IMAGE
-from tests.integration.cluster_spec import with_cluster
+from tests.integration.cluster_spec import Isolation, with_cluster
 from tests.integration.compose_shell import COMPOSE_CLUSTER
 
-pytestmark = [pytest.mark.integration, pytest.mark.docker, with_cluster(COMPOSE_CLUSTER)]
+UNUSED_CLUSTER = replace(COMPOSE_CLUSTER, isolation=Isolation.NEW_CLUSTER)
+"""The failed tasks of other tests would lower the reliability of a node, which affects the placement."""
+pytestmark = [pytest.mark.integration, pytest.mark.docker, with_cluster(UNUSED_CLUSTER)]
 
 SERVICE = {
     "image": IMAGE,

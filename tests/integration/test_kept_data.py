@@ -35,7 +35,7 @@ from tests.integration.earlier_release import (
 from tests.integration.expired_certificates import expire_certificates
 from tests.integration.old_cluster import AGENTS, OldCluster
 from tests.integration.old_data import OldData, write_data
-from tests.integration.stored_state import State, find_losses, read_state
+from tests.integration.stored_state import AUDIT_TRAIL, State, find_losses, read_state
 from tests.live_files import glob_live
 from tests.waiting import DEADLINE_S
 
@@ -183,6 +183,8 @@ def test_backups_are_valid_and_restore_every_record(upgrade: Upgrade, tmp_path: 
         for check in checks:
             check.result()
     expected = {query: answer for query, answer in upgrade.old.state.items() if query not in NOT_RESTORED}
+    if AUDIT_TRAIL in expected:  # The download of a backup is recorded after the backup has been made.
+        expected[AUDIT_TRAIL] = [entry for entry in expected[AUDIT_TRAIL] if entry["kind"] != "StateDownloaded"]
     assert_no_losses(expected, state, CHANGED_BY_RESTORE)
     assert state["cluster status"]["quarantined"] == 0
     assert (tmp_path / "from-plain/etcd/member").is_dir()
@@ -306,7 +308,7 @@ def test_a_volume_backup_can_be_restored(upgrade: Upgrade) -> None:
 @since("0.13")
 def test_the_audit_trail_continues(upgrade: Upgrade) -> None:
     upgrade.cli.output("token", "create", "--description", "after the upgrade")
-    before, after = upgrade.old.state["events --audit 1d"], upgrade.cli.json("events", "--audit", "1d")
+    before, after = upgrade.old.state[AUDIT_TRAIL], upgrade.cli.json(*AUDIT_TRAIL.split())
     assert "person/root" in {entry["actor"] for entry in before}
     assert after[: len(before)] == before
     assert "person/inspector" in {entry["actor"] for entry in after[len(before) :]}
