@@ -40,9 +40,9 @@ SEGMENT_BYTES = 1 << 16
 FIRST_SEGMENT = "000000010000000000000001"
 KEY = "recovery-key"
 WRITE_OLD_LOG = """
-import asyncio, json, pathlib, pytest
+import asyncio, importlib, json, pathlib, pytest
 from cloudless.rpc.codec import encode_record
-from tests.processes.restic import test_wal_archive
+test_wal_archive = importlib.import_module("tests.processes.restic.test_wal_archive")
 
 async def write():
     log = await test_wal_archive.log.__wrapped__(pathlib.Path({root!r}), pytest.MonkeyPatch())
