@@ -131,6 +131,7 @@ def test_steps_run_before_each_release_and_on_a_schedule(shell):
         shell.write(
             "compose.yaml",
             f"""
+            x-cloudless: {{safeReleases: false}}
             services:
               web:
                 {{image: {IMAGE}, command: [sleep, "1000"], volumes: ["data:/data"], {QUICK},
