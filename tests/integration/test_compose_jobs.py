@@ -177,6 +177,7 @@ def test_ofelia_jobs_and_workers_keep_their_version_after_a_failed_migration(she
         shell.write(
             "compose.yaml",
             f"""
+            x-cloudless: {{safeReleases: false}}
             services:
               web:
                 {{image: {IMAGE}, command: [sh, -c, "echo {version} > /version; sleep 1000"], {QUICK},
