@@ -27,7 +27,7 @@ def pytest_configure(config: pytest.Config) -> None:
     arguments = config.invocation_params.args
     if any("::" in argument or argument.startswith(("-k", "-m", "--deselect", "--lf")) for argument in arguments):
         raise pytest.UsageError(
-            "--record-durations measures whole files. Select them by their paths, without -k or -m."
+            "--record-durations measures whole files. Select them by their paths, without test names, -k or -m."
         )
     config.pluginmanager.register(DurationRecorder(config))
 
@@ -40,6 +40,7 @@ class DurationRecorder:
         self._seconds: dict[tuple[str, str], float] = defaultdict(float)
         self._passed: set[tuple[str, str]] = set()
         self._failed_paths: set[str] = set()
+        self._recorded: list[tuple[str, str]] = []
 
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
         selected = selected_tier(self._config)
@@ -65,7 +66,10 @@ class DurationRecorder:
             tier: {suite: seconds for suite, seconds in suites.items() if (root / suite.partition("[")[0]).exists()}
             for tier, suites in load_durations(root).items()
         }
-        for tier, suite in self._passed:
-            if suite.partition("[")[0] not in self._failed_paths:
-                durations.setdefault(tier, {})[suite] = round(self._seconds[tier, suite], 1)
+        self._recorded = [key for key in self._passed if key[1].partition("[")[0] not in self._failed_paths]
+        for tier, suite in self._recorded:
+            durations.setdefault(tier, {})[suite] = round(self._seconds[tier, suite], 1)
         save_durations(root, durations)
+
+    def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
+        terminalreporter.line(f"Suites recorded in {DURATIONS_FILE}: {len(self._recorded)}")

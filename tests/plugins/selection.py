@@ -1,4 +1,4 @@
-"""Run a subset of the system tests with `--budget`, `--changed` or `--part`, and report what was selected and why.
+"""Run a subset of the system tests with `--budget`, `--changed` or `--shard`, and report what was selected and why.
 
 The tests of the other tiers are never left out.
 """
@@ -37,23 +37,25 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         metavar="BASE",
         help="run the system tests that the changes since this commit affect (default: the main branch)",
     )
-    group.addoption("--part", type=_parse_part, metavar="K/N", help="run part K of the system tests, such as 1/2")
+    group.addoption(
+        "--shard", type=_parse_shard, metavar="K/N", help="run one of N equally long shards of the system tests"
+    )
 
 
-def _parse_part(text: str) -> tuple[int, int]:
+def _parse_shard(text: str) -> tuple[int, int]:
     match = re.fullmatch(r"(\d+)/(\d+)", text)
     if match is None or not 1 <= int(match[1]) <= int(match[2]):
-        raise argparse.ArgumentTypeError(f"{text!r} is not a part. Write K/N with K from 1 to N, such as 1/2.")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a shard. Write K/N with K from 1 to N, such as 1/2.")
     return int(match[1]), int(match[2])
 
 
 def pytest_configure(config: pytest.Config) -> None:
     """Report bad options before the workers start."""
     options = config.option
-    if options.budget + (options.changed is not None) + (options.part is not None) > 1:
-        raise pytest.UsageError("Use only one of --budget, --changed and --part.")
+    if options.budget + (options.changed is not None) + (options.shard is not None) > 1:
+        raise pytest.UsageError("Use only one of --budget, --changed and --shard.")
     if _is_requested(config) and selected_tier(config) not in ("system", "all"):
-        raise pytest.UsageError("--budget, --changed and --part select system tests. Add --system or --all.")
+        raise pytest.UsageError("--budget, --changed and --shard select system tests. Add --system or --all.")
     if options.budget:
         _check_history(config.rootpath)
     elif options.changed is not None:
@@ -89,6 +91,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     config.stash[REPORT] = _describe(selection, test_counts)
     if config.option.changed is not None:
         config.stash[REPORT].insert(0, f"These tests cover the changes since {_get_base(config)}.")
+    if config.option.budget and list_changed_paths(config.rootpath, "HEAD"):
+        config.stash[REPORT].append("This selection ignores your uncommitted changes. --changed includes them.")
     if hasattr(config, "workeroutput"):
         config.workeroutput[REPORT_OUTPUT] = config.stash[REPORT]
 
@@ -108,7 +112,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
 
 
 def _is_requested(config: pytest.Config) -> bool:
-    return config.option.budget or config.option.changed is not None or config.option.part is not None
+    return config.option.budget or config.option.changed is not None or config.option.shard is not None
 
 
 def _get_base(config: pytest.Config) -> str:
@@ -121,10 +125,10 @@ def _select(config: pytest.Config, suites: Collection[Suite]) -> Selection:
     if config.option.budget:
         return select_within_budget(suites, load_subject_map(root, LATEST_RELEASE), read_commits(root), durations)
     selection = Selection(durations.get("system", {}))
-    if config.option.part:
-        number, count = config.option.part
+    if config.option.shard:
+        number, count = config.option.shard
         part = split_into_parts(suites, selection.recorded, count)[number - 1]
-        selection.add(sorted(part), f"part {number} of {count}")
+        selection.add(sorted(part), f"shard {number} of {count}")
     else:
         _add_changed(selection, suites, root, _get_base(config))
     return selection
@@ -150,6 +154,7 @@ def _describe(selection: Selection, test_counts: Counter[Suite]) -> list[str]:
     lines.append(f"Selected: {summarize(selection.reasons)}.")
     lines.append(f"Left out: {summarize(test_counts.keys() - selection.reasons.keys())}.")
     if omitted := selection.affected - selection.reasons.keys():
-        lines.append(f"Changed, but over the budget: {summarize(omitted)}.")
-        lines.append(f"To run all changed tests: scripts/test --system --changed {selection.oldest_commit[:9]}^")
+        commit = selection.oldest_commit[:9]
+        lines.append(f"The budget ended at commit {commit}, which also affects {summarize(omitted)}.")
+        lines.append(f"To test that commit and all later ones: scripts/test --system --changed {commit}^")
     return lines

@@ -72,6 +72,11 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
                 item.add_marker(pytest.mark.skip(reason="needs root"))
 
 
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, exitstatus: int, config: pytest.Config) -> None:
+    if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and selected_tier(config) != "all":
+        terminalreporter.line(f"No test of the {selected_tier(config)} tier matches. Name its file, or use --all.")
+
+
 def keep_items(config: pytest.Config, items: list[pytest.Item], kept: list[pytest.Item]) -> None:
     """Remove all other tests from `items`, and report them as deselected."""
     kept_set = set(kept)

@@ -57,7 +57,7 @@ def test_the_parts_contain_every_test_except_the_slow_tests_and_the_fault_scenar
 
 def test_the_parts_contain_every_other_stage_of_the_full_run():
     in_parts = [command for part in PARTS for command in list_commands("--full", "--part", part)]
-    assert {re.sub(r" --part=\S+", "", command) for command in in_parts} == set(list_commands("--full"))
+    assert {re.sub(r" --shard=\S+", "", command) for command in in_parts} == set(list_commands("--full"))
 
 
 def test_each_part_is_expected_to_take_less_than_an_hour():
@@ -85,6 +85,7 @@ def test_a_normal_run_has_the_checks_the_manual_and_the_command_of_the_readme():
         ("--full --part=two", "Write K/N"),
         ("--only", "needs a value"),
         ("--full --part 1/3 --only system", "has no stage system. Its stages are: fast"),
+        ("--only fast --only checks", "only once"),
         ("--ful", "Unknown argument: --ful"),
     ],
 )

@@ -57,7 +57,7 @@ class SubjectMap:
             if any(matches(subject.sources, path) for path in changed):
                 matched = self._match(subject.tests, suites, subject.all_releases)
                 impacts.append(Impact(f"subject: {subject.name}", matched, subject.all_releases))
-        impacts.append(Impact("changed test support", tuple(suite for suite in suites if suite.path in users)))
+        impacts.append(Impact("changed fixture", tuple(suite for suite in suites if suite.path in users)))
         return [impact for impact in impacts if impact.suites]
 
     def _match(

@@ -70,6 +70,11 @@ def test_each_test_belongs_to_a_tier(run_pytest, arguments, expected):
     assert sorted(re.findall(r"::test_(\w+)", result.stdout)) == expected.split()
 
 
+def test_a_name_from_another_tier_gets_a_hint(run_pytest):
+    result = run_pytest("tiers", {"tests/unit/test_a.py": TIERS}, "-k", "extended")
+    assert "No test of the fast tier matches. Name its file, or use --all." in result.stdout
+
+
 def test_a_system_test_that_its_tier_would_not_find_is_rejected(run_pytest):
     files = {
         "needs.py": "import pytest\nprogram = pytest.mark.system",

@@ -151,9 +151,9 @@ def test_a_changed_fixture_selects_its_users(project):
     project.write({"tests/rig.py": "from tests import (\n    ports,\n)\nSCRIPT = 'server.mjs'"})
     project.write({"tests/processes/test_proxy.py": "from tests.rig import start"})
     for path in ("tests/rig.py", "tests/ports.py", "tests/server.mjs"):
-        assert without_rotation(project.select(path)) == CORE | {"proxy": "changed test support, commit head~0"}
+        assert without_rotation(project.select(path)) == CORE | {"proxy": "changed fixture, commit head~0"}
     assert project.select("tests/processes/test_volumes.py")["volumes"] == "changed test, commit head~0"
-    assert project.select("tests/processes/conftest.py")["backups"] == "changed test support, commit head~0"
+    assert project.select("tests/processes/conftest.py")["backups"] == "changed fixture, commit head~0"
 
 
 def test_the_rotation_depends_only_on_the_commit_and_reaches_every_suite_that_fits(project):
@@ -185,7 +185,12 @@ def test_parallel_workers_run_the_selection_and_report_what_they_left_out(projec
     selected, left_out = map(int, re.findall(r"(?:Selected|Left out): (\d+) tests", output))
     assert f"{selected} passed" in output
     assert selected + left_out == 2 * len(MINUTES) - 2
-    assert "Changed, but over the budget: 2 tests in 1 suites" in output
+    assert "which also affects 2 tests in 1 suites" in output
+    assert "uncommitted" not in output
+    project.write({"src/backups/a.py": "edited"})
+    assert (
+        "ignores your uncommitted changes" in project.run_pytest("--tier=system", "--budget", "--collect-only").stdout
+    )
 
 
 def test_changed_runs_the_other_tiers_and_all_tests_of_the_changed_subjects(project):
@@ -215,7 +220,7 @@ def test_a_shallow_clone_is_rejected_because_it_would_select_other_tests(project
         ("--tier=all --changed", "No file has changed since main"),
         ("--tier=all --changed --budget", "Use only one of"),
         ("--budget", "Add --system or --all"),
-        ("--tier=system --part=0/2", "Write K/N"),
+        ("--tier=system --shard=0/2", "Write K/N"),
         ("--record-durations -k a", "measures whole files"),
     ],
 )
@@ -227,7 +232,6 @@ def test_bad_options_are_rejected(project, arguments, message):
 
 def test_a_failed_file_keeps_its_record_and_gets_a_command_that_repeats_it(project):
     project.write({"tests/processes/test_proxy.py": PLAIN + "def test_c(): assert False"})
-    project.write({"tests/processes/test_backups.py": PLAIN + "def test_c(): __import__('os')._exit(1)"})
     project.write({"tests/processes/test_new.py": PLAIN})
     (project.root / "tests/processes/test_volumes.py").unlink()
     output = project.run_pytest("--tier=system", "--record-durations", "-n2").stdout
@@ -236,5 +240,13 @@ def test_a_failed_file_keeps_its_record_and_gets_a_command_that_repeats_it(proje
     before, after = build_durations(10), json.loads((project.root / "tests/durations.json").read_text())
     assert after["fast"] == before["fast"]
     unchanged = {to_name(name) for name, seconds in after["system"].items() if before["system"].get(name) == seconds}
-    assert unchanged == {"proxy", "backups"}
+    assert unchanged == {"proxy"}
     assert set(map(to_name, after["system"])) == MINUTES.keys() - {"volumes"} | {"new"}
+
+
+def test_a_file_that_crashes_its_worker_keeps_its_record(project):
+    """The crash comes last, because xdist fails if it sends further tests to a worker that has just exited."""
+    path = "tests/processes/test_backups.py"
+    project.write({path: PLAIN + "def test_c(): __import__('os')._exit(1)"})
+    assert "1 failed, 2 passed" in project.run_pytest("--record-durations", "-n1", path).stdout
+    assert json.loads((project.root / "tests/durations.json").read_text()) == build_durations(10)
