@@ -28,7 +28,7 @@ STANDBY_BUGS = (
         "the leader does not wait for the cutoff",
         "OneWriter",
         "disk-errors",
-        Patch(f"{_FENCING}:list_writers", "task.is_cut_off", "not task.wanted"),
+        Patch("cloudless.core.volumes.writers:classify_writer", "task.is_cut_off", "not task.wanted"),
     ),
     _bug(
         "the watchdog receives no deadlines",

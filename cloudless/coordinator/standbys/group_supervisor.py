@@ -38,7 +38,7 @@ from cloudless.core.standbys.writer_stops import plan_invalid_stop_removal, plan
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.versions import has_reached
-from cloudless.core.volumes.volume_fencing import find_fence_wait
+from cloudless.core.volumes.volume_fencing import WaitState, find_fence_wait
 
 PROGRESS_PERIOD_S = 30.0
 FAILOVER_RETRY_S = 10.0
@@ -74,7 +74,9 @@ class GroupSupervisor:
         self.cancel()
         if is_promoting:
             self._failover_at_s = self._context.clock.monotonic_s() + FAILOVER_RETRY_S
-            self.due_in_s = find_fence_wait(view, group.records, facts.outage, automatic=True).remaining_s or math.inf
+            fence_wait = find_fence_wait(view, group.records, facts.outage, automatic=True)
+            if fence_wait.state is WaitState.TIMED:
+                self.due_in_s = fence_wait.remaining_s
             return None
         is_online = not check_disk(view, group.node_id, group.agent_id)
         if facts.outage.pool_failed_s and (
@@ -162,7 +164,7 @@ class GroupSupervisor:
         wait, preparation_s = find_fence_wait(view, group.records, facts.outage, automatic=True), PREPARATION_S
         if not wait.needs_confirmation and not check_disk(view, group.node_id, group.agent_id):
             wait, preparation_s = find_pool_wait(view, group, facts.outage, facts.now_ms), 0.0
-        if wait.remaining_s is None:
+        if wait.state not in (WaitState.TIMED, WaitState.OVER):
             return wait.message
         if wait.remaining_s > preparation_s:
             self.due_in_s = wait.remaining_s - preparation_s

@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from cloudless.core.model import HeldVolume, TaskState, VolumeProtection, VolumeRecord, VolumeStandby
+from cloudless.core.model import HeldVolume, VolumeProtection, VolumeRecord, VolumeStandby
 from cloudless.core.model.node_condition import find_shutdown
 from cloudless.core.orchestration.volumes.colocation import partition_colocated_names
 from cloudless.core.state.cluster_view import Task, View, list_records
 from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.standby_state import combine_protections, find_standby
-from cloudless.core.volumes.status import find_tasks_using
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_volume
+from cloudless.core.volumes.writers import blocks_move, has_processes, list_mounting_tasks
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,8 +107,7 @@ def is_moving(record: VolumeRecord, to_node_id: str = "") -> bool:
 
 def list_group_tasks(view: View, group: VolumeGroup) -> Sequence[Task]:
     """Return the tasks that may still be using a volume of the group."""
-    tasks = {task.id: task for volume_id in group.ids for task in find_tasks_using(view, volume_id, group.node_id)}
-    return tuple(tasks.values())
+    return tuple(filter(blocks_move, list_mounting_tasks(view, group.records)))
 
 
 def is_stopped_for_shutdown(view: View, group: VolumeGroup) -> bool:
@@ -116,7 +115,7 @@ def is_stopped_for_shutdown(view: View, group: VolumeGroup) -> bool:
     node = view.nodes.get(group.node_id)
     if node is None or find_shutdown(node.conditions) is None:
         return False
-    return all(task.state not in (TaskState.RUNNING, TaskState.STOPPING) for task in list_group_tasks(view, group))
+    return not any(map(has_processes, list_group_tasks(view, group)))
 
 
 def find_directory(view: View, node_id: str, volume_id: str) -> HeldVolume | None:

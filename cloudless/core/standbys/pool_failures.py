@@ -13,7 +13,7 @@ from cloudless.core.orchestration.condition_evictions import UNWRITABLE_GRACE_S,
 from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby, list_group_tasks
 from cloudless.core.state.cluster_view import Task, View, feature_level_of
 from cloudless.core.versions import has_reached
-from cloudless.core.volumes.volume_fencing import FenceWait, NodeOutage
+from cloudless.core.volumes.volume_fencing import FenceWait, NodeOutage, WaitState, build_timed_wait
 
 UNAVAILABLE_GRACE_S = 45.0
 """The time in which a pool may still be mounted after a boot."""
@@ -25,19 +25,17 @@ def find_pool_wait(view: View, group: VolumeGroup, outage: NodeOutage, now_ms: i
     """Return the wait before the tasks on a reachable node may be stopped for an automatic failover."""
     failure = view.nodes[group.node_id].pool_failure
     if failure is None or not has_reached(feature_level_of(view), feature_gates.DISK_FAILOVERS):
-        return FenceWait(remaining_s=None, message=f"node {group.node_id} is reachable")
+        return FenceWait(WaitState.DECLINED, f"node {group.node_id} is reachable")
     if not failure.unwritable_ms and any(map(is_serving, list_group_tasks(view, group))):
-        return FenceWait(remaining_s=None, message="a task that uses the volume still works")
+        return FenceWait(WaitState.DECLINED, "a task that uses the volume still works")
     if cause := _find_shared_cause(view, group, now_ms):
-        return FenceWait(remaining_s=None, message=cause)
+        return FenceWait(WaitState.DECLINED, cause)
     grace_s = UNWRITABLE_GRACE_S if failure.unwritable_ms else UNAVAILABLE_GRACE_S
     failed_s = outage.pool_failed_s
     if not failure.unwritable_ms:  # A task that is briefly unready still works.
         reports = filter(None, (task.observed for task in list_group_tasks(view, group)))
         failed_s = min([failed_s, *(abs(now_ms - report.down_since_ms) / 1000 for report in reports)])
-    if failed_s >= grace_s:
-        return FenceWait(remaining_s=0.0)
-    return FenceWait(remaining_s=grace_s - failed_s, message=f"waiting {grace_s:g} s for the pool to recover")
+    return build_timed_wait(grace_s - failed_s, f"waiting {grace_s:g} s for the pool to recover")
 
 
 def is_serving(task: Task) -> bool:

@@ -38,7 +38,7 @@ from cloudless.core.standbys.switch_records import (
     update_switch,
 )
 from cloudless.core.state.cluster_view import View
-from cloudless.core.volumes.volume_fencing import NodeOutage, find_fence_wait
+from cloudless.core.volumes.volume_fencing import NodeOutage, WaitState, find_fence_wait
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,7 +68,7 @@ def plan_switch_step(view: View, group: VolumeGroup, facts: SwitchFacts) -> Swit
         return _plan_conversion(view, group, facts)
     if pending := {get_switch(record).id for record in group.records if get_switch(record).wal_stream_id}:
         wait = find_fence_wait(view, group.records, facts.outage, automatic=False)
-        if not switch.automatic and (wait.remaining_s or 0) > PREPARATION_S:  # The receiver may still get commits.
+        if not switch.automatic and wait.state is WaitState.TIMED and wait.remaining_s > PREPARATION_S:
             return SwitchStep(_set_message(group, wait.message))
         is_replayed = pending.issubset(facts.replays)
         return SwitchStep(record_replays(group, facts.replays)) if is_replayed else SwitchStep(needs_agent=True)
@@ -113,7 +113,7 @@ def _plan_promotion(view: View, group: VolumeGroup, facts: SwitchFacts) -> Chang
     is_online = not check_disk(view, group.node_id, group.agent_id)
     needs_fence = switch.automatic and not is_online
     wait = find_fence_wait(view, group.records, facts.outage, automatic=needs_fence)
-    if (needs_fence and wait.remaining_s is None) or (wait.needs_confirmation and not switch.confirmed):
+    if wait.state is WaitState.DECLINED or (wait.needs_confirmation and (needs_fence or not switch.confirmed)):
         return abort_switch(view, group, wait.message)
     if is_online:
         if switch.phase is SwitchPhase.PREPARING:
@@ -121,7 +121,7 @@ def _plan_promotion(view: View, group: VolumeGroup, facts: SwitchFacts) -> Chang
             return abort_switch(view, group, obstacle) if obstacle else update_switch(group, phase=SwitchPhase.STOPPING)
         if wait.writers:
             return _set_message(group, wait.message)
-    if wait.remaining_s == 0 or wait.needs_confirmation:
+    if wait.state in (WaitState.OVER, WaitState.NEEDS_CONFIRMATION):
         return merge_changes(complete_switch(view, group, facts.now_ms), Change(preconditions=wait.preconditions))
     return _set_message(group, wait.message)
 

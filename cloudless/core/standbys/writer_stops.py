@@ -10,9 +10,10 @@ A failed pool also stops the writers, for as long as the node reports the same f
 from __future__ import annotations
 
 import math
+from collections.abc import Sequence
+from typing import NamedTuple
 
 from cloudless.core import feature_gates
-from cloudless.core.model import TaskState
 from cloudless.core.model.node_condition import find_shutdown
 from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS, WriterStop
 from cloudless.core.plan import Change
@@ -21,8 +22,33 @@ from cloudless.core.standbys.standby_records import plan_standby_update
 from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.core.versions import has_reached
 from cloudless.core.volumes.standby_state import find_standby
+from cloudless.core.volumes.writers import has_processes, list_mounting_tasks, may_write
 
-_WAITING = (None, TaskState.ACCEPTED, TaskState.BACKOFF)
+
+class AttemptToken(NamedTuple):
+    """Identifies the last attempt of a task that has ended, or that waits on a host that has shut down."""
+
+    task_id: str
+    attempt: int
+
+
+class DowntimeToken(NamedTuple):
+    """Identifies the downtime of a task. Each start that waits for the pool is a new attempt, but keeps this token."""
+
+    task_id: str
+    restarts: int
+    down_since_ms: int
+
+
+class PoolFailureToken(NamedTuple):
+    """Identifies a period in which the pool accepts no writes, regardless of the tasks."""
+
+    kind: str
+    since_ms: int
+
+
+Token = AttemptToken | DowntimeToken | PoolFailureToken
+"""`WriterStop.attempts` stores the fields of each token in this order, so never change them."""
 
 
 def limit_lag_s(view: View, group: VolumeGroup, lag_s: float) -> float:
@@ -63,19 +89,24 @@ def _find_valid_stop(view: View, group: VolumeGroup) -> WriterStop | None:
 
 def _list_stopped_attempts(view: View, group: VolumeGroup) -> tuple[str, ...] | None:
     """Return the current tokens for `WriterStop.attempts`, or None if a task may write."""
+    tokens = _list_tokens(view, group)
+    if tokens is None:
+        return None
+    return tuple("/".join(map(str, token)) for token in tokens)
+
+
+def _list_tokens(view: View, group: VolumeGroup) -> Sequence[Token] | None:
     node = view.nodes.get(group.node_id)
     if node is None or node.info is None or node.info.stale or node.info.agent_id != group.agent_id or view.quarantined:
         return None
-    is_shut_down, volume_ids = find_shutdown(node.info.conditions) is not None, set(group.ids)
-    on_node = (view.tasks[task_id] for task_id in sorted(view.tasks_on(node.id)))
-    tasks = [task for task in on_node if not volume_ids.isdisjoint(task.desired.volume_ids.values())]
+    tasks = list_mounting_tasks(view, group.records)
+    reports = [task.observed for task in tasks if task.observed is not None]
     if (failure := node.pool_failure) and has_reached(feature_level_of(view), feature_gates.DISK_FAILOVERS):
         if failure.unwritable_ms:
-            return (f"{failure.kind}/{failure.since_ms}",)
-        if not any(task.state in (TaskState.RUNNING, TaskState.STOPPING) for task in tasks):
-            # Each start that waits for the pool is a new attempt, but changes neither of these fields.
-            reports = filter(None, (task.observed for task in tasks))
-            return tuple(f"{report.task_id}/{report.restarts}/{report.down_since_ms}" for report in reports)
-    if not all(task.ended or (is_shut_down and task.state in _WAITING) for task in tasks):
+            return [PoolFailureToken(failure.kind, failure.since_ms)]
+        if not any(map(has_processes, tasks)):
+            return [DowntimeToken(report.task_id, report.restarts, report.down_since_ms) for report in reports]
+    is_shut_down = find_shutdown(node.info.conditions) is not None
+    if any(may_write(task, is_host_shut_down=is_shut_down) for task in tasks):
         return None
-    return tuple(f"{task.id}/{task.observed.attempt}" for task in tasks if task.observed is not None)
+    return [AttemptToken(report.task_id, report.attempt) for report in reports]

@@ -25,6 +25,7 @@ from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.tasks.network_drives import DataLocation, is_single_writer, list_locations
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.names import build_volume_name
+from cloudless.core.volumes.writers import blocks_move
 
 DRIFT = 0.01
 MARGIN_S = 5.0
@@ -118,7 +119,7 @@ def _find_conflicting_tasks(tasks: Sequence[Task], volume: Volume, slot: int) ->
     """Yield the tasks that must exit before a new task can mount a network drive volume."""
     conflicting = [task for task in tasks if not task.desired.given_up and _conflicts_with(volume, slot, task)]
     for task in conflicting:
-        if not task.ended and not any(_started_after_exit(later, task) for later in conflicting):
+        if blocks_move(task) and not any(_started_after_exit(later, task) for later in conflicting):
             yield task
 
 

@@ -13,7 +13,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from enum import Enum, auto
 
 from cloudless.core import keys
 from cloudless.core.model import VolumeFence, VolumeRecord
@@ -21,6 +22,7 @@ from cloudless.core.plan import Precondition
 from cloudless.core.state.cluster_view import Node, Task, View
 from cloudless.core.volumes.drive_fencing import DRIFT
 from cloudless.core.volumes.task_fences import build_fence
+from cloudless.core.volumes.writers import blocks_failover, list_mounting_tasks
 
 KILL_MARGIN_S = 3.0
 """The time that the watchdog has to kill a task after the end of its grace period."""
@@ -42,20 +44,46 @@ class NodeOutage:
     pool_failed_s: float = 0.0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class FenceWait:
-    """The wait before a failover. `message` is the reason for the wait, or "" if the failover may commit.
+class WaitState(Enum):
+    """What a failover is waiting for.
 
-    `remaining_s` is 0 if the failover may commit, and None if the passage of time does not end the wait.
-    `needs_confirmation` means that only a user can confirm that the old tasks have stopped. The transaction of the
-    failover must include `preconditions`, and must stop all `writers` that are still wanted.
+    OVER                nothing
+    TIMED               the end of `FenceWait.remaining_s`
+    AWAITING_EXIT       the report of a reachable node that its tasks have exited or are cut off
+    NEEDS_CONFIRMATION  a user, because nothing else can show that the old tasks have stopped
+    DECLINED            a worse fault, because the current one does not justify an automatic failover
     """
 
-    remaining_s: float | None
+    OVER = auto()
+    TIMED = auto()
+    AWAITING_EXIT = auto()
+    NEEDS_CONFIRMATION = auto()
+    DECLINED = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class FenceWait:
+    """The wait before a failover. `message` is the reason for the wait, or "" if it is over.
+
+    `remaining_s` is infinite if the passage of time does not end the wait. The transaction of the failover must include
+    `preconditions`, and must stop all `writers` that are still wanted.
+    """
+
+    state: WaitState
     message: str = ""
-    needs_confirmation: bool = False
+    remaining_s: float = math.inf
     writers: tuple[Task, ...] = ()
     preconditions: tuple[Precondition, ...] = ()
+
+    @property
+    def needs_confirmation(self) -> bool:
+        return self.state is WaitState.NEEDS_CONFIRMATION
+
+
+def build_timed_wait(remaining_s: float, message: str) -> FenceWait:
+    if remaining_s <= 0:
+        return FenceWait(WaitState.OVER, remaining_s=0.0)
+    return FenceWait(WaitState.TIMED, message, remaining_s)
 
 
 def find_fence_wait(view: View, group: Sequence[VolumeRecord], outage: NodeOutage, *, automatic: bool) -> FenceWait:
@@ -65,40 +93,22 @@ def find_fence_wait(view: View, group: Sequence[VolumeRecord], outage: NodeOutag
     """
     node = view.nodes.get(group[0].node_id) or Node(group[0].node_id)
     writers = list_writers(view, group)
-    obstacle = _find_obstacle(view, node, group[0].agent_id, writers)
-    remaining_s: float | None
-    if obstacle:
-        remaining_s, message = None, obstacle
+    if obstacle := _find_obstacle(view, node, group[0].agent_id, writers):
+        wait = FenceWait(WaitState.NEEDS_CONFIRMATION, obstacle)
     elif node.reachable and automatic:
-        remaining_s, message = None, f"node {node.id} is reachable"
+        wait = FenceWait(WaitState.DECLINED, f"node {node.id} is reachable")
     elif node.reachable and writers:
-        remaining_s, message = None, f"waiting for task {writers[0].id} to exit on node {node.id}"
-        if writers[0].observed and writers[0].observed.message:
-            message += f" ({writers[0].observed.message})"
+        wait = FenceWait(WaitState.AWAITING_EXIT, _describe_exit_wait(writers[0]))
     else:
-        remaining_s, message = _find_timed_wait(node.id, group, writers, outage, automatic=automatic)
-    return FenceWait(
-        remaining_s=remaining_s,
-        message=message,
-        needs_confirmation=bool(obstacle),
-        writers=writers,
-        preconditions=(
-            Precondition(keys.node_status(node.id), node.status_revision),
-            *(Precondition(keys.task_desired(task.id), task.desired_revision) for task in writers),
-        ),
-    )
+        wait = _find_timed_wait(node.id, group, writers, outage, automatic=automatic)
+    unchanged_node = Precondition(keys.node_status(node.id), node.status_revision)
+    unchanged_tasks = (Precondition(keys.task_desired(task.id), task.desired_revision) for task in writers)
+    return replace(wait, writers=writers, preconditions=(unchanged_node, *unchanged_tasks))
 
 
 def list_writers(view: View, group: Sequence[VolumeRecord]) -> tuple[Task, ...]:
-    """Return the tasks that mount a volume of the group, even read-only, and that may still be running."""
-    volume_ids = {volume.id for volume in group}
-    tasks = (view.tasks[task_id] for task_id in sorted(view.tasks_on(group[0].node_id)))
-    return tuple(
-        task
-        for task in tasks
-        if not (task.ended or task.desired.given_up or task.is_cut_off)
-        and not volume_ids.isdisjoint(task.desired.volume_ids.values())
-    )
+    """Return the tasks that must stop before the group fails over."""
+    return tuple(filter(blocks_failover, list_mounting_tasks(view, group)))
 
 
 def is_fence_enforced(task: Task) -> bool:
@@ -131,17 +141,24 @@ def _find_obstacle(view: View, node: Node, agent_id: str, writers: Iterable[Task
     return ""
 
 
+def _describe_exit_wait(task: Task) -> str:
+    message = f"waiting for task {task.id} to exit on node {task.desired.node_id}"
+    if task.observed is not None and task.observed.message:
+        return f"{message} ({task.observed.message})"
+    return message
+
+
 def _find_timed_wait(
     node_id: str, group: Sequence[VolumeRecord], writers: Iterable[Task], outage: NodeOutage, *, automatic: bool
-) -> tuple[float, str]:
+) -> FenceWait:
     fences = [build_fence(group) if automatic else None, *(task.desired.fence for task in writers)]
     fence_s = max((fence_duration_s(fence) for fence in fences if fence), default=0.0) - outage.unreachable_s
     quorum_s = QUORUM_LOSS_WAIT_S - outage.quorum_age_s if automatic else 0.0
-    if quorum_s > max(0.0, fence_s):
-        return quorum_s, (
+    if quorum_s > fence_s:
+        return build_timed_wait(
+            quorum_s,
             f"waiting up to {QUORUM_LOSS_WAIT_S / 60:g} minutes for node {node_id} to return, because the "
-            "coordinators have restarted or lost their quorum"
+            "coordinators have restarted or lost their quorum",
         )
-    if fence_s > 0:
-        return fence_s, f"waiting until the tasks on the unreachable node {node_id} have certainly stopped"
-    return 0.0, ""
+    message = f"waiting until the tasks on the unreachable node {node_id} have certainly stopped"
+    return build_timed_wait(fence_s, message)

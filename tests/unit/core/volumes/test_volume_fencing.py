@@ -8,7 +8,7 @@ from cloudless.core import keys
 from cloudless.core.model import Desired, FailoverMode, HeldVolume, TaskState, VolumeProtection, VolumeRecord
 from cloudless.core.plan import Change
 from cloudless.core.volumes.task_fences import build_fence, plan_fence_updates
-from cloudless.core.volumes.volume_fencing import NodeOutage, find_fence_wait
+from cloudless.core.volumes.volume_fencing import NodeOutage, WaitState, find_fence_wait
 from tests.harness.builders import TestCluster
 from tests.unit.service_records import desired
 
@@ -44,7 +44,8 @@ def test_the_wait_covers_the_fence_and_is_void_once_the_node_has_returned():
     assert (wait.remaining_s, [task.id for task in wait.writers]) == (0, ["db"])
     cluster.set_reachable("n1", True)
     assert cluster.commit([Change(preconditions=wait.preconditions)])
-    assert find_wait(cluster).remaining_s is None
+    assert find_wait(cluster).state is WaitState.DECLINED
+    assert find_wait(cluster, automatic=False).state is WaitState.AWAITING_EXIT
 
 
 def test_only_an_automatic_failover_waits_after_a_lost_quorum():
