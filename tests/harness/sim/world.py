@@ -10,10 +10,12 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
+from cloudless import __version__
 from cloudless.coordinator.state.cluster_state_replica import _decode_event
 from cloudless.core import keys
 from cloudless.core.model import Resources, SchedulerRecord
 from cloudless.core.state import StateMachine
+from cloudless.core.versions import level_of
 from cloudless.errors import CloudlessError
 from cloudless.ports import Put, Txn
 from cloudless.rpc.codec import encode_record
@@ -361,7 +363,7 @@ class World:
 
 def _choose_feature_level(options: Options) -> str:
     if options.standbys:
-        return "0.13"
+        return level_of(__version__)
     return "0.9" if options.schedules else "0.3" if options.networked else "0.2" if options.volumes else ""
 
 
