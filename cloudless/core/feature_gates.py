@@ -151,3 +151,6 @@ SUPERSEDED_BACKUPS = "0.13"
 VERSION_ACCESS = "0.13"
 """An S3 target records whether its credentials can delete earlier versions of files."""
 WAL_STREAMING = "0.13"
+
+TRIAL_CLONES = "0.14"
+"""The clone with which a failover tests its standby does not include the write-ahead log."""

@@ -13,6 +13,7 @@ from cloudless.coordinator.state.job_runner import Job, describe_failure
 from cloudless.core.backups.wal.failover import ReplayResult, find_failover_stream
 from cloudless.core.model import HeldVolume, SwitchKind, SwitchPhase, VolumeRecord
 from cloudless.core.plan import Change
+from cloudless.core.standbys.failover_replays import needs_replay
 from cloudless.core.standbys.groups import VolumeGroup
 from cloudless.core.standbys.switch_records import abort_switch, get_switch
 from cloudless.core.standbys.switch_steps import SwitchFacts, plan_switch_step
@@ -60,7 +61,7 @@ class SwitchRunner:
             raise Unavailable(f"node {switch.node_id} has not reported the new directory")
 
     async def _call_agent(self, record: VolumeRecord) -> None:
-        storage, switch = self._context.storage, get_switch(record)
+        view, storage, switch = self._context.view, self._context.storage, get_switch(record)
         disk = Disk(switch.node_id, switch.agent_id)
         if switch.kind is SwitchKind.CONVERT:
             await storage.convert(disk, record.id, final=switch.phase is SwitchPhase.STOPPING)
@@ -74,14 +75,16 @@ class SwitchRunner:
             pooled=True,
         )
         source_id = find_source_id(record, switch.snapshot_id)
-        if switch.wal_stream_id and (stream := find_failover_stream(self._context.view, record, switch.node_id)):
+        if not needs_replay(view, switch):
+            await storage.clone(disk, source_id, switch.snapshot_id, directory)
+            return
+        if stream := find_failover_stream(view, record, switch.node_id):
             result = await storage.clone_and_replay(disk, source_id, switch.snapshot_id, directory, stream)
         else:
             await storage.clone(disk, source_id, switch.snapshot_id, directory)
             result = ReplayResult(error="streaming has ended")
-        if switch.wal_stream_id:
-            self._replays[switch.id] = result
-            self._context.jobs.wake()
+        self._replays[switch.id] = result
+        self._context.jobs.wake()
 
 
 def _build_key(group: VolumeGroup) -> tuple[str, str, SwitchPhase]:

@@ -7,7 +7,8 @@
     failover    clone the snapshot ─► the fence expires, or a user has confirmed ─► one change switches the volumes
 
 If only the pool has failed, the agent stops the tasks instead of the fence. A failover is aborted if the primary
-returns before the last change, because the primary has the newer data.
+returns before the last change, because the primary has the newer data. `failover_replays` adds the replay of a
+write-ahead log.
 """
 
 from __future__ import annotations
@@ -20,12 +21,8 @@ from cloudless.core.backups.wal.failover import ReplayResult
 from cloudless.core.model import SwitchKind, SwitchPhase
 from cloudless.core.plan import Change
 from cloudless.core.standbys.conversion import find_restart_obstacle
-from cloudless.core.standbys.failover import (
-    PREPARATION_S,
-    check_primary,
-    find_automatic_obstacle,
-    find_failover_obstacle,
-)
+from cloudless.core.standbys.failover import check_primary, find_automatic_obstacle, find_failover_obstacle
+from cloudless.core.standbys.failover_replays import is_replay_due, list_pending_replays, stop_writers
 from cloudless.core.standbys.groups import VolumeGroup, find_directory, is_pooled, list_group_tasks
 from cloudless.core.standbys.pool_failures import find_pool_wait
 from cloudless.core.standbys.standby_choice import check_disk, check_pool
@@ -38,7 +35,7 @@ from cloudless.core.standbys.switch_records import (
     update_switch,
 )
 from cloudless.core.state.cluster_view import View
-from cloudless.core.volumes.volume_fencing import NodeOutage, WaitState, find_fence_wait
+from cloudless.core.volumes.volume_fencing import FenceWait, NodeOutage, WaitState, find_fence_wait
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,16 +63,10 @@ def plan_switch_step(view: View, group: VolumeGroup, facts: SwitchFacts) -> Swit
         return SwitchStep(abort_switch(view, group, error))
     if switch.kind is SwitchKind.CONVERT:
         return _plan_conversion(view, group, facts)
-    if pending := {get_switch(record).id for record in group.records if get_switch(record).wal_stream_id}:
-        wait = find_fence_wait(view, group.records, facts.outage, automatic=False)
-        if not switch.automatic and wait.state is WaitState.TIMED and wait.remaining_s > PREPARATION_S:
-            return SwitchStep(_set_message(group, wait.message))
-        is_replayed = pending.issubset(facts.replays)
-        return SwitchStep(record_replays(group, facts.replays)) if is_replayed else SwitchStep(needs_agent=True)
-    if not all(find_directory(view, switch.node_id, get_switch(record).id) for record in group.records):
-        return SwitchStep(needs_agent=True)
     if switch.kind is SwitchKind.FAILOVER:
-        return SwitchStep(_plan_promotion(view, group, facts))
+        return _plan_failover(view, group, facts)
+    if not _is_cloned(view, group):
+        return SwitchStep(needs_agent=True)
     if switch.phase is SwitchPhase.PREPARING:
         return SwitchStep(_stop_tasks(view, group))
     return SwitchStep(None if list_group_tasks(view, group) else complete_switch(view, group, facts.now_ms))
@@ -108,22 +99,50 @@ def _plan_conversion(view: View, group: VolumeGroup, facts: SwitchFacts) -> Swit
     return SwitchStep(_stop_tasks(view, group))
 
 
-def _plan_promotion(view: View, group: VolumeGroup, facts: SwitchFacts) -> Change | None:
+def _plan_failover(view: View, group: VolumeGroup, facts: SwitchFacts) -> SwitchStep:
     switch = get_switch(group.records[0])
     is_online = not check_disk(view, group.node_id, group.agent_id)
     needs_fence = switch.automatic and not is_online
     wait = find_fence_wait(view, group.records, facts.outage, automatic=needs_fence)
     if wait.state is WaitState.DECLINED or (wait.needs_confirmation and (needs_fence or not switch.confirmed)):
-        return abort_switch(view, group, wait.message)
-    if is_online:
-        if switch.phase is SwitchPhase.PREPARING:
-            obstacle = find_pool_wait(view, group, facts.outage, facts.now_ms).message if switch.automatic else ""
-            return abort_switch(view, group, obstacle) if obstacle else update_switch(group, phase=SwitchPhase.STOPPING)
-        if wait.writers:
-            return _set_message(group, wait.message)
-    if wait.state in (WaitState.OVER, WaitState.NEEDS_CONFIRMATION):
-        return merge_changes(complete_switch(view, group, facts.now_ms), Change(preconditions=wait.preconditions))
-    return _set_message(group, wait.message)
+        return SwitchStep(abort_switch(view, group, wait.message))
+    if is_online and switch.phase is SwitchPhase.PREPARING:
+        return _plan_writer_exit(view, group, facts)
+    if is_online and wait.writers:
+        return SwitchStep(_set_message(group, wait.message))
+    if list_pending_replays(group):
+        return _plan_replay(view, group, facts, wait)
+    if not _is_cloned(view, group):
+        return SwitchStep(needs_agent=True)
+    if wait.state not in (WaitState.OVER, WaitState.NEEDS_CONFIRMATION):
+        return SwitchStep(_set_message(group, wait.message))
+    completion = complete_switch(view, group, facts.now_ms)
+    return SwitchStep(merge_changes(completion, Change(preconditions=wait.preconditions)))
+
+
+def _plan_writer_exit(view: View, group: VolumeGroup, facts: SwitchFacts) -> SwitchStep:
+    """Stop the tasks on an online node, once a clone has shown that the standby is usable."""
+    if not _is_cloned(view, group):
+        return SwitchStep(needs_agent=True)
+    if get_switch(group.records[0]).automatic:
+        pool_wait = find_pool_wait(view, group, facts.outage, facts.now_ms)
+        if pool_wait.state is not WaitState.OVER:
+            return SwitchStep(abort_switch(view, group, pool_wait.message))
+    return SwitchStep(stop_writers(view, group))
+
+
+def _plan_replay(view: View, group: VolumeGroup, facts: SwitchFacts, wait: FenceWait) -> SwitchStep:
+    if not is_replay_due(wait):
+        return SwitchStep(_set_message(group, wait.message))
+    if get_switch(group.records[0]).phase is SwitchPhase.PREPARING:
+        return SwitchStep(stop_writers(view, group))
+    if all(switch.id in facts.replays for switch in list_pending_replays(group)):
+        return SwitchStep(record_replays(group, facts.replays))
+    return SwitchStep(needs_agent=True)
+
+
+def _is_cloned(view: View, group: VolumeGroup) -> bool:
+    return all(find_directory(view, switch.node_id, switch.id) for switch in map(get_switch, group.records))
 
 
 def _stop_tasks(view: View, group: VolumeGroup) -> Change:
