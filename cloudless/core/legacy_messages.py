@@ -19,6 +19,7 @@ MARKERS = {
     "out-of-memory": "ran out of memory",
     "outdated-values": "--new-values",
     "port-reserved": "is reserved by cloudless",
+    "replay-failed": "cannot use the archived log",
     "run-replaced": "replaced by run",
     "source-unreachable": "no direct connection to node",
     "stopped-by-user": "stopped by a user",

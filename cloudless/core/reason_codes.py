@@ -70,6 +70,8 @@ class ReasonCode(StrEnum):
     """A backup target responds but lacks its repositories, as with an unmounted disk."""
     BACKUP_LIMIT = "backup-limit"
     """A volume has outgrown its backup method, and the error suggests another one."""
+    REPLAY_FAILED = "replay-failed"
+    """A backup was downloaded, but its write-ahead log could not be replayed onto it."""
     VOLUME_REPLACED = "volume-replaced"
     """A requested backup did not start, because its directory was no longer the volume's current data."""
 

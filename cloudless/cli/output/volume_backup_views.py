@@ -48,20 +48,29 @@ def warn_about_errors(response: pb.ListVolumeBackupsResponse) -> None:
 
 
 def describe_periods(response: pb.ListVolumeBackupsResponse) -> list[str]:
-    lines = [
-        f"  {qualified(info.repository.namespace, info.repository.volume)}  "
-        f"{format_backup_time(period.from_ms)} to {format_backup_time(period.until_ms)}"
-        for info in response.repositories
-        for period in info.restorable_periods
-    ]
+    restorable = [_format_period(info, period) for info in response.repositories for period in info.restorable_periods]
+    withdrawn = [_format_period(info, period) for info in response.repositories for period in info.withdrawn_periods]
     receivers = [
         f"Node {stream.node_id} receives the log of {qualified(info.repository.namespace, info.repository.volume)}."
         for info in response.repositories
         for stream in info.repository.wal.streams
         if not stream.end_reason and not info.repository.wal.receive_error
     ]
-    heading = "`backup restore --at` can restore any second in these periods:"
-    return ["", heading, *sorted(lines), *sorted(receivers)] if lines else []
+    lines = []
+    if restorable:
+        lines += ["", "`backup restore --at` can restore any second in these periods:", *sorted(restorable)]
+    if withdrawn:
+        lines += [
+            "",
+            "A replay has failed in these periods, so `backup restore --at` may fail too:",
+            *sorted(withdrawn),
+        ]
+    return [*lines, *sorted(receivers)] if lines else []
+
+
+def _format_period(info: pb.BackupRepositoryInfo, period: pb.RestorablePeriod) -> str:
+    name = qualified(info.repository.namespace, info.repository.volume)
+    return f"  {name}  {format_backup_time(period.from_ms)} to {format_backup_time(period.until_ms)}"
 
 
 def _get_wal_error(info: pb.BackupRepositoryInfo) -> str:

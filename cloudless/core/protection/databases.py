@@ -9,14 +9,16 @@ from cloudless.core import feature_gates
 from cloudless.core.backups.volumes.catalog import is_paused, list_repositories
 from cloudless.core.backups.volumes.placement import Assignment, list_assignments
 from cloudless.core.backups.volumes.requests import explain_missing_volume
+from cloudless.core.backups.volumes.schedule import compute_next_verification_ms
 from cloudless.core.backups.wal import sources
 from cloudless.core.backups.wal.failover import describe_replay
-from cloudless.core.backups.wal.periods import list_periods
+from cloudless.core.backups.wal.periods import find_withdrawal, list_periods, list_restorable_periods
 from cloudless.core.backups.wal.streams import get_archive
-from cloudless.core.model import NamespaceRecord, VolumeProfile
+from cloudless.core.model import NamespaceRecord, VolumeProfile, VolumeRecord
 from cloudless.core.state.cluster_view import View, feature_level_of, require_level
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.durations import format_age
+from cloudless.core.text.qualified_names import qualified
 from cloudless.core.versions import has_reached
 from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.database_detection import POSTGRESQL
@@ -66,26 +68,60 @@ def apply_wal_settings(view: View, record: NamespaceRecord, window_s: float, nam
 
 def describe_restorable(view: View, namespace: str, now_ms: int) -> Iterator[str]:
     for entry in _list_databases(view, namespace, {}, now_ms):
-        periods = list_periods(view, filter(None, [entry.repository]))
+        periods = list_restorable_periods(view, filter(None, [entry.repository]))
         if periods and not _explain_unprotected(view, entry):
             since, age = format_backup_time(periods[-1].from_ms), format_age(periods[-1].until_ms, now_ms)
             text = f"volume {entry.volume.name} can be restored to any second from {since} until {age} ago"
-            has_earlier = len(list_periods(view, list_repositories(view, namespace, entry.volume.name))) > 1
+            related = list_repositories(view, namespace, entry.volume.name)
+            has_earlier = len(list_restorable_periods(view, related)) > 1
             yield f"{text}; `cloudless backup status` lists earlier periods" if has_earlier else text
+
+
+def find_replay_error(view: View, volume: VolumeRecord) -> str:
+    """Return why the newest part of a volume's log cannot be replayed, or ""."""
+    own = (other for other in list_repositories(view, volume.namespace, volume.name) if other.volume_id == volume.id)
+    periods = list_periods(view, own)
+    withdrawal = find_withdrawal(view, periods[-1]) if periods else None
+    return withdrawal.error if withdrawal is not None and withdrawal.remainder is None else ""
 
 
 def list_database_gaps(view: View, namespace: str, now_ms: int) -> Iterator[str]:
     for entry in _list_databases(view, namespace, {}, now_ms):
         if reason := _explain_unprotected(view, entry):
             yield f"volume {entry.volume.name} has no point-in-time recovery: {reason}"
-        elif entry.volume.protection is not None and len(list(list_stored_volumes(view, namespace))) > 1:
+            continue
+        if _is_verified_by_reading(entry):
+            yield (
+                f"the replay of the log of volume {entry.volume.name} was not tested, because no node has space for a "
+                "second copy; a restore needs that space too"
+            )
+        if entry.volume.protection is not None and len(list(list_stored_volumes(view, namespace))) > 1:
             yield describe_replay(view, entry.volume)
 
 
 def list_pending_streams(view: View, namespace: str, now_ms: int) -> list[str]:
     """Return the volumes whose streaming can be expected to start or stop without a user."""
-    entries = _list_databases(view, namespace, {}, now_ms)
-    return [entry.volume.name for entry in entries if _explain_unprotected(view, entry) in (_STARTING, _STOPPING)]
+    return [
+        entry.volume.name
+        for entry in _list_databases(view, namespace, {}, now_ms)
+        if _explain_unprotected(view, entry) in (_STARTING, _STOPPING) or _awaits_first_replay(view, entry, now_ms)
+    ]
+
+
+def _awaits_first_replay(view: View, entry: Assignment, now_ms: int) -> bool:
+    repository = entry.repository
+    if repository is None or repository.verification.failures or _explain_unprotected(view, entry):
+        return False
+    if any(base.verified_at_ms for period in list_periods(view, [repository]) for base in period.bases):
+        return False
+    due_ms = compute_next_verification_ms(view, repository, entry.policy, now_ms)
+    return due_ms is not None and due_ms <= now_ms
+
+
+def _is_verified_by_reading(entry: Assignment) -> bool:
+    snapshots = entry.repository.snapshots if entry.repository is not None else ()
+    verified = [snapshot for snapshot in snapshots if snapshot.verified_at_ms]
+    return bool(verified) and verified[-1].verified_by_reading
 
 
 def _explain_unprotected(view: View, entry: Assignment) -> str:
@@ -101,6 +137,9 @@ def _explain_unprotected(view: View, entry: Assignment) -> str:
     archive = get_archive(repository)
     if reason := _find_obstacle(view, entry) or archive.upload_error or archive.receive_error:
         return reason
+    if error := find_replay_error(view, volume):
+        command = f"cloudless backup verify {qualified(volume.namespace, volume.name)}"
+        return f"the last attempt to restore or replay it failed: {error}; fix the cause, and run `{command}`"
     if any(not period.stream.end_reason for period in list_periods(view, [repository])):
         return ""
     if sources.find_server_task(view, volume) is None:

@@ -18,6 +18,7 @@ from cloudless.core.monitoring.what_if.name_outcomes import (
 from cloudless.core.monitoring.what_if.prediction import predict_loss
 from cloudless.core.network.settings import is_proxy_node, network_of
 from cloudless.core.orchestration.condition_evictions import has_unmanaged_data
+from cloudless.core.protection.databases import find_replay_error
 from cloudless.core.protection.outcomes import (
     HOST,
     NO,
@@ -42,8 +43,8 @@ _NAME_FINDINGS = {
 }
 _VOLUME_FINDINGS = {
     loss_report.MANUAL_FAILOVER: (NO, "does not fail over automatically"),
-    loss_report.RESTORE: (NO, "must be restored from its backup"),
-    loss_report.LOST: (NO, "is lost, because it has no complete standby or backup"),
+    loss_report.RESTORE: (NO, "must be restored from a backup"),
+    loss_report.LOST: (NO, "is lost"),
     loss_report.RECREATED: (PARTLY, "is replaced with an empty volume"),
 }
 
@@ -121,10 +122,11 @@ def _assess_task(view: View, outcome: TaskOutcome) -> Iterator[Finding]:
 
 def _assess_volume(view: View, volume: VolumeOutcome) -> Finding:
     result, effect = _VOLUME_FINDINGS[volume.outcome]
+    if volume.outcome != loss_report.RECREATED:
+        effect += f": {volume.reason}"
     if not any(list_volume_users(view, volume.namespace, [volume.name])):
         return PARTLY if volume.outcome == loss_report.LOST else YES, f"the unused volume {volume.name} {effect}"
-    reason = f": {volume.reason}" if volume.outcome == loss_report.MANUAL_FAILOVER else ""
-    return result, f"volume {volume.name} {effect}{reason}"
+    return result, f"volume {volume.name} {effect}"
 
 
 def _describe_failovers(view: View, volumes: Sequence[VolumeOutcome]) -> Iterator[Finding]:
@@ -135,6 +137,7 @@ def _describe_failovers(view: View, volumes: Sequence[VolumeOutcome]) -> Iterato
         usual_s, worst_s = max(other.interval_s for other in settings), max(map(compute_max_loss_s, settings))
         yield YES, f"these volumes fail over after about {downtime_s} s: {names}"
         loss = f"about {usual_s:g} s of writes are lost, and {worst_s} s in the worst case"
-        if replayed := ", ".join(record.name for record in records if expects_replay(view, record)):
+        streamed = (record for record in records if expects_replay(view, record))
+        if replayed := ", ".join(record.name for record in streamed if not find_replay_error(view, record)):
             loss = f"{replayed} usually loses less than a second, because its log is replayed; otherwise, {loss}"
         yield YES, loss

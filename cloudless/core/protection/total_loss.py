@@ -11,7 +11,7 @@ from cloudless.core.backups.volumes.targets import VersionAccess
 from cloudless.core.model import BackupTargetRecord, ImagePullPolicy
 from cloudless.core.orchestration.condition_evictions import has_unmanaged_data
 from cloudless.core.orchestration.task_inventory import tasks_of
-from cloudless.core.protection.databases import describe_restorable
+from cloudless.core.protection.databases import describe_restorable, find_replay_error
 from cloudless.core.protection.outcomes import (
     ALL_HOSTS,
     FAILING,
@@ -72,6 +72,10 @@ def _assess_target(view: View, namespace: str, target: BackupTargetRecord, now_m
     if target.version_access == VersionAccess.KEEP:
         guarantee = f"a compromised server cannot delete the file versions in target {target.name}"
         yield YES, f"{guarantee}, unless the credentials may change the bucket's settings"
+    volumes = (volume for volume in catalog.list_volumes_with_data(view) if volume.namespace == namespace)
+    if names := ", ".join(volume.name for volume in volumes if find_replay_error(view, volume)):
+        yield PARTLY, f"the log of volume {names} cannot be replayed, so you would have to restore a backup with --id"
+        return  # The recovery point includes that log.
     age = format_age(recovery.recovery_point_ms, now_ms)
     restorable = list(describe_restorable(view, namespace, now_ms))
     exception = ", except for the archived database commits" if restorable else ""

@@ -1014,6 +1014,7 @@ class BackupRepositoryInfo(_message.Message):
     TARGET_WARNING_FIELD_NUMBER: _builtins.int
     TARGET_UPLOADING_FIELD_NUMBER: _builtins.int
     RESTORABLE_PERIODS_FIELD_NUMBER: _builtins.int
+    WITHDRAWN_PERIODS_FIELD_NUMBER: _builtins.int
     state: _builtins.str
     """ACTIVE, DISABLED (no backups to this target are scheduled), REPLACED (the volume now has other data), DELETED
     (the volume no longer exists) or LOST (the storage node is gone). Backups expire only in state ACTIVE.
@@ -1034,6 +1035,10 @@ class BackupRepositoryInfo(_message.Message):
     def restorable_periods(self) -> _containers.RepeatedCompositeFieldContainer[Global___RestorablePeriod]:
         """The times to which the write-ahead log can restore the volume, oldest first. Since 0.13."""
 
+    @_builtins.property
+    def withdrawn_periods(self) -> _containers.RepeatedCompositeFieldContainer[Global___RestorablePeriod]:
+        """The times whose last replay has failed. A restore to such a time is accepted, but may fail too. Since 0.14."""
+
     def __init__(
         self,
         *,
@@ -1044,10 +1049,11 @@ class BackupRepositoryInfo(_message.Message):
         target_warning: _builtins.str = ...,
         target_uploading: _builtins.bool = ...,
         restorable_periods: _abc.Iterable[Global___RestorablePeriod] | None = ...,
+        withdrawn_periods: _abc.Iterable[Global___RestorablePeriod] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["repository", b"repository"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_backup_at_ms", b"next_backup_at_ms", "path", b"path", "repository", b"repository", "restorable_periods", b"restorable_periods", "state", b"state", "target_uploading", b"target_uploading", "target_warning", b"target_warning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_backup_at_ms", b"next_backup_at_ms", "path", b"path", "repository", b"repository", "restorable_periods", b"restorable_periods", "state", b"state", "target_uploading", b"target_uploading", "target_warning", b"target_warning", "withdrawn_periods", b"withdrawn_periods"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

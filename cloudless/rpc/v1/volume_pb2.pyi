@@ -71,7 +71,9 @@ class PersistentVolume(_message.Message):
     last_verified_at_ms: _builtins.int
     """The time at which a backup of this data was last verified by restoring it. Absent if no backup is verified."""
     backup_target: _builtins.str
-    """The target that stores the newest backup, or node:NAME for storage on a node."""
+    """The target that stores the newest backup, or node:NAME for storage on a node. Until restored or converted data has
+    a backup of its own, this is the target of the backup from before.
+    """
     @_builtins.property
     def task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The tasks that use the volume."""

@@ -35,6 +35,7 @@ from cloudless.core.backups.wal.batches import index_batches, select_batches
 from cloudless.core.backups.wal.streams import to_wal_repository
 from cloudless.core.model import BackupPolicy, BackupRepository, BackupTargetRecord, VolumeSnapshot
 from cloudless.core.model.storage.wal_archive import DatabaseImage, WalStream
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.registry_logins import find_effective_login
 from cloudless.core.state import View
 from cloudless.core.tasks.registry_digests import inline_digest
@@ -167,7 +168,8 @@ class Repositories:
         expected_ms = min(until_ms or stream.uploaded_until_ms, stream.uploaded_until_ms)
         if not batches or batches[-1].stream.archived_until_ms < expected_ms:
             raise BackupError(
-                f"the write-ahead log of volume {record.volume} is missing from target {record.target}",
+                f"{ReasonCode.REPLAY_FAILED.marker}: the write-ahead log of volume {record.volume} is missing from "
+                f"target {record.target}",
                 hint="select an earlier time, or restore a backup without its log with --id",
             )
         image, ids = self.grant_image(record.namespace, stream.image), [batch.snapshot.id for batch in batches]

@@ -24,6 +24,7 @@ from cloudless.core.backups.volumes.catalog import (
 )
 from cloudless.core.backups.volumes.placement import select_verifiers
 from cloudless.core.backups.volumes.presets import PRESETS
+from cloudless.core.backups.volumes.replay_failures import is_replay_error
 from cloudless.core.backups.volumes.schedule import find_snapshot_to_verify, is_requested
 from cloudless.core.backups.volumes.streaming import can_stream
 from cloudless.core.backups.volumes.transitions import ERROR_LENGTH_MAX, mark_verified, update_snapshots
@@ -109,8 +110,17 @@ def _is_candidate(context: JobContext, node_id: str, read_only: bool) -> bool:
         return False
     if not read_only:
         return not attempt.step.startswith("read/")
+    (record,) = context.job.repositories
+    if is_replay_error(attempt.error) or _is_replay_outstanding(context, record):  # Reading would hide that failure.
+        return False
     lacks_space = context.has_completed(f"no-space/{node_id}")
     return lacks_space and attempt.error_code != BackupVerificationFailed.code and can_stream(context.view, node_id)
+
+
+def _is_replay_outstanding(context: JobContext, record: BackupRepository) -> bool:
+    """Return whether the previous verification has failed in its replay, and the backup still has a log."""
+    snapshots = (snapshot for snapshot in record.snapshots if snapshot.id == context.attempt.snapshot_id)
+    return is_replay_error(record.verification.error) and any(find_base_stream(record, other) for other in snapshots)
 
 
 async def _try_node(context: JobContext, snapshot: VolumeSnapshot, node_id: str, read_only: bool) -> bool:
@@ -126,7 +136,9 @@ async def _try_node(context: JobContext, snapshot: VolumeSnapshot, node_id: str,
     except CloudlessError as error:
         logger.warning("cannot verify volume {} on node {node}: {}", record.volume, error.message, node=node_id)
         steps = (step, f"no-space/{node_id}") if isinstance(error, InsufficientDiskSpace) else (step,)
-        if context.attempt.error_code == BackupVerificationFailed.code and not isinstance(error, CorruptBackup):
+        attempt = context.attempt
+        has_finding = attempt.error_code == BackupVerificationFailed.code or is_replay_error(attempt.error)
+        if has_finding and not isinstance(error, (CorruptBackup, BackupVerificationFailed)):
             await context.complete_steps(*steps)
         else:
             await context.complete_steps(
@@ -138,6 +150,8 @@ async def _try_node(context: JobContext, snapshot: VolumeSnapshot, node_id: str,
 
 
 def _load_failure(context: JobContext, record: BackupRepository) -> CloudlessError:
+    if context.attempt.error_code == InsufficientDiskSpace.code and _is_replay_outstanding(context, record):
+        return BackupError(record.verification.error)
     error_class = next((other for other in _STORED_ERRORS if other.code == context.attempt.error_code), BackupError)
     return error_class(context.attempt.error or f"no node is available to verify the backup of volume {record.volume}")
 

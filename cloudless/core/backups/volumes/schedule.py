@@ -12,6 +12,7 @@ from cloudless.core.backups.volumes import freeze_timeouts, hourly
 from cloudless.core.backups.volumes.base_backups import list_streams
 from cloudless.core.backups.volumes.catalog import find_storage_node, find_target, list_restorable, resolve_policy
 from cloudless.core.backups.volumes.live_copies import is_unconfirmed
+from cloudless.core.backups.volumes.replay_failures import list_replay_failures
 from cloudless.core.backups.volumes.retention import has_unresolved_damage
 from cloudless.core.backups.volumes.snapshot_list import CLOCK_SKEW_MAX_MS
 from cloudless.core.cron import parse_cron
@@ -98,6 +99,9 @@ def compute_next_verification_ms(
         return compute_retry_ms(view, repository, last)
     if has_unresolved_damage(repository):
         return repository.damaged_at_ms
+    for failure in list_replay_failures(view, repository):
+        if last.finished_at_ms < failure.ordered_at_ms <= now_ms:  # The result outlasts the record of the failure.
+            return failure.ordered_at_ms
     interval_ms = int(resolve_verify_interval_s(view, repository, policy) * 1000)
     if snapshot.verified_at_ms:
         return last.finished_at_ms + max(interval_ms, REVERIFY_INTERVAL_MS)

@@ -1,4 +1,7 @@
-"""List the periods in which a database can be restored to any time."""
+"""List the periods in which a database can be restored to any time.
+
+A failed replay *withdraws* a period: it is no longer reported as restorable, but a user can still attempt a restore.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +10,8 @@ from typing import NamedTuple
 
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.base_backups import list_bases, list_streams
+from cloudless.core.backups.volumes.live_copies import is_unconfirmed
+from cloudless.core.backups.volumes.replay_failures import ReplayFailure, has_failed_verification, list_replay_failures
 from cloudless.core.backups.wal.sources import find_server_task
 from cloudless.core.backups.wal.streams import get_archive
 from cloudless.core.model import BackupRepository, VolumeSnapshot
@@ -31,22 +36,54 @@ class WalPeriod(NamedTuple):
         return max(self.stream.archived_until_ms, self.from_ms)
 
 
+class Withdrawal(NamedTuple):
+    """`remainder` is the end of the period, if a replay of that part has succeeded since the `error`."""
+
+    error: str
+    remainder: WalPeriod | None = None
+
+
 def list_periods(view: View, repositories: Iterable[BackupRepository]) -> list[WalPeriod]:
-    """Return the periods, oldest first."""
+    """Return the periods, oldest first. Withdrawn periods are included."""
     periods = (
         WalPeriod(repository, stream, bases)
         for repository in repositories
         for stream in list_streams(repository)
         if stream.archived_until_ms and catalog.list_restorable(view, repository)
-        if (bases := list_bases(repository, stream))
+        if (bases := _list_complete_bases(repository, stream))
     )
     return sorted(periods, key=lambda period: period.from_ms)
+
+
+def find_withdrawal(view: View, period: WalPeriod) -> Withdrawal | None:
+    """A failure also withdraws the other periods that were never replayed, because its cause may affect them too."""
+    repository, stream, bases = period
+    is_untested = not any(map(_get_replayed_at_ms, bases))
+    is_newest = repository.snapshots[-1].captured_at_ms <= bases[-1].captured_at_ms or not stream.end_reason
+    if has_failed_verification(repository) and (is_newest or is_untested):
+        return Withdrawal(repository.verification.error)
+    failures = list_replay_failures(view, repository)
+    if own := [failure for failure in failures if failure.stream_id == stream.id]:
+        return _withdraw_unconfirmed_part(period, own[-1])
+    last_replay_ms = max(map(_get_replayed_at_ms, repository.snapshots))
+    if is_untested and failures and failures[-1].ordered_at_ms >= last_replay_ms:
+        return Withdrawal(failures[-1].error)
+    return None
+
+
+def list_restorable_periods(view: View, repositories: Iterable[BackupRepository]) -> list[WalPeriod]:
+    """Return the periods without their withdrawn parts, oldest first."""
+    restorable = []
+    for period in list_periods(view, repositories):
+        withdrawal = find_withdrawal(view, period)
+        restorable.append(period if withdrawal is None else withdrawal.remainder)
+    return [period for period in restorable if period is not None]
 
 
 def find_base_stream(repository: BackupRepository, snapshot: VolumeSnapshot) -> WalStream | None:
     """Return the stream whose archived log continues after a backup."""
     later = [stream for stream in list_streams(repository) if stream.archived_until_ms > snapshot.captured_at_ms]
-    return next((stream for stream in reversed(later) if snapshot in list_bases(repository, stream)), None)
+    return next((stream for stream in reversed(later) if snapshot in _list_complete_bases(repository, stream)), None)
 
 
 def is_growing(view: View, period: WalPeriod) -> bool:
@@ -62,3 +99,22 @@ def is_upload_awaited(view: View, repository: BackupRepository, stream: WalStrea
     times_ms = [source.captured_at_ms for source, _ in list_active_sources(view) if source.wal_stream_id == stream.id]
     times_ms += [base.captured_at_ms + 1 for base in list_bases(repository, stream)[-1:]]
     return stream.archived_until_ms < max(times_ms, default=1)
+
+
+def _list_complete_bases(repository: BackupRepository, stream: WalStream) -> list[VolumeSnapshot]:
+    """An unconfirmed backup in place may have been read after its freeze had ended."""
+    return [base for base in list_bases(repository, stream) if not is_unconfirmed(base)]
+
+
+def _withdraw_unconfirmed_part(period: WalPeriod, failure: ReplayFailure) -> Withdrawal | None:
+    """A verification confirms only the log after its base."""
+    for index, base in enumerate(period.bases):
+        if _get_replayed_at_ms(base) > failure.ordered_at_ms:
+            remainder = period._replace(bases=period.bases[index:])
+            return Withdrawal(failure.error, remainder) if index else None
+    return Withdrawal(failure.error)
+
+
+def _get_replayed_at_ms(base: VolumeSnapshot) -> int:
+    """Return when a verification has last restored a base, which includes the replay of its log, or 0."""
+    return 0 if base.verified_by_reading else base.verified_at_ms

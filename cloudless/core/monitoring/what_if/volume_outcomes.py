@@ -8,11 +8,13 @@ from dataclasses import replace
 from cloudless.core.backups.volumes.catalog import (
     find_storage_node,
     index_repositories,
+    list_repositories,
     list_restorable,
     list_volumes_with_data,
 )
 from cloudless.core.backups.volumes.live_copies import is_unconfirmed
-from cloudless.core.model import BackupRepository, VolumeRecord, VolumeStandby
+from cloudless.core.backups.volumes.origin_backups import list_origin_backups
+from cloudless.core.model import BackupRepository, VolumeRecord, VolumeSnapshot, VolumeStandby
 from cloudless.core.monitoring.loss_report import (
     AUTOMATIC_FAILOVER,
     LOST,
@@ -68,17 +70,31 @@ def _describe_failover(after: View, record: VolumeRecord, standby: VolumeStandby
 def _describe_backup(
     after: View, record: VolumeRecord, repositories: Iterable[BackupRepository], lost_node_ids: Collection[str]
 ) -> VolumeOutcome:
-    times_ms = [
-        snapshot.captured_at_ms
+    own = _list_surviving(after, repositories, lost_node_ids)
+    if times_ms := [snapshot.captured_at_ms for snapshot in own if not is_unconfirmed(snapshot)]:
+        reason = f"requires `cloudless backup restore {qualified(record.namespace, record.name)}`"
+        return _build_outcome(record, RESTORE, reason, loss_s=measure_loss_s(after, record.node_id, max(times_ms)))
+    for repository, event, covered_until_ms in list_origin_backups(after, record):
+        if _list_surviving(after, [repository], lost_node_ids):
+            reason = f"the newest backup predates the volume's {event}, so the writes since then are lost"
+            loss_s = measure_loss_s(after, record.node_id, covered_until_ms)
+            return _build_outcome(record, RESTORE, reason, loss_s=loss_s)
+    if own:
+        return _build_outcome(record, LOST, "only unconfirmed backups remain, which may lack files")
+    if _list_surviving(after, list_repositories(after, record.namespace, record.name), lost_node_ids):
+        return _build_outcome(record, LOST, "only backups from before the volume was replaced remain")
+    return _build_outcome(record, LOST, "no complete standby or backup remains")
+
+
+def _list_surviving(
+    view: View, repositories: Iterable[BackupRepository], lost_node_ids: Collection[str]
+) -> list[VolumeSnapshot]:
+    return [
+        snapshot
         for repository in repositories
         if (storage := find_storage_node(repository)) is None or storage.node_id not in lost_node_ids
-        for snapshot in list_restorable(after, repository)
-        if not is_unconfirmed(snapshot)
+        for snapshot in list_restorable(view, repository)
     ]
-    if not times_ms:
-        return _build_outcome(record, LOST, "no complete standby or backup remains")
-    reason = f"requires `cloudless backup restore {qualified(record.namespace, record.name)}`"
-    return _build_outcome(record, RESTORE, reason, loss_s=measure_loss_s(after, record.node_id, max(times_ms)))
 
 
 def _build_outcome(

@@ -19,7 +19,7 @@ from cloudless.core.backups.volumes import catalog, placement, requests
 from cloudless.core.backups.volumes.planner import plan_repository_write
 from cloudless.core.backups.volumes.policies import COMMAND_FIELDS
 from cloudless.core.backups.volumes.schedule import compute_next_backup_ms
-from cloudless.core.backups.wal.periods import list_periods
+from cloudless.core.backups.wal.periods import find_withdrawal, list_periods, list_restorable_periods
 from cloudless.core.model import BackupPolicy, BackupRepository, StateBackupStatus
 from cloudless.core.state import View
 from cloudless.core.volumes.volume_lookup import find_volume
@@ -128,8 +128,12 @@ def _describe_repository(
         status = state_backups.get_status(view, target)
         info.target_warning = _format_target_warning(status, repository)
         info.target_uploading = state_backups.is_uploading_artifacts(status)
-    for period in list_periods(view, [repository]):
+    for period in list_restorable_periods(view, [repository]):
         info.restorable_periods.add(from_ms=period.from_ms, until_ms=period.until_ms)
+    for period in list_periods(view, [repository]):
+        if (withdrawal := find_withdrawal(view, period)) is not None:
+            until_ms = period.until_ms if withdrawal.remainder is None else withdrawal.remainder.from_ms
+            info.withdrawn_periods.add(from_ms=period.from_ms, until_ms=until_ms)
     if policy is not None and not catalog.is_paused(view):
         info.next_backup_at_ms = compute_next_backup_ms(view, repository, policy, now_ms) or 0
     return info

@@ -1,17 +1,28 @@
 """The selection of backup methods, their limits, and the cost of verifications."""
 
 import re
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import replace
+from unittest.mock import patch
 
 import pytest
 
+from cloudless.coordinator.backups.volumes.repositories import Repositories
 from cloudless.core import keys
 from cloudless.core.backups.volumes.catalog import repository_key, resolve_policy
 from cloudless.core.model import ClusterRecord, HeldVolume, SwitchKind, VolumeProfile
+from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
 from cloudless.core.volumes.standby_state import find_switch, mark_switch_failed
 from cloudless.core.volumes.volume_lookup import find_volume
-from cloudless.errors import BackupVerificationFailed, Conflict, FreezeTimeout, InsufficientDiskSpace, InvalidSpec
+from cloudless.errors import (
+    BackupError,
+    BackupVerificationFailed,
+    Conflict,
+    FreezeTimeout,
+    InsufficientDiskSpace,
+    InvalidSpec,
+)
+from cloudless.rpc.v1.agent_backup_pb2 import ArchivedWal
 from tests.harness.builders import build_node, build_running_task
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.backups.volumes.backup_rig import DAY_S, KEEP_ONE, backup_rig, claim
@@ -310,3 +321,34 @@ async def test_a_dump_that_another_image_cannot_load_names_the_image_that_wrote_
         await rig.settle()
         assert rig.repository.snapshots[0].images == {"db:1": "sha256:1234"}
         assert "deploy db:1@sha256:1234" in rig.problems["unverified"].message
+
+
+@pytest.mark.parametrize("node_id", ["n1", "n2"])
+@virtually
+async def test_reading_a_backup_on_a_full_node_does_not_hide_a_failed_replay(tmp_path, node_id):
+    async with method_rig(tmp_path, FILES, "0.13") as rig:
+        await rig.enable()
+        rig.faults = {node_id: BackupError("cannot use the archived log: no"), "unpack": InsufficientDiskSpace("full")}
+        await rig.settle()
+        assert "archived log" in rig.repository.verification.error
+
+
+@virtually
+async def test_only_a_replay_ends_the_failure_of_a_replay(tmp_path):
+    async with method_rig(tmp_path, FILES, "0.13") as rig:
+        await rig.enable(schedule="@yearly")
+        await rig.settle()
+        archive = WalArchive(streams=(WalStream(id="w1", archived_until_ms=rig.now_ms()),))
+        await rig.put(repository_key(rig.repository), replace(rig.repository, wal=archive))
+        await rig.call("RunVolumeBackup", volume="data", verify=True)
+        await rig.settle()
+        assert "is missing from target" in rig.repository.verification.error
+        assert not (await rig.call("ListVolumeBackups")).repositories[0].restorable_periods
+
+        with patch.object(Repositories, "grant_wal", lambda *_: nullcontext(ArchivedWal())):
+            rig.faults["unpack"] = InsufficientDiskSpace("full")
+            await rig.settle(DAY_S)
+            assert "is missing from target" in rig.repository.verification.error
+            rig.faults.clear()
+            await rig.settle(DAY_S)
+        assert (await rig.call("ListVolumeBackups")).repositories[0].restorable_periods
