@@ -56,7 +56,7 @@ _BASE_OPTIONS = (
 
 def build() -> None:
     """Build the images, unless their sources are unchanged."""
-    _DIRECTORY.mkdir(exist_ok=True)
+    _DIRECTORY.mkdir(parents=True, exist_ok=True)
     digest = hashlib.sha256(repr(STAGES).encode() + b"".join(path.read_bytes() for path in _SOURCES)).hexdigest()
     stamp = _DIRECTORY / "sources.sha256"
     with lock_directory(_DIRECTORY):
