@@ -154,3 +154,5 @@ WAL_STREAMING = "0.13"
 
 TRIAL_CLONES = "0.14"
 """The clone with which a failover tests its standby does not include the write-ahead log."""
+CHOSEN_DATA = "0.14"
+"""A volume records that a user has selected its data."""

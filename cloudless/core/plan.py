@@ -67,11 +67,17 @@ class Plan:
 
 
 def merge_changes(*changes: Change) -> Change:
-    """Combine changes into one atomic change. The changes must write different keys."""
+    """Combine changes that write different keys into one atomic change. A written key is not also touched."""
+    puts = tuple(put for change in changes for put in change.puts)
+    deletes = tuple(key for change in changes for key in change.deletes)
+    written = {*(put.key for put in puts), *deletes}
+    touches = (key for change in changes for key in change.touches if key not in written)
+    preconditions = (precondition for change in changes for precondition in change.preconditions)
     return Change(
-        puts=tuple(put for change in changes for put in change.puts),
-        deletes=tuple(key for change in changes for key in change.deletes),
-        touches=tuple(key for change in changes for key in change.touches),
-        preconditions=tuple(precondition for change in changes for precondition in change.preconditions),
+        puts=puts,
+        deletes=deletes,
+        touches=tuple(dict.fromkeys(touches)),
+        preconditions=tuple(dict.fromkeys(preconditions)),
         reason="; ".join(change.reason for change in changes if change.reason),
+        routine=bool(changes) and changes[0].routine,
     )

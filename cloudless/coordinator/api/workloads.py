@@ -41,7 +41,6 @@ from cloudless.coordinator.api.workload_cache import WorkloadMessageCache, to_wo
 from cloudless.coordinator.identity.caller import current_actor, is_viewer, may_see
 from cloudless.coordinator.monitoring.problems.messages import to_messages
 from cloudless.coordinator.monitoring.problems.monitor import ProblemMonitor
-from cloudless.coordinator.state.release_transactions import merge
 from cloudless.coordinator.workers.manifest_cache import Manifests, ReadManifests, parse_inline, read_once
 from cloudless.coordinator.workers.planner_thread import MakePlan, check_task_limit, plan_inline
 from cloudless.core import keys
@@ -69,7 +68,7 @@ from cloudless.core.orchestration import SpecChange, change_spec, count_planned,
 from cloudless.core.orchestration.etcd_nospace_cleanup import force_delete_workload
 from cloudless.core.orchestration.start_order.conditions import describe_missing_dependencies
 from cloudless.core.orchestration.start_order.cycles import guard_against_cycles
-from cloudless.core.plan import Change, PutRecord
+from cloudless.core.plan import Change, PutRecord, merge_changes
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.registry_images.selection import ApplyOrigin
 from cloudless.core.secrets import describe_outdated
@@ -309,7 +308,7 @@ class WorkloadHandlers:
         for namespace in projects:
             check_preconditions(view, namespace, request)
             for switch in plan_data_switches(view, namespace, updates, request, self._access.clock.wall_ms()):
-                change = merge(change, switch)
+                change = merge_changes(change, switch)
         if projects and stores_releases(view) and not request.dry_run:
             applied = {manifest.name for manifest in manifests}
             change, release = add_releases(

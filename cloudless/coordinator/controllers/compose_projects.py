@@ -7,7 +7,7 @@ import asyncio
 from cloudless.coordinator.controllers.controller import wait_for_event
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
-from cloudless.coordinator.state.release_transactions import build_rollback, merge
+from cloudless.coordinator.state.release_transactions import build_rollback
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core.compose.releases.auto_rollback.planner import enter_state, plan_auto_rollback
 from cloudless.core.compose.releases.startup import plan_pending_start
@@ -15,7 +15,7 @@ from cloudless.core.compose.releases.status import evaluate_release, plan_status
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
 from cloudless.core.keys import Kind
 from cloudless.core.model import AutoRollbackState, ComposeProjectRecord, Record, ReleaseStatus, WorkloadRecord
-from cloudless.core.plan import Change
+from cloudless.core.plan import Change, merge_changes
 from cloudless.core.state import Applied, Workload
 from cloudless.core.state.releases import list_projects, stores_releases
 from cloudless.errors import UserError
@@ -91,7 +91,7 @@ class ComposeProjectController:
         except UserError as error:
             blocked = enter_state(decision.summary, AutoRollbackState.BLOCKED, [error.message])
             return plan_status_update(view, project, blocked)
-        return merge(change, Change(preconditions=decision.preconditions))
+        return merge_changes(change, Change(preconditions=decision.preconditions))
 
     def _on_applied(self, applied: Applied) -> None:
         # `compose up` waits for the decision about its release, which must therefore follow the last rollout promptly.

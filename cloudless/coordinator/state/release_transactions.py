@@ -7,7 +7,6 @@ therefore omitted. The release still appears in the history, but it cannot be re
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
 
 from cloudless.coordinator.state.group_commit import CommitSettings, exceeds_limits
 from cloudless.core import keys
@@ -15,7 +14,7 @@ from cloudless.core.compose.releases.history import HistoryUpdate
 from cloudless.core.compose.releases.rollback import RollbackPlan
 from cloudless.core.compose.releases.services import list_services
 from cloudless.core.model import ReleaseKind
-from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.plan import Change, Precondition, PutRecord, merge_changes
 from cloudless.core.state import View
 from cloudless.core.workload_transactions import build_transaction, guard_updates
 from cloudless.errors import TooLarge
@@ -38,10 +37,10 @@ def add_history(
     if newest.kind is ReleaseKind.ROLLBACK:
         message += f", which restores release {newest.restored_number}"
     events = (build_event("ReleaseCreated", f"namespace/{namespace}", message),) if build_event else ()
-    change = merge(merge(change, update.build_change(view)), Change(puts=events))
+    change = merge_changes(change, update.build_change(view), Change(puts=events))
     stored_numbers = []
     for release in update.added:
-        extended = merge(change, Change(puts=(PutRecord(keys.release(namespace, release.number), release),)))
+        extended = merge_changes(change, Change(puts=(PutRecord(keys.release(namespace, release.number), release),)))
         if fits(extended):
             change = extended
             stored_numbers.append(release.number)
@@ -71,28 +70,14 @@ def build_rollback(
         Precondition(keys.workload(namespace, name), view.workloads[namespace, name].mod_revision)
         for name in list_services(view, namespace)
     )
-    change = merge(change, Change(preconditions=tuple(unchanged)))
-    for switch in plan.data_switches:
-        change = merge(change, switch)
+    change = merge_changes(change, Change(preconditions=tuple(unchanged)), *plan.data_switches)
     if plan.history is not None:
         change = add_history(build_event, view, change, plan.history)[0]
     for promotion in plan.promotions:
-        if fits(promoted := merge(change, promotion)):
+        if fits(promoted := merge_changes(change, promotion)):
             change = promoted
     _require_rollback_fits(change, plan.target.number)
     return change
-
-
-def merge(change: Change, other: Change) -> Change:
-    """Combine two changes. A key that `other` writes does not have to be touched."""
-    written = other.keys()
-    return replace(
-        change,
-        puts=(*change.puts, *other.puts),
-        deletes=(*change.deletes, *other.deletes),
-        touches=(*(key for key in change.touches if key not in written), *other.touches),
-        preconditions=tuple(dict.fromkeys((*change.preconditions, *other.preconditions))),
-    )
 
 
 def fits(change: Change) -> bool:

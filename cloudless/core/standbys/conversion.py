@@ -7,12 +7,11 @@ from dataclasses import replace
 from cloudless.core.model import FailoverMode, SwitchKind, SwitchPhase, VolumeProtection, VolumeRecord, VolumeSwitch
 from cloudless.core.orchestration.pressure_rules import describe_full_disk
 from cloudless.core.plan import Change
-from cloudless.core.standbys.groups import VolumeGroup, find_directory, is_moving, list_group_tasks
+from cloudless.core.standbys.groups import VolumeGroup, find_directory, list_group_tasks
 from cloudless.core.standbys.switch_records import build_directory_id, start_switch, write_group
 from cloudless.core.state.cluster_view import View, find_runtime_failure
 from cloudless.core.volumes.names import IMAGE_VOLUME, parse_name
-from cloudless.core.volumes.restore_state import find_restore
-from cloudless.core.volumes.standby_state import find_switch
+from cloudless.core.volumes.operations import VolumeRequest, find_blocking_operation
 from cloudless.core.volumes.status import find_tasks_using
 
 INITIALIZATION_MS = 60_000
@@ -30,7 +29,7 @@ def plan_inherited_protection(group: VolumeGroup) -> Change | None:
 
 def find_unconverted(view: View, group: VolumeGroup, now_ms: int) -> VolumeGroup | None:
     """Return the volumes of a group that are due to be moved into the pool, or None if there are none."""
-    if any(find_switch(record) or find_restore(record) or is_moving(record) for record in group.records):
+    if any(find_blocking_operation(record, VolumeRequest.CONVERT) for record in group.records):
         return None
     volumes = tuple(volume for volume in group.volumes if _needs_conversion(view, volume.record, now_ms))
     return VolumeGroup(volumes) if volumes else None

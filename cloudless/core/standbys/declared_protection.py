@@ -13,9 +13,8 @@ from cloudless.core.standbys.switch_records import write_group
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.claims import list_stored_volumes
+from cloudless.core.volumes.operations import VolumeRequest, find_blocking_operation
 from cloudless.core.volumes.protection_declarations import apply_declarations, list_declarations, refers_to
-from cloudless.core.volumes.restore_state import find_restore
-from cloudless.core.volumes.volume_lookup import find_move
 from cloudless.errors import Conflict
 
 
@@ -24,7 +23,8 @@ def plan_declared_protections(view: View) -> list[Change]:
     changes = []
     for group in _list_declared_groups(view):
         settings = apply_declarations(view, group.namespace, group.names, group.protection)
-        if settings != group.protection and not any(find_move(r) or find_restore(r) for r in group.records):
+        is_busy = any(find_blocking_operation(record, VolumeRequest.PROTECT) for record in group.records)
+        if settings != group.protection and not is_busy:
             records = (replace(record, protection=settings) for record in group.records)
             changes.append(write_group(group, records, f"protect {group.describe()} as its manifest declares"))
     return changes

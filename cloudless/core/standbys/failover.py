@@ -7,26 +7,25 @@ from dataclasses import dataclass, replace
 from cloudless.core import keys
 from cloudless.core.model import FailoverMode, SwitchKind, VolumeRecord, VolumeStandby, VolumeSwitch
 from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS
-from cloudless.core.plan import Change
+from cloudless.core.plan import Change, merge_changes
 from cloudless.core.standbys.groups import (
     VolumeGroup,
     find_complete_standby,
     find_directory,
     find_newest_standby,
     find_volume_group,
-    is_moving,
     list_volume_records,
 )
 from cloudless.core.standbys.lag_bound import bound_lag_s
 from cloudless.core.standbys.pool_failures import is_serving
 from cloudless.core.standbys.standby_choice import check_pool, check_workloads
 from cloudless.core.standbys.standby_records import is_failing_over
-from cloudless.core.standbys.switch_records import get_switch, merge_changes, start_switch, update_switch
+from cloudless.core.standbys.switch_records import get_switch, start_switch, update_switch
 from cloudless.core.standbys.writer_stops import limit_lag_s
 from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.volumes.restore_state import find_restore
-from cloudless.core.volumes.standby_state import find_standby, find_switch
+from cloudless.core.volumes.operations import VolumeRequest, find_blocking_operation
+from cloudless.core.volumes.standby_state import find_standby
 from cloudless.core.volumes.status import find_tasks_using
 from cloudless.core.volumes.task_binding import describe_newer_copy
 from cloudless.core.volumes.volume_fencing import NodeOutage, find_fence_wait
@@ -132,15 +131,11 @@ def find_failover_obstacle(view: View, group: VolumeGroup) -> str:
             "newer data. If the node is permanently lost, run `cloudless node remove`"
         )
     for record in group.records:
-        if is_being_replaced(record):
-            return f"volume {record.name} is being moved, restored or reverted"
+        if operation := find_blocking_operation(record, VolumeRequest.FAIL_OVER):
+            return f"volume {record.name} {operation.activity}"
         if newer := describe_newer_copy(view, record):
             return newer
     return ""
-
-
-def is_being_replaced(record: VolumeRecord) -> bool:
-    return bool(is_moving(record) or find_restore(record) or (find_switch(record) and not is_failing_over(record)))
 
 
 def find_suspension(view: View, group: VolumeGroup, lag_s: float) -> str:

@@ -21,11 +21,11 @@ from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.drive_fencing import DRIFT
 from cloudless.core.volumes.inherited_protection import map_protected_namespaces
 from cloudless.core.volumes.network_drive_volumes import list_drive_volumes
+from cloudless.core.volumes.operations import VolumeRequest, require_allowed
 from cloudless.core.volumes.protection_declarations import apply_declarations
-from cloudless.core.volumes.restore_state import find_restore
-from cloudless.core.volumes.standby_state import find_standby, find_switch, require_no_switch
+from cloudless.core.volumes.standby_state import find_standby
 from cloudless.core.volumes.volume_fencing import fence_duration_s
-from cloudless.core.volumes.volume_lookup import StoredVolume, find_move, find_volume
+from cloudless.core.volumes.volume_lookup import StoredVolume, find_volume
 from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
 
 DETECTION_S = 6.0
@@ -78,10 +78,7 @@ def plan_protection_removal(view: View, namespace: str, name: str) -> Change | N
     if group.protection is None:
         return None
     for record in group.records:
-        if (switch := find_switch(record)) is not None and switch.kind is not SwitchKind.CONVERT:
-            require_no_switch(record, "unprotected")
-        if find_move(record) is not None:
-            raise Conflict(f"volume {record.name} cannot be unprotected while it is being moved")
+        require_allowed(record, VolumeRequest.UNPROTECT)
     records = (replace(_clear_failed_conversion(record), protection=None) for record in group.records)
     change = write_group(group, records, f"remove the protection of {group.describe()}")
     return _with_exclusion(view, group, change, is_excluded=True)
@@ -145,8 +142,8 @@ def _build_settings(existing: VolumeProtection, overrides: Mapping[str, Any]) ->
 
 def _require_protectable(view: View, group: VolumeGroup, name: str) -> None:
     rejection = f"volume {name} cannot be protected"
-    if busy := [record.name for record in group.records if find_move(record) or find_restore(record)]:
-        raise Conflict(f"{rejection} while volume {busy[0]} is being moved or restored", hint="try again afterwards")
+    for record in group.records:
+        require_allowed(record, VolumeRequest.PROTECT)
     if not group.node_id:
         raise Conflict(f"{rejection}, because it has no data", hint="start a task that mounts the volume first")
     if reason := check_disk(view, group.node_id, group.agent_id):

@@ -8,25 +8,24 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.core import feature_gates, keys
-from cloudless.core.backups.restores.steps import write_records
 from cloudless.core.backups.wal.failover import ReplayResult, find_failover_stream
 from cloudless.core.model import (
-    BackupRepository,
     SwitchKind,
     SwitchPhase,
     VolumeFailover,
     VolumeRecord,
     VolumeSwitch,
 )
-from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.plan import Change, Precondition, PutRecord, merge_changes
 from cloudless.core.standbys.fallbacks import retire_for_switch
 from cloudless.core.standbys.groups import VolumeGroup, list_group_tasks
 from cloudless.core.standbys.standby_records import write_standbys
 from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.core.versions import has_reached
 from cloudless.core.volumes.deletions import schedule_deletion
+from cloudless.core.volumes.directory_installs import Cause, Installation, install_directories
 from cloudless.core.volumes.standby_state import find_switch, mark_switch_failed
-from cloudless.core.volumes.volume_lookup import StoredVolume, monotonic_timestamp_ms
+from cloudless.core.volumes.volume_lookup import StoredVolume, monotonic_timestamp_ms, write_records
 
 FAILOVERS_MAX = 20
 """The number of unacknowledged failovers that a volume's record lists."""
@@ -104,15 +103,15 @@ def complete_switch(view: View, group: VolumeGroup, now_ms: int) -> Change:
     The caller must ensure that no task still writes to the previous directories.
     """
     switch = get_switch(group.records[0])
-    records = [_build_switched_record(view, volume, now_ms) for volume in group.volumes]
-    node = view.nodes[switch.node_id]
+    cause = Cause.FAILOVER if switch.kind is SwitchKind.FAILOVER else Cause.REVERT
+    installations = [_build_installation(view, volume, now_ms) for volume in group.volumes]
+    reason = f"{_describe(group, switch)} is complete on node {switch.node_id}"
     changes = [
-        write_group(group, records, f"{_describe(group, switch)} is complete on node {node.id}"),
+        install_directories(view, cause, installations, reason),
         write_standbys(view, [retire_for_switch(view, record, get_switch(record)) for record in group.records], ""),
-        Change(preconditions=(Precondition(keys.node_info(node.id), node.info_revision),)),
     ]
-    if switch.kind is SwitchKind.FAILOVER:
-        changes += [_give_up_tasks(view, group, now_ms), _move_backups(view, group)]
+    if cause is Cause.FAILOVER:
+        changes.append(_give_up_tasks(view, group, now_ms))
     return merge_changes(*changes)
 
 
@@ -121,17 +120,7 @@ def write_group(group: VolumeGroup, records: Iterable[VolumeRecord], reason: str
     return write_records(volumes, reason)
 
 
-def merge_changes(*changes: Change) -> Change:
-    """Combine changes to different keys into one transaction, which has the reason of the first change."""
-    return replace(
-        changes[0],
-        puts=tuple(put for change in changes for put in change.puts),
-        deletes=tuple(key for change in changes for key in change.deletes),
-        preconditions=tuple(dict.fromkeys(condition for change in changes for condition in change.preconditions)),
-    )
-
-
-def _build_switched_record(view: View, volume: StoredVolume, now_ms: int) -> VolumeRecord:
+def _build_installation(view: View, volume: StoredVolume, now_ms: int) -> Installation:
     record, switch = volume.record, get_switch(volume.record)
     if switch.kind is SwitchKind.FAILOVER:
         failover = VolumeFailover(
@@ -144,16 +133,9 @@ def _build_switched_record(view: View, volume: StoredVolume, now_ms: int) -> Vol
         )
         failover = _add_cause(view, failover)
         record = replace(record, failovers=(*record.failovers, failover)[-FAILOVERS_MAX:])
-    return replace(
-        record,
-        id=switch.id,
-        node_id=switch.node_id,
-        agent_id=switch.agent_id,
-        created_at_ms=monotonic_timestamp_ms(view, record.namespace, record.name, volume, switch.ordered_at_ms),
-        move=None,
-        restore=None,
-        replaced_id="",
-        switch=replace(switch, phase=SwitchPhase.COMPLETED, message=""),
+    record = replace(record, switch=replace(switch, phase=SwitchPhase.COMPLETED, message=""))
+    return Installation(
+        replace(volume, record=record), switch.id, switch.node_id, switch.agent_id, switch.ordered_at_ms
     )
 
 
@@ -179,16 +161,6 @@ def _give_up_tasks(view: View, group: VolumeGroup, now_ms: int) -> Change:
         stopped = task.desired.give_up(reason, now_ms)
         puts.append(PutRecord(key, stopped))
         preconditions.append(Precondition(key, task.desired_revision))
-    return Change(puts=tuple(puts), preconditions=tuple(preconditions))
-
-
-def _move_backups(view: View, group: VolumeGroup) -> Change:
-    new_ids = {record.id: get_switch(record).id for record in group.records}
-    puts, preconditions = [], []
-    for _, entry in sorted(view.entries_of(BackupRepository).items()):
-        if entry.record.volume_id in new_ids:
-            puts.append(PutRecord(entry.key, replace(entry.record, volume_id=new_ids[entry.record.volume_id])))
-            preconditions.append(Precondition(entry.key, entry.mod_revision))
     return Change(puts=tuple(puts), preconditions=tuple(preconditions))
 
 

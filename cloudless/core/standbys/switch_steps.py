@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from cloudless.core.backups.volumes.pool_requirements import needs_pool
 from cloudless.core.backups.wal.failover import ReplayResult
 from cloudless.core.model import SwitchKind, SwitchPhase
-from cloudless.core.plan import Change
+from cloudless.core.plan import Change, merge_changes
 from cloudless.core.standbys.conversion import find_restart_obstacle
 from cloudless.core.standbys.failover import check_primary, find_automatic_obstacle, find_failover_obstacle
 from cloudless.core.standbys.failover_replays import is_replay_due, list_pending_replays, stop_writers
@@ -30,7 +30,6 @@ from cloudless.core.standbys.switch_records import (
     abort_switch,
     complete_switch,
     get_switch,
-    merge_changes,
     record_replays,
     update_switch,
 )

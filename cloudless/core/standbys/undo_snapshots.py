@@ -28,8 +28,7 @@ from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import find_project, is_compose_service
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.database_versions import has_other_major
-from cloudless.core.volumes.restore_state import require_not_restoring
-from cloudless.core.volumes.standby_state import require_no_switch
+from cloudless.core.volumes.operations import VolumeRequest, require_allowed
 from cloudless.core.volumes.task_binding import describe_newer_copy
 from cloudless.errors import Conflict, NotFound
 
@@ -144,11 +143,10 @@ def find_source_id(record: VolumeRecord, snapshot_id: str) -> str:
 def plan_revert(view: View, group: VolumeGroup, snapshot: UndoSnapshot, order: str, now_ms: int) -> Change:
     """Return the change that starts a revert. Raises Conflict."""
     for volume in group.volumes:
-        require_not_restoring(volume, "reverted")
-        require_no_switch(volume.record, "reverted")
         if is_moving(volume.record):
             message = f"volume {volume.record.name} cannot be reverted while it is being moved"
             raise Conflict(message, hint="cancel the move first, because snapshots do not move with the volume")
+        require_allowed(volume.record, VolumeRequest.REVERT)
         if newer := describe_newer_copy(view, volume.record):
             raise Conflict(newer)
         if has_other_major(volume.record, find_source_id(volume.record, snapshot.id)):

@@ -17,7 +17,7 @@ from cloudless.core.tasks.node_features import FIELDS_OF_0_4, MOVE_VOLUMES
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.claims import find_group, list_claimed_nodes, list_placed_volumes
 from cloudless.core.volumes.names import is_claim
-from cloudless.core.volumes.restore_state import require_not_restoring
+from cloudless.core.volumes.operations import VolumeRequest, require_allowed
 from cloudless.core.volumes.volume_lookup import find_copies, find_volume, list_stale_nodes, monotonic_timestamp_ms
 from cloudless.errors import AlreadyExists, Conflict, NotFound
 
@@ -54,7 +54,8 @@ def require_new(view: View, directory: HeldVolume) -> None:
         find_volume(view, directory.namespace, directory.name),
         qualified(directory.namespace, directory.name),
     )
-    require_not_restoring(stored, "imported")
+    if stored is not None:
+        require_allowed(stored.record, VolumeRequest.IMPORT)
     replace_hint = (
         "to replace its data, scale the workloads that use the volume to 0 so that they do not recreate it, run "
         f"`cloudless volume delete {full_name}`, and repeat the import"

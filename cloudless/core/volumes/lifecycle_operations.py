@@ -18,14 +18,14 @@ from cloudless.core.volumes import network_drive_volumes, trash
 from cloudless.core.volumes.data_directory_selection import COPY, DELETED, build_ambiguity_error, select_data
 from cloudless.core.volumes.database_versions import follow_data
 from cloudless.core.volumes.deletions import schedule_deletion
-from cloudless.core.volumes.restore_state import has_unfinished_restore, require_not_restoring
-from cloudless.core.volumes.standby_state import require_no_switch
+from cloudless.core.volumes.directory_installs import Cause, Installation, install_directories
+from cloudless.core.volumes.operations import VolumeRequest, require_allowed
+from cloudless.core.volumes.restore_state import has_unfinished_restore
 from cloudless.core.volumes.status import VolumeStatus, find_tasks_using, list_volumes
 from cloudless.core.volumes.volume_lookup import (
     StoredVolume,
     VolumeCopy,
     find_copies,
-    find_move,
     find_volume,
     matches_record,
     monotonic_timestamp_ms,
@@ -55,10 +55,9 @@ def release(view: View, namespace: str, name: str, now_ms: int) -> Change | None
         return network_drive_volumes.release(view, drive, now_ms)
     stored = _require_volume(view, namespace, name)
     record = stored.record
-    require_not_restoring(stored, "released")
+    require_allowed(record, VolumeRequest.RELEASE)
     if not record.node_id and not has_unfinished_restore(record):
         return None
-    _require_not_moving(record, "released")
     _require_unused_if_reachable(view, record, "released")
     since_ms = monotonic_timestamp_ms(view, namespace, name, stored, now_ms)
     released = replace(record, node_id="", agent_id="", released_at_ms=since_ms, move=None, restore=None, switch=None)
@@ -77,7 +76,8 @@ def adopt(view: View, namespace: str, name: str, now_ms: int, node_id: str = "",
     Raises NotFound or Conflict.
     """
     stored = find_volume(view, namespace, name)
-    require_not_restoring(stored, "replaced by a copy")
+    if stored is not None:
+        require_allowed(stored.record, VolumeRequest.ADOPT)
     copies = _filter_copies(find_copies(view, namespace, name), node_id, volume_id)
     others = [copy for copy in copies if stored is None or not matches_record(copy, stored.record)]
     if copies and not others:
@@ -93,31 +93,13 @@ def adopt(view: View, namespace: str, name: str, now_ms: int, node_id: str = "",
         data = [status for status in _list_data(view, namespace, name) if (status.node_id, status.id) in places]
         raise build_ambiguity_error("adopt", namespace, name, data, now_ms)
     if stored is not None and stored.record.node_id:
-        _require_not_moving(stored.record, "replaced by a copy")
         _require_unused_if_reachable(view, stored.record, "replaced by a copy")
     (copy,) = copies
-    previous = stored.record if stored is not None else VolumeRecord(namespace=namespace, name=name)
-    adopted = replace(
-        previous,
-        id=copy.held.id,
-        node_id=copy.node_id,
-        agent_id=copy.agent_id,
-        created_at_ms=monotonic_timestamp_ms(view, namespace, name, stored, now_ms),
-        released_at_ms=0,
-        move=None,
-        restore=None,
-        switch=None,
-        other_version=follow_data(view, previous, copy.held.id, copy.held.id, now_ms),
-    )
-    key = keys.volume(namespace, name)
-    return Change(
-        puts=(PutRecord(key, adopted),),
-        preconditions=(
-            Precondition(key, stored.mod_revision if stored is not None else 0),
-            Precondition(keys.node_info(copy.node_id), view.nodes[copy.node_id].info_revision),
-        ),
-        reason=f"adopt volume {name} on {copy.node_id}",
-    )
+    previous = stored or StoredVolume(VolumeRecord(namespace=namespace, name=name), 0)
+    other_version = follow_data(view, previous.record, copy.held.id, copy.held.id, now_ms)
+    volume = replace(previous, record=replace(previous.record, other_version=other_version))
+    installation = Installation(volume, copy.held.id, copy.node_id, copy.agent_id, now_ms)
+    return install_directories(view, Cause.ADOPTION, [installation], f"adopt volume {name} on {copy.node_id}")
 
 
 def delete(
@@ -132,8 +114,7 @@ def delete(
     """
     stored = find_volume(view, namespace, name)
     if stored is not None:
-        _require_not_moving(stored.record, "deleted")
-    require_not_restoring(stored, "deleted")
+        require_allowed(stored.record, VolumeRequest.DELETE)
     deleted = trash.find_deleted(view, namespace, name) if purge else []
     selected = select_data([*_list_data(view, namespace, name), *deleted], node_id, volume_id)
     if stored is not None and not stored.record.node_id and not node_id and not volume_id:
@@ -208,15 +189,6 @@ def _build_no_match_error(name: str, node_id: str, volume_id: str) -> NotFound:
 
 def _build_not_found_error(name: str) -> NotFound:
     return NotFound(f"volume {name} does not exist", hint="run `cloudless volume list` to see the available volumes")
-
-
-def _require_not_moving(record: VolumeRecord, action: str) -> None:
-    require_no_switch(record, action)
-    if (move := find_move(record)) is not None:
-        raise Conflict(
-            f"volume {record.name} cannot be {action} while it is being moved to node {move.node_id}",
-            hint=f"run `cloudless volume move {qualified(record.namespace, record.name)} --cancel` to cancel the move",
-        )
 
 
 def _require_unused_if_reachable(view: View, record: VolumeRecord, action: str) -> None:

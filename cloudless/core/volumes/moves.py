@@ -19,13 +19,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core import keys
-from cloudless.core.model import BackupRepository, VolumeMove, VolumeRecord
+from cloudless.core.model import VolumeMove, VolumeRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.node_features import FEATURE_DESCRIPTIONS, MOVE_VOLUMES
 from cloudless.core.volumes.deletions import schedule_deletion
+from cloudless.core.volumes.directory_installs import Cause, Installation, install_directories
 from cloudless.core.volumes.status import find_tasks_using
-from cloudless.core.volumes.volume_lookup import StoredVolume, find_move, monotonic_timestamp_ms
+from cloudless.core.volumes.volume_lookup import StoredVolume, find_move
 
 PROGRESS_STEP = 0.1
 """The fraction of a volume that must be copied between two progress updates."""
@@ -135,41 +136,13 @@ def record_progress(volume: StoredVolume, copied_bytes: int) -> Change:
 
 
 def switch_to_copies(view: View, volumes: Sequence[StoredVolume]) -> Change:
-    """Return the store change that completes a volume move. The change points each volume to its copy on the target
-    node.
-
-    The change also schedules the old directories for deletion.
-    """
-    puts, preconditions, to_delete = [], [], {}
-    move = volumes[0].record.move
-    assert move is not None, "cannot complete the move: the first volume is not being moved"
+    """Return the change that completes a move, and schedules the old directories for deletion."""
+    installations = []
     for volume in volumes:
-        record, volume_move = volume.record, volume.record.move
-        assert volume_move is not None, "cannot complete the move: one of the volumes is not being moved"
-        key = keys.volume(record.namespace, record.name)
-        moved = replace(
-            record,
-            id=volume_move.id,
-            node_id=volume_move.node_id,
-            agent_id=volume_move.agent_id,
-            created_at_ms=monotonic_timestamp_ms(
-                view, record.namespace, record.name, volume, volume_move.ordered_at_ms
-            ),
-            move=None,
-        )
-        puts.append(PutRecord(key, moved))
-        preconditions.append(Precondition(key, volume.mod_revision))
-        to_delete[record.id] = record.node_id
-        for _, entry in sorted(view.entries_of(BackupRepository).items()):  # the backups follow the volume
-            backups = entry.record
-            if backups.volume_id == record.id:
-                puts.append(PutRecord(entry.key, replace(backups, volume_id=moved.id)))
-                preconditions.append(Precondition(entry.key, entry.mod_revision))
-    # The target node's agent and its list of volumes must not change before the commit.
-    preconditions.append(Precondition(keys.node_info(move.node_id), view.nodes[move.node_id].info_revision))
-    change = Change(puts=tuple(puts), preconditions=tuple(preconditions))
-    reason = f"volume {_join_names(volumes)} is now on node {move.node_id}"
-    return replace(schedule_deletion(view, to_delete, change), reason=reason)
+        move = get_move(volume.record)
+        installations.append(Installation(volume, move.id, move.node_id, move.agent_id, move.ordered_at_ms))
+    reason = f"volume {_join_names(volumes)} is now on node {installations[0].node_id}"
+    return install_directories(view, Cause.MOVE, installations, reason)
 
 
 def is_copy_complete(view: View, record: VolumeRecord) -> bool:

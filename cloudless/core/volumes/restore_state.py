@@ -14,8 +14,7 @@ from cloudless.core.state.cluster_view import View, list_records
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.text.quantities import format_mb
-from cloudless.core.volumes.volume_lookup import StoredVolume, find_volume, list_stale_nodes
-from cloudless.errors import Conflict
+from cloudless.core.volumes.volume_lookup import find_volume, list_stale_nodes
 
 _ACTIVE_PHASES = (RestorePhase.DOWNLOADING, RestorePhase.SWITCHING, RestorePhase.UNDOING)
 _UNFINISHED_PHASES = (RestorePhase.DOWNLOADING, RestorePhase.SWITCHING, RestorePhase.FAILED)
@@ -99,17 +98,6 @@ def build_retry_action(record: VolumeRecord) -> ProblemAction:
             "backup restore", record.namespace, record.name, arguments=arguments, kind="backup-restore-as"
         )
     return build_action("backup restore", record.namespace, record.name, arguments=arguments)
-
-
-def require_not_restoring(stored: StoredVolume | None, action: str) -> None:
-    """Raise Conflict if the volume has an active restore. `action` is a participle, such as "deleted"."""
-    if stored is not None and find_restore(stored.record) is not None:
-        full_name = qualified(stored.record.namespace, stored.record.name)
-        raise Conflict(
-            f"volume {stored.record.name} cannot be {action} while it is being "
-            f"{describe_restore_action(stored.record)}",
-            hint=f"wait for the restore, or run `cloudless backup restore {full_name} --cancel`",
-        )
 
 
 def describe_restore_wait(view: View, namespace: str, names: Iterable[str]) -> str:

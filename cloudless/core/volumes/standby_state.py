@@ -17,9 +17,8 @@ from cloudless.core.model import (
 from cloudless.core.state.cluster_view import View, find_record
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.volume_lookup import find_volume
-from cloudless.errors import Conflict
 
-_ACTIVITIES = {
+SWITCH_ACTIVITIES = {
     SwitchKind.CONVERT: "is being moved into its node's pool",
     SwitchKind.FAILOVER: "is failing over to its standby",
     SwitchKind.REVERT: "is being reverted to a snapshot",
@@ -43,7 +42,7 @@ def describe_switch_stop(record: VolumeRecord) -> str:
     switch = record.switch
     if switch is None or switch.phase is not SwitchPhase.STOPPING:
         return ""
-    return f"volume {record.name} {_ACTIVITIES[switch.kind]}"
+    return f"volume {record.name} {SWITCH_ACTIVITIES[switch.kind]}"
 
 
 def suggest_failover(view: View, namespace: str, name: str) -> str:
@@ -66,15 +65,6 @@ def describe_pending_failover(view: View, namespace: str, name: str) -> str:
         f"Volume {qualified(namespace, name)} will fail over to node {standby.node_id} automatically, unless its node "
         "returns first."
     )
-
-
-def require_no_switch(record: VolumeRecord, action: str) -> None:
-    """Raise Conflict if the volume has an active switch. `action` is a participle, such as "deleted"."""
-    if (switch := find_switch(record)) is not None:
-        raise Conflict(
-            f"volume {record.name} cannot be {action} while it {_ACTIVITIES[switch.kind]}",
-            hint=f"run `cloudless volume get {qualified(record.namespace, record.name)}` to see the progress",
-        )
 
 
 def mark_switch_failed(record: VolumeRecord, message: str) -> VolumeRecord:

@@ -235,6 +235,7 @@ def bind(view: View, start: Change, binding: Binding, folder_times_ms: Mapping[s
             agent_id=node.info.agent_id,
             created_at_ms=monotonic_timestamp_ms(view, binding.namespace, name, stored, task.created_at_ms),
             released_at_ms=0,
+            chosen_at_ms=0,
             move=None,
             restore=None,
             switch=None,

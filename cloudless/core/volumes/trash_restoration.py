@@ -22,7 +22,7 @@ from cloudless.core.versions import has_reached
 from cloudless.core.volumes import trash
 from cloudless.core.volumes.data_directory_selection import build_ambiguity_error, select_data
 from cloudless.core.volumes.network_drive_volumes import find_drive_volume
-from cloudless.core.volumes.restore_state import find_restore
+from cloudless.core.volumes.operations import VolumeRequest, find_blocking_operation
 from cloudless.core.volumes.status import VolumeStatus, find_tasks_using
 from cloudless.core.volumes.volume_lookup import find_copies, find_volume, list_stale_nodes, monotonic_timestamp_ms
 from cloudless.errors import AlreadyExists, Conflict, NotFound
@@ -222,8 +222,8 @@ def _find_name_conflict(view: View, restore: Restore) -> str:
     """
     namespace, name = restore.restored.namespace, restore.restored.name
     stored = find_volume(view, namespace, name)
-    if stored is not None and find_restore(stored.record) is not None:
-        return f"volume {qualified(namespace, name)} is being restored from a backup"
+    if stored is not None and (operation := find_blocking_operation(stored.record, VolumeRequest.UNDELETE)):
+        return f"volume {qualified(namespace, name)} {operation.activity}"
     # A record that refers to the deleted directory itself comes from a backup, so replacing it loses no data.
     if stored is not None and stored.record.node_id and stored.record.id != restore.source_id:
         return f"volume {qualified(namespace, name)} already exists on node {stored.record.node_id}"

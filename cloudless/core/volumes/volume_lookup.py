@@ -1,11 +1,13 @@
-"""Look up volume records and the volume directories that agents have reported."""
+"""Look up and store volume records, and look up the volume directories that agents have reported."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from cloudless.core import keys
 from cloudless.core.model import HeldVolume, VolumeMove, VolumeRecord
+from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View
 
 
@@ -94,3 +96,13 @@ def monotonic_timestamp_ms(view: View, namespace: str, name: str, stored: Stored
     if stored is not None:
         times_ms += [stored.record.created_at_ms, stored.record.released_at_ms]
     return max(times_ms)
+
+
+def write_records(volumes: Sequence[StoredVolume], reason: str) -> Change:
+    """Return the change that stores the records, on the condition that their revisions are still current."""
+    by_key = {keys.volume(volume.record.namespace, volume.record.name): volume for volume in volumes}
+    return Change(
+        puts=tuple(PutRecord(key, volume.record) for key, volume in by_key.items()),
+        preconditions=tuple(Precondition(key, volume.mod_revision) for key, volume in by_key.items()),
+        reason=reason,
+    )

@@ -65,6 +65,8 @@ def classify_writer(task: Task) -> WriterState:
 def list_mounting_tasks(view: View, volumes: Sequence[VolumeRecord]) -> tuple[Task, ...]:
     """Return the tasks in any state that mount one of the volumes, sorted by ID. The volumes must share a node."""
     volume_ids = {volume.id for volume in volumes}
+    if not volumes:
+        return ()
     tasks = (view.tasks[task_id] for task_id in sorted(view.tasks_on(volumes[0].node_id)))
     return tuple(task for task in tasks if not volume_ids.isdisjoint(task.desired.volume_ids.values()))
 

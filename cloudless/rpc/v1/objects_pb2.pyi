@@ -1978,6 +1978,7 @@ class VolumeRecord(_message.Message):
     SNAPSHOT_ERROR_FIELD_NUMBER: _builtins.int
     HOSTNAMES_FIELD_NUMBER: _builtins.int
     OTHER_VERSION_FIELD_NUMBER: _builtins.int
+    CHOSEN_AT_MS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     """WORKLOAD.VOLUME.SLOT, or WORKLOAD.VOLUME if all tasks share it."""
@@ -1996,6 +1997,8 @@ class VolumeRecord(_message.Message):
     replaced_id: _builtins.str
     """Image volumes only: the ID of the directory that was left on another node when this empty volume was created."""
     snapshot_error: _builtins.str
+    chosen_at_ms: _builtins.int
+    """When a user first replaced the data on purpose, or 0 if the data may have started empty. Since 0.14."""
     @_builtins.property
     def move(self) -> Global___VolumeMove: ...
     @_builtins.property
@@ -2046,10 +2049,11 @@ class VolumeRecord(_message.Message):
         snapshot_error: _builtins.str = ...,
         hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         other_version: Global___OtherVersion | None = ...,
+        chosen_at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["move", b"move", "other_version", b"other_version", "protection", b"protection", "restore", b"restore", "switch", b"switch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["admitted_releases", b"admitted_releases", "agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "database", b"database", "failovers", b"failovers", "hostnames", b"hostnames", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "other_version", b"other_version", "protection", b"protection", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id", "restore", b"restore", "snapshot_error", b"snapshot_error", "switch", b"switch", "undo_snapshots", b"undo_snapshots"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["admitted_releases", b"admitted_releases", "agent_id", b"agent_id", "chosen_at_ms", b"chosen_at_ms", "created_at_ms", b"created_at_ms", "database", b"database", "failovers", b"failovers", "hostnames", b"hostnames", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "other_version", b"other_version", "protection", b"protection", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id", "restore", b"restore", "snapshot_error", b"snapshot_error", "switch", b"switch", "undo_snapshots", b"undo_snapshots"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -10,7 +10,6 @@ import hashlib
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import reduce
 from typing import Any
 
 from cloudless.coordinator.api.compose_deploy import project_store
@@ -21,7 +20,7 @@ from cloudless.coordinator.api.dry_run import list_overwritten_edits
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.identity.caller import current_actor
-from cloudless.coordinator.state.release_transactions import add_history, fits, merge
+from cloudless.coordinator.state.release_transactions import add_history, fits
 from cloudless.coordinator.workers.manifest_cache import Manifests
 from cloudless.core.artifacts.pinned_versions import list_pins
 from cloudless.core.compose.plan.desired_state import DesiredProject
@@ -48,7 +47,7 @@ from cloudless.core.compose_labels import EDITS_ANNOTATION, SOURCE_CONFIG
 from cloudless.core.keys import Kind
 from cloudless.core.manifest import WorkloadManifest, parse_manifest, to_manifest
 from cloudless.core.model import ExecutorKind, ReleaseKind, ReleaseSource, WorkloadRecord
-from cloudless.core.plan import Change
+from cloudless.core.plan import Change, merge_changes
 from cloudless.core.redaction import REDACTED
 from cloudless.core.secrets import list_secrets
 from cloudless.core.state import View
@@ -87,7 +86,9 @@ class Deployment:
         self.volumes = observe_volumes(view, desired, self.observed, submission.converted.claims)
         self.values = ValuePlanner(context).plan(view, self.observed, submission.contents.values)
         self._removals = [orphan for orphan in list_removals(desired, self.observed) if not orphan.record.deleted_at_ms]
-        self.first_step = merge(project_store.plan_deletions(self._access, view, self._removals), self.values.change)
+        self.first_step = merge_changes(
+            project_store.plan_deletions(self._access, view, self._removals), self.values.change
+        )
         self._pending = with_pending_writes(view, self.first_step.puts)
         self.outdated = list_outdated(self._pending, namespace, submission.converted.requirements)
         # If the project has a checkout, the file counts as a console edit, which `compose plan` then reports.
@@ -176,7 +177,7 @@ class Deployment:
             access, view, namespace, SOURCE_CONFIG, encode_source(source)
         )
         guard = project_store.guard_project(view, self.observed)
-        change = reduce(merge, (self._apply_change, self.first_step, self._plan_metadata(), source_change, guard))
+        change = merge_changes(self._apply_change, self.first_step, self._plan_metadata(), source_change, guard)
         response: dict[str, Any] = {"source_version": version, "workloads": self._list_workloads(services)}
         if history is not None:
             change, is_stored = add_history(access.event, view, change, history)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from functools import reduce
 from typing import Any
 
 from cloudless.coordinator.api.compose_deploy import project_store
@@ -11,7 +10,6 @@ from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.releases.deployments import add_adoption, require_releases
 from cloudless.coordinator.api.releases.handlers import parse_namespace
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
-from cloudless.coordinator.state.release_transactions import merge
 from cloudless.core import keys
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.plan.down import DownSelection, plan_down
@@ -24,7 +22,7 @@ from cloudless.core.compose.project_record import RECORD_CONFIG, ProjectRecord, 
 from cloudless.core.compose_labels import SOURCE_CONFIG
 from cloudless.core.keys import Kind
 from cloudless.core.orchestration.etcd_nospace_cleanup import force_delete_workload
-from cloudless.core.plan import Change
+from cloudless.core.plan import Change, merge_changes
 from cloudless.core.secrets import find_uses
 from cloudless.core.state import View
 from cloudless.core.volumes.data_directory_selection import COPY
@@ -74,12 +72,12 @@ class ComposeRemovalHandler:
         if batch := _select_batch(observed):
             record = record_removal(record, project_store.choose_project_name(observed, record), batch)
             deletions = project_store.plan_deletions(self._access, view, batch)
-            change = reduce(merge, (deletions, self._plan_record(view, namespace, record), guard))
+            change = merge_changes(deletions, self._plan_record(view, namespace, record), guard)
             forced = (force_delete_workload(view, view.workloads[namespace, item.record.name]) for item in batch)
-            return WriteDecision(add_adoption(self._access, view, change, namespace), {}, reduce(merge, forced))
+            return WriteDecision(add_adoption(self._access, view, change, namespace), {}, merge_changes(*forced))
         if not request.delete_source or observed.services or not record.name:
             return WriteDecision(None, {})
-        change = merge(self._plan_cleanup(view, namespace, record), guard)
+        change = merge_changes(self._plan_cleanup(view, namespace, record), guard)
         # If the store is full, the metadata keeps the names of the deleted volumes.
         return WriteDecision(change if change.keys() else None, {}, replace(change, puts=()))
 
@@ -90,7 +88,7 @@ class ComposeRemovalHandler:
         if is_mounted or project_store.find_source(view, namespace) is None:
             return change
         event = self._access.event("ConfigDeleted", f"config/{namespace}/{SOURCE_CONFIG}", "deleted")
-        return merge(change, Change(puts=(event,), deletes=(keys.config(namespace, SOURCE_CONFIG),)))
+        return merge_changes(change, Change(puts=(event,), deletes=(keys.config(namespace, SOURCE_CONFIG),)))
 
     def _plan_record(self, view: View, namespace: str, record: ProjectRecord) -> Change:
         return project_store.plan_config_write(self._access, view, namespace, RECORD_CONFIG, encode_record(record))[0]

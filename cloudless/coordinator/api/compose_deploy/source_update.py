@@ -12,7 +12,7 @@ from cloudless.adapters.manifest_reader.compose_process import edit_in_subproces
 from cloudless.coordinator.api.compose_deploy import project_store
 from cloudless.coordinator.api.compose_plan.observation import observe_namespace
 from cloudless.coordinator.api.state_access import StateAccess
-from cloudless.coordinator.state.release_transactions import fits, merge
+from cloudless.coordinator.state.release_transactions import fits
 from cloudless.core.compose.edited_settings import WorkloadEdit
 from cloudless.core.compose.plan.view_observation import observe_project
 from cloudless.core.compose.releases.services import get_service_name
@@ -22,7 +22,7 @@ from cloudless.core.compose.self_contained.source_edits import EditedSource
 from cloudless.core.compose.self_contained.stored_source import StoredSource, encode_source
 from cloudless.core.compose_labels import SOURCE_CONFIG
 from cloudless.core.model import WorkloadRecord
-from cloudless.core.plan import Change
+from cloudless.core.plan import Change, merge_changes
 from cloudless.core.state import View
 from cloudless.errors import Conflict, TooLarge
 
@@ -58,7 +58,7 @@ class SourceUpdate:
             release = self.original.release
         value = encode_source(StoredSource(self.edited.compose_file, self.edited.env_file, release))
         write, _ = project_store.plan_config_write(access, view, self.namespace, SOURCE_CONFIG, value)
-        change = merge(merge(change, write), project_store.guard_project(view, observe_project(view, self.namespace)))
+        change = merge_changes(change, write, project_store.guard_project(view, observe_project(view, self.namespace)))
         if not fits(change):
             raise TooLarge(
                 "the edit and the Compose file do not fit in one transaction",

@@ -9,12 +9,11 @@ from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.secrets.configs import ConfigHandlers
 from cloudless.coordinator.api.secrets.service import SecretHandlers
 from cloudless.coordinator.identity.secret_encryption import decrypt_secret_version
-from cloudless.coordinator.state.release_transactions import merge
 from cloudless.core.compose.plan.observed_state import ObservedProject
 from cloudless.core.compose.self_contained.inputs_and_outputs import SourceViolation, SubmittedValue
 from cloudless.core.compose.self_contained.stored_source import PLACEHOLDER, restore_secret
 from cloudless.core.keys import Kind
-from cloudless.core.plan import Change, Precondition
+from cloudless.core.plan import Change, Precondition, merge_changes
 from cloudless.core.redaction import REDACTED
 from cloudless.core.secrets import find_secret, key_of, map_users, require_valid_name
 from cloudless.core.state import View
@@ -64,7 +63,7 @@ class ValuePlanner:
             raise Conflict(f"the value contains {REDACTED}, but no stored secret matches it", hint=PLACEHOLDER_HINT)
         change = store.decide_set(view, ref, value, WriteOptions(), from_compose=is_secret).change
         unchanged = Precondition(key_of(kind, *ref), stored.mod_revision if stored else 0)
-        plan.change = merge(plan.change, change or Change(preconditions=(unchanged,)))
+        plan.change = merge_changes(plan.change, change or Change(preconditions=(unchanged,)))
         if change is None:
             return
         _require_no_foreign_user(view, observed, submitted)

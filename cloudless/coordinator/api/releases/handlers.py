@@ -10,7 +10,7 @@ from cloudless.coordinator.api.releases.deployments import require_releases
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
 from cloudless.coordinator.api.workload_admission import authorize_updates
 from cloudless.coordinator.identity.caller import current_actor, is_viewer, may_see
-from cloudless.coordinator.state.release_transactions import build_rollback, merge
+from cloudless.coordinator.state.release_transactions import build_rollback
 from cloudless.core.compose.releases.history import list_removed_services, plan_adoption, plan_history_deletion
 from cloudless.core.compose.releases.rollback import RollbackOptions, RollbackPlan, plan_rollback
 from cloudless.core.compose.releases.services import as_started, get_service_name, is_stopped, list_services
@@ -19,7 +19,7 @@ from cloudless.core.compose_labels import PENDING_START_ANNOTATION
 from cloudless.core.manifest import diff_values, redact_record
 from cloudless.core.model import ComposeProjectRecord
 from cloudless.core.name_patterns import NAME_PATTERN
-from cloudless.core.plan import Change
+from cloudless.core.plan import Change, merge_changes
 from cloudless.core.state import View
 from cloudless.core.state.releases import defaults_to_safe_releases, find_project
 from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
@@ -80,7 +80,7 @@ class ReleaseHandlers:
             if project is None or change is None:
                 return WriteDecision(None, {})
             event = self._access.event("ReleasesDeleted", f"namespace/{namespace}", "deleted all releases")
-            return WriteDecision(merge(change, Change(puts=(event,))), {"deleted": len(project.releases)})
+            return WriteDecision(merge_changes(change, Change(puts=(event,))), {"deleted": len(project.releases)})
 
         content = serialize_request(request)
         written = await self._access.write(request.options, content, decide, context, allow_low_space=True)

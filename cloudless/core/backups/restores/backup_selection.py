@@ -182,7 +182,7 @@ def _select_history(view: View, namespace: str, name: str, backups: Sequence[Bac
         history = [backup for backup in backups if backup.repository.volume_id in volume_ids]
         if history and (restore.phase is RestorePhase.COMPLETED or volume_ids[0] == volume_ids[1]):
             return history
-    if stored is not None and stored.record.other_version is not None:
+    if stored is not None and (stored.record.chosen_at_ms or stored.record.other_version is not None):
         backups = [backup for backup in backups if backup.repository.volume_id == stored.record.id] or backups
     newest = list({backup.repository.volume_id: backup for backup in backups}.values())
     if len(newest) == 1:

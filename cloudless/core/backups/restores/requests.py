@@ -8,24 +8,27 @@ from dataclasses import replace
 
 from cloudless.core import feature_gates, keys
 from cloudless.core.backups.restores.destination import list_related_volumes
-from cloudless.core.backups.restores.steps import abort_restore, find_active_restores, write_records
+from cloudless.core.backups.restores.steps import abort_restore, find_active_restores
 from cloudless.core.model import NodeInfo, RestoreSource, VolumeRecord, VolumeRestore
 from cloudless.core.model.storage.data_upgrade import DataUpgrade
 from cloudless.core.orchestration.volumes.colocation import find_dependent_workloads
 from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import View, record_unchanged, require_level
-from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.network_drive_volumes import find_drive_volume
+from cloudless.core.volumes.operations import OperationKind, VolumeRequest, find_blocking_operation, require_allowed
 from cloudless.core.volumes.restore_state import (
     describe_source,
     find_restore,
     has_unfinished_restore,
     is_data_available,
     is_undoing,
-    require_not_restoring,
 )
-from cloudless.core.volumes.standby_state import require_no_switch
-from cloudless.core.volumes.volume_lookup import StoredVolume, find_move, find_volume, monotonic_timestamp_ms
+from cloudless.core.volumes.volume_lookup import (
+    StoredVolume,
+    find_volume,
+    monotonic_timestamp_ms,
+    write_records,
+)
 from cloudless.errors import Conflict, NotFound
 
 
@@ -106,16 +109,16 @@ def _is_unused_placeholder(view: View, record: VolumeRecord) -> bool:
 
 def require_restorable(view: View, namespace: str, names: list[str]) -> None:
     for name in names:
-        require_not_restoring(find_volume(view, namespace, name), "restored again")
+        if (stored := find_volume(view, namespace, name)) is not None:
+            require_allowed(stored.record, VolumeRequest.RESTORE)
         if keys.volume(namespace, name) in view.quarantined or find_drive_volume(view, namespace, name) is not None:
             raise Conflict(
                 f"cannot restore volume {name}: the volume is on a network drive, or its record cannot be read",
                 hint="pass --as NAME to restore the backup as a new volume",
             )
     for record in list_related_volumes(view, namespace, names):
-        require_no_switch(record, "restored")
-        if (move := find_move(record)) is not None:
-            raise Conflict(
-                f"cannot restore volume {names[0]} while volume {record.name} is being moved to node {move.node_id}",
-                hint=f"wait for the move, or run `cloudless volume move {qualified(namespace, record.name)} --cancel`",
-            )
+        operation = find_blocking_operation(record, VolumeRequest.RESTORE)
+        # The volumes of a lost node are restored one after another.
+        if operation is not None and operation.kind is not OperationKind.RESTORE:
+            message = f"cannot restore volume {names[0]} while volume {record.name} {operation.activity}"
+            raise Conflict(message, hint=operation.hint)

@@ -18,20 +18,20 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from cloudless.core import keys
 from cloudless.core.backups.restores.destination import choose_destination
 from cloudless.core.backups.restores.disk_space import UNMEASURED
 from cloudless.core.backups.restores.major_versions import find_origin_id
 from cloudless.core.backups.restores.previous_data import get_previous_data
 from cloudless.core.model import RestorePhase, VolumeRecord, VolumeRestore
 from cloudless.core.model.storage.data_upgrade import OtherVersion
-from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.database_versions import follow_data
 from cloudless.core.volumes.deletions import schedule_deletion
+from cloudless.core.volumes.directory_installs import Cause, Installation, install_directories
 from cloudless.core.volumes.restore_state import find_restore, is_data_available, is_undoing, mark_failed
 from cloudless.core.volumes.status import find_tasks_using
-from cloudless.core.volumes.volume_lookup import StoredVolume, find_copies, monotonic_timestamp_ms
+from cloudless.core.volumes.volume_lookup import StoredVolume, find_copies, write_records
 from cloudless.errors import Conflict
 
 
@@ -102,16 +102,6 @@ def record_progress(volume: StoredVolume, restored_bytes: int, message: str) -> 
     return replace(update_restores([volume], reason, restored_bytes=restored_bytes, message=message), routine=True)
 
 
-def write_records(volumes: Sequence[StoredVolume], reason: str) -> Change:
-    """Return the change that stores the records, on the condition that their revisions are still current."""
-    by_key = {keys.volume(volume.record.namespace, volume.record.name): volume for volume in volumes}
-    return Change(
-        puts=tuple(PutRecord(key, volume.record) for key, volume in by_key.items()),
-        preconditions=tuple(Precondition(key, volume.mod_revision) for key, volume in by_key.items()),
-        reason=reason,
-    )
-
-
 def update_restores(volumes: Sequence[StoredVolume], reason: str, **fields: Any) -> Change:
     updated = [
         replace(volume, record=replace(volume.record, restore=replace(get_restore(volume), **fields)))
@@ -142,12 +132,16 @@ def _start_switch(view: View, volumes: Sequence[StoredVolume]) -> Change:
 
 
 def _switch_volumes(view: View, volumes: Sequence[StoredVolume]) -> Change:
-    switched = []
+    installations = []
     for volume in volumes:
         restore = replace(get_restore(volume), phase=RestorePhase.COMPLETED, displaced_id=volume.record.id)
         restore = replace(restore, restored_bytes=restore.source.size_bytes)
-        switched.append(_use_directory(view, volume, restore, restore.id, restore.node_id, restore.agent_id))
-    return _write_switch(view, switched, "was restored")
+        finished = _finish_restore(view, volume, restore, restore.id)
+        installations.append(
+            Installation(finished, restore.id, restore.node_id, restore.agent_id, restore.ordered_at_ms)
+        )
+    reason = f"volume {_join_names(volumes)} was restored on node {installations[0].node_id}"
+    return install_directories(view, Cause.RESTORE, installations, reason)
 
 
 def _plan_undo(view: View, volumes: Sequence[StoredVolume]) -> Change | None:
@@ -158,33 +152,29 @@ def _plan_undo(view: View, volumes: Sequence[StoredVolume]) -> Change | None:
         return abort_restore(view, volumes, error.message)
     if any(_is_in_use(view, volume.record) for volume in volumes):
         return None
-    switched = []
+    installations = []
     for volume, copy in zip(volumes, copies, strict=True):
         restore = replace(get_restore(volume), phase=RestorePhase.UNDONE, displaced_id=volume.record.id)
-        switched.append(_use_directory(view, volume, restore, copy.held.id, copy.node_id, copy.agent_id))
-    return _write_switch(view, switched, "was returned to its previous data")
+        finished = _finish_restore(view, volume, restore, copy.held.id)
+        installations.append(Installation(finished, copy.held.id, copy.node_id, copy.agent_id, restore.ordered_at_ms))
+    reason = f"volume {_join_names(volumes)} was returned to its previous data on node {copies[0].node_id}"
+    return install_directories(view, Cause.UNDO, installations, reason)
 
 
-def _use_directory(
-    view: View, volume: StoredVolume, restore: VolumeRestore, directory_id: str, node_id: str, agent_id: str
-) -> StoredVolume:
-    record = volume.record
-    hostnames = restore.displaced_hostnames if restore.phase is RestorePhase.UNDONE else restore.source.hostnames
-    switched = replace(
+def _finish_restore(view: View, volume: StoredVolume, restore: VolumeRestore, directory_id: str) -> StoredVolume:
+    """Update the fields that belong to the data, for the directory that the restore or its undo installs."""
+    record, is_undo = volume.record, restore.phase is RestorePhase.UNDONE
+    hostnames = restore.displaced_hostnames if is_undo else restore.source.hostnames
+    # An undo also withdraws the user's choice, unless the previous data had been chosen earlier.
+    is_withdrawn = is_undo and record.chosen_at_ms >= restore.ordered_at_ms
+    finished = replace(
         record,
-        id=directory_id,
-        node_id=node_id,
-        agent_id=agent_id,
-        created_at_ms=monotonic_timestamp_ms(view, record.namespace, record.name, volume, restore.ordered_at_ms),
-        released_at_ms=0,
-        move=None,
-        switch=None,
-        replaced_id="",
         restore=replace(restore, displaced_hostnames=record.hostnames, displaced_version=record.other_version),
         hostnames={**record.hostnames, **hostnames},
         other_version=_select_other_version(view, record, restore, directory_id),
+        chosen_at_ms=0 if is_withdrawn else record.chosen_at_ms,
     )
-    return replace(volume, record=switched)
+    return replace(volume, record=finished)
 
 
 def _select_other_version(
@@ -198,13 +188,6 @@ def _select_other_version(
         return restore.displaced_version
     # A rollback returns to the same copy as before the restore.
     return replace(restore.displaced_version, directory_majors=followed.directory_majors)
-
-
-def _write_switch(view: View, switched: Sequence[StoredVolume], result: str) -> Change:
-    node = view.nodes[switched[0].record.node_id]
-    change = write_records(switched, f"volume {_join_names(switched)} {result} on node {node.id}")
-    same_disk = Precondition(keys.node_info(node.id), node.info_revision)
-    return replace(change, preconditions=(*change.preconditions, same_disk))
 
 
 def _check_destination(view: View, restore: VolumeRestore, *, is_complete: bool) -> str:

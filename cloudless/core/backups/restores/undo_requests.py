@@ -17,7 +17,7 @@ from cloudless.core.orchestration.pressure_rules import describe_full_disk
 from cloudless.core.state.cluster_view import View, require_level
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.claims import list_stored_volumes
-from cloudless.core.volumes.restore_state import require_not_restoring
+from cloudless.core.volumes.operations import VolumeRequest, require_allowed
 from cloudless.core.volumes.status import find_tasks_using
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_volume
 from cloudless.errors import Conflict, NotFound
@@ -36,7 +36,7 @@ def decide_undo(view: View, namespace: str, name: str, *, only: bool = False) ->
     restore = stored.record.restore
     if restore is not None and restore.phase in (RestorePhase.UNDOING, RestorePhase.UNDONE):
         return RestoreDecision(None, restore.order)
-    require_not_restoring(stored, "returned to its previous data")
+    require_allowed(stored.record, VolumeRequest.UNDO)
     hint = f"run `cloudless volume get {qualified(namespace, name)}` to see the copies that `volume adopt` can use"
     if restore is None or restore.phase is not RestorePhase.COMPLETED:
         raise Conflict(f"volume {name} has no completed restore to undo", hint=hint)

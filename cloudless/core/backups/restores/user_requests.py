@@ -28,7 +28,8 @@ from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.volumes.restore_state import find_restore, is_data_available, require_not_restoring
+from cloudless.core.volumes.operations import VolumeRequest, require_allowed
+from cloudless.core.volumes.restore_state import find_restore, is_data_available, is_undoing
 from cloudless.core.volumes.status import find_tasks_using
 from cloudless.core.volumes.volume_lookup import find_copies, find_volume
 from cloudless.errors import AlreadyExists, Conflict
@@ -64,8 +65,8 @@ def decide_restore(
     namespace, name = options.namespace, options.name
     record = _find_record(view, namespace, options.new_name)
     active = find_restore(record) if record is not None else None
-    if active is not None and active.phase is RestorePhase.UNDOING:
-        require_not_restoring(find_volume(view, namespace, options.new_name), "restored")
+    if record is not None and is_undoing(record):
+        require_allowed(record, VolumeRequest.RESTORE)
     if active is not None and _is_same_request(view, options, active, now_ms):
         return RestoreDecision(None, active.order)
     point = _select_point(view, options, now_ms)

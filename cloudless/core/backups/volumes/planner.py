@@ -23,8 +23,9 @@ from cloudless.core.model import BackupAttempt, BackupPolicy, BackupRepository
 from cloudless.core.plan import Change
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.cluster_view import View, record_unchanged
+from cloudless.core.volumes.operations import VolumeRequest, find_blocking_operation
 from cloudless.core.volumes.recovery_state import is_lost_node
-from cloudless.core.volumes.restore_state import find_restore, is_data_available
+from cloudless.core.volumes.restore_state import is_data_available
 from cloudless.core.volumes.volume_lookup import find_move
 
 CONCURRENCY = {Operation.BACKUP: 4, Operation.VERIFICATION: 2, Operation.PRUNING: 1}
@@ -140,7 +141,9 @@ def is_obsolete(view: View, job: Job) -> bool:
 
 def _is_volume_changing(view: View, repository: BackupRepository) -> bool:
     volume = catalog.find_source_volume(view, repository)
-    return volume is not None and bool(find_move(volume) or find_restore(volume) or awaits_conversion(view, volume))
+    if volume is None:
+        return False
+    return find_blocking_operation(volume, VolumeRequest.BACK_UP) is not None or awaits_conversion(view, volume)
 
 
 def plan_jobs(view: View, running: Sequence[Job], now_ms: int) -> list[Job]:

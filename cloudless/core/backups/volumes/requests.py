@@ -10,8 +10,7 @@ from cloudless.core.backups.volumes.transitions import Operation, add_request, m
 from cloudless.core.model import BackupRepository
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.volumes.restore_state import find_restore
-from cloudless.core.volumes.volume_lookup import find_move
+from cloudless.core.volumes.operations import VolumeRequest, require_allowed
 from cloudless.errors import Conflict, NotFound
 
 DELETED_REPOSITORIES_MAX = 10
@@ -50,8 +49,7 @@ def request_backup(view: View, namespace: str, name: str, now_ms: int) -> Backup
         raise Conflict(f"cannot back up volume {name}: {placement.NO_DESTINATION}", hint=placement.NO_DESTINATION_HINT)
     if repository.deleting:
         raise Conflict(f"cannot back up volume {name} while its backups are being deleted", hint="try again later")
-    if find_move(volume) is not None or find_restore(volume) is not None:
-        raise Conflict(f"cannot back up volume {name} while it is being moved or restored", hint="try again later")
+    require_allowed(volume, VolumeRequest.BACK_UP)
     return add_request(repository, Operation.BACKUP)
 
 

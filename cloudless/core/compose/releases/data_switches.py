@@ -5,15 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from cloudless.core import keys
 from cloudless.core.backups.restores.data_upgrades import get_upgrade
 from cloudless.core.backups.restores.destination import list_related_volumes
 from cloudless.core.backups.restores.requests import require_restorable
-from cloudless.core.backups.restores.steps import get_restore, write_records
+from cloudless.core.backups.restores.steps import get_restore
 from cloudless.core.model import VolumeRecord, WorkloadRecord, WorkloadSpec
 from cloudless.core.model.storage.data_upgrade import OtherVersion
 from cloudless.core.model.storage.wal_archive import DatabaseImage
-from cloudless.core.plan import Change, Precondition
+from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import Node, View
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.qualified_names import qualified
@@ -25,7 +24,8 @@ from cloudless.core.volumes.database_versions import (
     record_switch,
     to_database_image,
 )
-from cloudless.core.volumes.volume_lookup import StoredVolume, find_copies, monotonic_timestamp_ms
+from cloudless.core.volumes.directory_installs import Cause, Installation, install_directories
+from cloudless.core.volumes.volume_lookup import StoredVolume, find_copies
 from cloudless.errors import Conflict
 
 
@@ -88,24 +88,11 @@ def _list_left_images(view: View, volume: VolumeRecord, following: WorkloadRecor
 
 
 def _switch(view: View, volume: StoredVolume, directory_id: str, left: OtherVersion, now_ms: int) -> Change:
-    record = volume.record
-    node = _get_node(view, record, directory_id, left.current_major)
+    node = _get_node(view, volume.record, directory_id, left.current_major)
     assert node.info is not None, "expected the information of a node that stores a copy"
-    switched = replace(
-        record,
-        id=directory_id,
-        node_id=node.id,
-        agent_id=node.info.agent_id,
-        created_at_ms=monotonic_timestamp_ms(view, record.namespace, record.name, volume, now_ms),
-        move=None,
-        switch=None,
-        restore=None,
-        replaced_id="",
-        other_version=record_switch(view, record, left, directory_id, now_ms),
-    )
-    change = write_records([replace(volume, record=switched)], f"switch volume {record.name}")
-    not_deleted = Precondition(keys.node_spec(node.id), node.spec_revision)
-    return replace(change, preconditions=(*change.preconditions, not_deleted))
+    record = replace(volume.record, other_version=record_switch(view, volume.record, left, directory_id, now_ms))
+    installation = Installation(replace(volume, record=record), directory_id, node.id, node.info.agent_id, now_ms)
+    return install_directories(view, Cause.UPGRADE, [installation], f"switch volume {record.name}")
 
 
 def _get_node(view: View, record: VolumeRecord, directory_id: str, major: str) -> Node:

@@ -179,6 +179,7 @@ class VolumeRecord(Record):
     `admitted_releases` lists the pending releases that no longer wait for a snapshot. `snapshot_error` is set while a
     workload cannot start because the snapshot that it requires has failed.
     `hostnames` has the host names of the replicas that write to the volume, keyed by `WORKLOAD/SLOT`.
+    `chosen_at_ms` is when a user first replaced the data on purpose, or 0 if the data may have started empty.
 
     Two fields apply only to image volumes (`core.volumes.image_volumes`). `database` is the kind of database that the
     volume contains. `replaced_id` is the directory that was left on another node when this volume was created empty.
@@ -203,6 +204,7 @@ class VolumeRecord(Record):
     snapshot_error: str = ""
     other_version: OtherVersion | None = None
     hostnames: Mapping[str, str] = field(default_factory=dict)
+    chosen_at_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -18,11 +18,12 @@ from cloudless.core.model.node_condition import (
 from cloudless.core.monitoring.cluster_problem import IN_PROGRESS, WARNING, ClusterProblem
 from cloudless.core.monitoring.problem_actions import ProblemAction, build_action
 from cloudless.core.monitoring.problems.catalog import build_problem, join_names
-from cloudless.core.standbys.failover import find_suspension, is_being_replaced
+from cloudless.core.standbys.failover import find_suspension
 from cloudless.core.standbys.groups import find_directory
 from cloudless.core.standbys.standby_status import StandbyState, StandbyStatus, list_standby_statuses
 from cloudless.core.state.cluster_view import View, list_records
 from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volumes.operations import VolumeRequest, find_blocking_operation
 from cloudless.core.volumes.standby_state import describe_pending_failover, suggest_failover
 
 _OUTAGES = frozenset({"node-offline", SHUTTING_DOWN, DISK_FAILED, POOL_BROKEN})
@@ -89,7 +90,7 @@ def _report_standby(view: View, status: StandbyStatus, node_problems: Sequence[C
 def _report_suspension(status: StandbyStatus, reason: str) -> ClusterProblem:
     group = status.group
     volumes = [f"{group.namespace}/{name}" for name in group.names]
-    is_expected = any(map(is_being_replaced, group.records))
+    is_expected = any(find_blocking_operation(record, VolumeRequest.FAIL_OVER) for record in group.records)
     return build_problem(
         "volume-failover-suspended",
         status.subject,

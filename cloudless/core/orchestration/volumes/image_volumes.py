@@ -305,6 +305,7 @@ def _record_volume(view: View, task: Task, now_ms: int) -> Change | None:
         database=copy.held.database,
         created_at_ms=monotonic_timestamp_ms(view, namespace, name, stored, now_ms),
         released_at_ms=0,
+        chosen_at_ms=0,
         move=None,
     )
     bound = replace(desired, volume_ids={**desired.volume_ids, IMAGE_VOLUME: recorded.id}, agent_id=copy.agent_id)

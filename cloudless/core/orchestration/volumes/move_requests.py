@@ -28,13 +28,12 @@ from cloudless.core.scheduling import FreeCapacity, Unplaced, place_on
 from cloudless.core.state.cluster_view import View, require_level
 from cloudless.core.tasks.node_features import FEATURE_DESCRIPTIONS, FIELDS_OF_0_4, PROTECT_VOLUMES
 from cloudless.core.tasks.task_template import build_task_spec
-from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.moves import abort_move, find_active_moves, find_move_error
 from cloudless.core.volumes.names import IMAGE_VOLUME, NODE_VOLUMES_MAX, parse_name
 from cloudless.core.volumes.network_drive_volumes import find_drive_volume
-from cloudless.core.volumes.restore_state import require_not_restoring
-from cloudless.core.volumes.standby_state import require_no_switch
+from cloudless.core.volumes.operations import VolumeRequest, require_allowed
+from cloudless.core.volumes.restore_state import find_restore
 from cloudless.core.volumes.task_binding import Binding, VolumeLocation, describe_newer_copy
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_move, find_volume, monotonic_timestamp_ms
 from cloudless.errors import Conflict, NotFound
@@ -58,7 +57,8 @@ def find_colocated_volumes(view: View, namespace: str, name: str) -> tuple[Store
     Raises NotFound if the volume does not exist, and Conflict if it is released or on a network drive.
     """
     stored = find_volume(view, namespace, name)
-    require_not_restoring(stored, "moved")
+    if stored is not None and find_restore(stored.record) is not None:
+        require_allowed(stored.record, VolumeRequest.MOVE)
     if stored is None and (drive := find_drive_volume(view, namespace, name)) is not None:
         raise Conflict(
             f"volume {name} is on a network drive ({drive.location}), so its task can already run on any node"
@@ -105,16 +105,9 @@ def plan_volume_move(
     if volumes[0].record.node_id == node_id:
         return VolumeMovePlan(None, names)
     for stored in volumes:
-        require_not_restoring(stored, "moved")
-        require_no_switch(stored.record, "moved")
-        if (move := find_move(stored.record)) is not None:
-            if move.node_id == node_id:
-                return VolumeMovePlan(None, names)
-            raise Conflict(
-                f"volume {stored.record.name} is being moved to node {move.node_id}",
-                hint=f"run `cloudless volume move {qualified(namespace, stored.record.name)} --cancel` to "
-                "cancel that move",
-            )
+        if (move := find_move(stored.record)) is not None and move.node_id == node_id:
+            return VolumeMovePlan(None, names)
+        require_allowed(stored.record, VolumeRequest.MOVE)
     moved, incremental = [], can_move_incrementally(view, volumes)
     for stored in volumes:
         if newer := describe_newer_copy(

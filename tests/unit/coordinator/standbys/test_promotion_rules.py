@@ -50,7 +50,7 @@ async def test_a_volume_whose_data_is_being_replaced_cannot_fail_over(operation)
     async with protected_cluster() as cluster:
         await cluster.set_online("n1", False)
         await store(cluster, VOLUME_KEY, replace(cluster.volume, **operation))
-        with pytest.raises(Conflict, match="is being moved"):
+        with pytest.raises(Conflict, match=r"is being (moved|restored|reverted)"):
             plan(cluster)
 
 

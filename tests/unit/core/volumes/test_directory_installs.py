@@ -6,7 +6,8 @@ import pytest
 
 from cloudless.core import keys
 from cloudless.core.backups.restores import steps
-from cloudless.core.backups.restores.requests import require_restorable
+from cloudless.core.backups.restores.backup_selection import select_newest
+from cloudless.core.backups.restores.requests import cancel_restore, require_restorable
 from cloudless.core.backups.volumes.catalog import list_repositories
 from cloudless.core.backups.volumes.requests import request_backup
 from cloudless.core.compose.releases.data_switches import plan_upgrade_switch
@@ -31,7 +32,7 @@ from cloudless.core.volumes import lifecycle_operations
 from cloudless.core.volumes.moves import switch_to_copies
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import Conflict
-from tests.unit.core.backups.restores.restores import NAME, RestoreStage
+from tests.unit.core.backups.restores.restores import NAME, RestoreStage, snapshot
 
 TARGET = {"order": "o", "id": "new", "node_id": "n2", "agent_id": "a2"}
 SOURCE = RestoreSource(repository_id="", snapshot_id="s", volume=NAME)
@@ -55,9 +56,9 @@ OPERATIONS = {
 }
 
 
-def start(operation, **fields):
+def start(operation, level="0.14", **fields):
     stage = RestoreStage.backed_up()
-    stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.13"))
+    stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
     stage.scale(0)
     stage.add_directory("n2", "new", NAME, 1)
     stage.cluster.put(keys.volume("default", NAME), replace(stage.volume(NAME), **fields | OPERATIONS[operation]))
@@ -83,7 +84,7 @@ def complete(stage, operation):
     ("operation", "expected"),
     [
         ("move", {"backups", "restore", "switch"}),
-        ("failover", {"backups", "copy"}),
+        ("failover", {"backups", "copy", "restore"}),
         ("revert", {"copy"}),
         ("restore", {"copy"}),
         ("undo", {"copy"}),
@@ -131,11 +132,50 @@ REQUESTS = {
     ],
 )
 def test_an_operation_allows_only_these_requests(operation, expected):
-    view, allowed = start(operation, protection=VolumeProtection()).view, set(REQUESTS)
+    view, rejections = start(operation, protection=VolumeProtection()).view, {}
     for name, request in REQUESTS.items():
         try:
             request(view)
         except Conflict as error:
-            assert " is being " in error.message or " is failing over" in error.message
-            allowed.remove(name)
-    assert allowed == expected
+            rejections[name] = error.message
+    assert REQUESTS.keys() - rejections.keys() == expected
+    assert all(" is being " in message or " is failing over" in message for message in rejections.values())
+
+
+def continue_with(stage, operation, directory_id):
+    """Run another operation on the volume's current data."""
+    stage.add_directory("n2", directory_id, NAME, 1)
+    fields = {name: replace(value, id=directory_id) for name, value in OPERATIONS[operation].items()}
+    stage.cluster.put(keys.volume("default", NAME), replace(stage.volume(NAME), **fields))
+    stage.store(complete(stage, operation))
+
+
+@pytest.mark.parametrize("level", ["0.13", "0.14"])
+def test_the_newest_backup_is_the_default_after_a_restore_a_move_and_a_failover(level):
+    stage = start("restore", level)
+    stage.store(complete(stage, "restore"))
+    stage.set_backups(snapshot("second", 2_000))
+    continue_with(stage, "move", "moved")
+    continue_with(stage, "failover", "promoted")
+    assert select_newest(stage.view, "default", NAME)[0].snapshot.id == "second"
+    assert bool(stage.volume(NAME).chosen_at_ms) == (level == "0.14")
+
+
+@pytest.mark.parametrize("operation", ["restore", "revert", "adoption"])
+def test_chosen_data_keeps_its_default_backup_after_a_canceled_restore(operation):
+    stage = start(operation)
+    stage.store(complete(stage, operation))
+    stage.set_backups(snapshot("second", 2_000))
+    stage.request(backup_id="first0")
+    stage.store(cancel_restore(stage.view, "default", NAME))
+    assert select_newest(stage.view, "default", NAME)[0].snapshot.id == "second"
+
+
+def test_an_empty_replacement_of_chosen_data_has_no_default_backup():
+    stage = start("restore")
+    stage.store(complete(stage, "restore"))
+    stage.store(lifecycle_operations.release(stage.view, "default", NAME, stage.now_ms))
+    stage.scale(1)
+    stage.set_backups(snapshot("empty", 2_000))
+    with pytest.raises(Conflict, match="deleted or replaced in the past"):
+        select_newest(stage.view, "default", NAME)
