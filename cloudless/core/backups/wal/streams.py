@@ -13,6 +13,7 @@ from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
 from cloudless.core.text.control_characters import escape_controls
 
 BASE_RETRY_MS = 600_000
+LONG_OUTAGE_MS = 3_600_000
 STREAMS_MAX = 100
 """Limits the size of the record. The oldest streams expire early."""
 
@@ -104,7 +105,19 @@ def record_errors(repository: BackupRepository, now_ms: int, **errors: str) -> B
         repository, **{name: escape_controls(text)[:ERROR_LENGTH_MAX] for name, text in errors.items()}
     )
     archive = get_archive(updated)
-    if get_archive(repository).upload_error and not archive.upload_error:
+    has_resumed = get_archive(repository).upload_error and not archive.upload_error
+    if has_resumed and _should_end_backoff(repository, now_ms):
         updated = update_archive(updated, resumed_at_ms=now_ms)
     is_failing = archive.receive_error or archive.upload_error
     return update_archive(updated, failing_since_ms=(archive.failing_since_ms or now_ms) if is_failing else 0)
+
+
+def _should_end_backoff(repository: BackupRepository, now_ms: int) -> bool:
+    """An operation that has outlasted an earlier outage of the log has another fault, or the target is flapping."""
+    archive = get_archive(repository)
+    if now_ms - max(archive.failing_since_ms, archive.resumed_at_ms) >= LONG_OUTAGE_MS:
+        return True
+    operations = (repository.backup, repository.verification, repository.pruning)
+    return not any(
+        operation.failures and operation.failing_since_ms < archive.resumed_at_ms for operation in operations
+    )

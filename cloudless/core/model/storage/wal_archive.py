@@ -61,4 +61,4 @@ class WalArchive(Evolving):
     checked_at_ms: int = 0
     pruning_error: str = ""
     resumed_at_ms: int = 0
-    """When the last `upload_error` ended."""
+    """When the end of an `upload_error` last ended the backoff of failed operations."""

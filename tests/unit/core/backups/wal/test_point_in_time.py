@@ -214,3 +214,19 @@ def test_a_failed_backup_is_retried_as_soon_as_the_log_reaches_the_target_again(
         repository = streams.record_errors(repository, stage.now_ms + 1000 * second, upload_error=error)
         delays_s.append((compute_retry_ms(stage.view, repository, repository.backup) - stage.now_ms) // 1000)
     assert delays_s == [4 * 3600, 4 * 3600, 3, 3]
+
+
+@pytest.mark.parametrize(("outage_s", "retry_count"), [(60, 1), (3600, 3)])
+def test_a_flapping_upload_ends_the_backoff_of_a_failing_backup_only_once(stage, outage_s, retry_count):
+    now_ms, retries = stage.now_ms, []
+    repository = update_status(
+        store(stage, SECOND), Operation.BACKUP, failures=7, failing_since_ms=now_ms, finished_at_ms=now_ms
+    )
+    for _ in range(3):
+        repository = streams.record_errors(repository, now_ms + 60_000, upload_error="unreachable")
+        now_ms += 60_000 + 1000 * outage_s
+        repository = streams.record_errors(repository, now_ms, upload_error="")
+        if compute_retry_ms(stage.view, repository, repository.backup) <= now_ms:
+            retries.append(now_ms)
+            repository = update_status(repository, Operation.BACKUP, finished_at_ms=now_ms + 1)
+    assert len(retries) == retry_count
