@@ -227,17 +227,21 @@ class UploadWalResponse(_message.Message):
 
         ARCHIVED_UNTIL_MS_FIELD_NUMBER: _builtins.int
         HAS_UPLOADED_FIELD_NUMBER: _builtins.int
+        SCAN_ERROR_FIELD_NUMBER: _builtins.int
         archived_until_ms: _builtins.int
         has_uploaded: _builtins.bool
+        scan_error: _builtins.str
+        """Why the time of the last commit is unknown. The log was uploaded, and may continue after `archived_until_ms`."""
         def __init__(
             self,
             *,
             archived_until_ms: _builtins.int = ...,
             has_uploaded: _builtins.bool = ...,
+            scan_error: _builtins.str = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["archived_until_ms", b"archived_until_ms", "has_uploaded", b"has_uploaded"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["archived_until_ms", b"archived_until_ms", "has_uploaded", b"has_uploaded", "scan_error", b"scan_error"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -13,6 +13,7 @@ import pytest
 from cloudless.adapters.restic.repository import Repository
 from cloudless.agent.api.wal import AgentWal
 from cloudless.agent.backups.postgresql import spool as spool_module
+from cloudless.agent.backups.postgresql import streams as streams_module
 from cloudless.agent.backups.postgresql.replay import download_log
 from cloudless.agent.backups.postgresql.spool import Spool
 from cloudless.agent.backups.postgresql.streams import SPOOLS, ReceivedStreams
@@ -23,9 +24,10 @@ from cloudless.core import keys
 from cloudless.core.backups.volumes.catalog import format_repository_path, repository_key
 from cloudless.core.backups.volumes.key_ring import KeyRing
 from cloudless.core.backups.volumes.targets import MARKER_FILE, derive_password
+from cloudless.core.backups.wal.batches import index_batches
 from cloudless.core.backups.wal.periods import list_periods
 from cloudless.core.backups.wal.segments import shift_segment
-from cloudless.core.backups.wal.streams import to_wal_repository
+from cloudless.core.backups.wal.streams import end_stream, to_wal_repository
 from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
 from cloudless.errors import BackupError
 from cloudless.rpc.codec import decode_record
@@ -74,13 +76,17 @@ class Log:
         self.spool.create(FIRST_SEGMENT, SEGMENT_BYTES)
         streams = ReceivedStreams(root, 0, None, nullcontext)
         handlers = AgentWal(volume.node_id, None, streams, SimpleNamespace(tasks_loaded=True), None)
-        self.agent = SimpleNamespace(UploadWal=lambda request: handlers.UploadWal(request, None))
+        self.agent = SimpleNamespace(
+            UploadWal=lambda request: handlers.UploadWal(request, None),
+            DeleteWal=lambda request: handlers.DeleteWal(request, None),
+        )
         storage = SimpleNamespace(open=nullcontext, grant=lambda access, *_, **__: nullcontext(access))
         self.repositories = repositories.Repositories(self.stage.view, None, storage)
         clock = SimpleNamespace(wall_ms=lambda: self.now_ms)
         dependencies = SimpleNamespace(replica=self.stage.cluster, repositories=self.repositories, clock=clock)
         self.context = WalContext(dependencies, self, "default", record.id)
-        keeper = SimpleNamespace(is_streaming=True, measure_received_ms=AsyncMock(side_effect=lambda _: self.now_ms))
+        measure = AsyncMock(side_effect=lambda stream: 0 if stream.end_reason else self.now_ms)
+        keeper = SimpleNamespace(is_streaming=True, measure_received_ms=measure)
         self.archiver = archiver.Archiver(self.context, keeper)
 
     async def commit(self, change):
@@ -162,6 +168,49 @@ async def test_a_damaged_upload_is_a_gap_and_the_later_log_stays_restorable(log)
     assert "damaged" in log.context.record.wal.gap
     assert log.list_hours() == [(4, 5)]
     assert await log.download(from_hour=4) == [3, 4, 5]
+
+
+async def end_with_failed_scan(log, monkeypatch):
+    """The last two hours of the log are received, but not uploaded, when the stream ends."""
+    scan = AsyncMock(side_effect=BackupError("Docker is not running"))
+    monkeypatch.setattr(streams_module, "find_last_commit_ms", scan)
+    await log.write(hours=2)
+    with monkeypatch.context() as patch:
+        patch.setattr(log.archiver, "upload", AsyncMock())
+        await log.write(hours=2)
+    await log.context.update(end_stream, "the volume was moved")
+    await log.context.attempt("upload_error", log.archiver.upload())
+    return scan
+
+
+async def test_the_end_of_a_log_becomes_restorable_when_a_failed_scan_is_repeated(log, monkeypatch):
+    scan = await end_with_failed_scan(log, monkeypatch)
+    error = log.context.record.wal.upload_error
+    assert await log.download(from_hour=0) == [1, 2, 3, 4]
+    scan.side_effect = [log.to_ms(4)]
+    assert await log.context.attempt("upload_error", log.archiver.upload())
+    assert log.list_hours() == [(0, 4)]
+    assert "Docker is not running" in error
+    assert index_batches(await log.repository.list_snapshots())["s1"][-1].stream.archived_until_ms == log.to_ms(4)
+    assert not log.spool.exists()
+
+
+async def test_a_scan_that_fails_for_a_day_is_a_gap(log, monkeypatch):
+    await end_with_failed_scan(log, monkeypatch)
+    log.now_ms += 23 * HOUR_MS
+    assert not await log.context.attempt("upload_error", log.archiver.upload())
+    log.now_ms += HOUR_MS
+    assert await log.context.attempt("upload_error", log.archiver.upload())
+    assert "Docker is not running" in log.context.record.wal.gap
+    assert not log.spool.exists()
+
+
+async def test_a_segment_that_is_missing_from_the_last_upload_is_a_gap(log, monkeypatch):
+    monkeypatch.setattr(streams_module, "find_last_commit_ms", AsyncMock(return_value=log.to_ms(3)))
+    await log.context.update(end_stream, "the volume was moved")
+    (log.spool.received / shift_segment(FIRST_SEGMENT, 1, SEGMENT_BYTES)).write_bytes(bytes(SEGMENT_BYTES))
+    await log.archiver.upload()
+    assert "is missing on the node" in log.context.record.wal.gap
 
 
 async def test_a_replay_refuses_an_archive_whose_newest_upload_is_missing(log):

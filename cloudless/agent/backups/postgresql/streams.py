@@ -9,8 +9,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
-
-from loguru import logger
+from typing import NamedTuple
 
 from cloudless.adapters.restic.repository import Repository
 from cloudless.adapters.volume_backups.tree_sync import remove_tree
@@ -33,6 +32,11 @@ SPOOLS = "wal"
 SWEEP_PERIOD_S = 3_600.0
 ABANDONED_AFTER_S = 7 * 86_400.0
 """How long an agent must run without a request for a stream before it deletes the stream's files."""
+
+
+class _Scan(NamedTuple):
+    last_commit_ms: int = 0
+    error: str = ""
 
 
 class ReceivedStreams:
@@ -76,13 +80,17 @@ class ReceivedStreams:
             await self._stop(stream.id)
         if not (fingerprint := await asyncio.to_thread(spool.compute_fingerprint)):
             return pb.UploadWalResponse.Result(archived_until_ms=stream.archived_until_ms)
-        until_ms = request.received_until_ms or await self._find_last_commit_ms(request, spool, fingerprint)
-        stream = replace(stream, archived_until_ms=max(stream.archived_until_ms, until_ms))
+        scan = _Scan() if request.received_until_ms else await self._scan(request, spool, fingerprint)
+        until_ms = max(stream.archived_until_ms, request.received_until_ms, scan.last_commit_ms)
         has_changed = fingerprint != (await asyncio.to_thread(spool.read_state)).uploaded
-        if has_changed:
-            await self._upload_batch(codec.from_message(request.repository, RepositoryAccess), stream, fingerprint)
-        await asyncio.to_thread(spool.trim, request.keep_s)
-        return pb.UploadWalResponse.Result(archived_until_ms=stream.archived_until_ms, has_uploaded=has_changed)
+        # A recovery reads the end of the log from the last upload, which may have followed a failed scan.
+        needs_upload = has_changed or scan.last_commit_ms > stream.uploaded_until_ms
+        if needs_upload:
+            access = codec.from_message(request.repository, RepositoryAccess)
+            await self._upload_batch(access, replace(stream, archived_until_ms=until_ms), fingerprint)
+        if not scan.error:  # The next scan needs the segment with the last commit.
+            await asyncio.to_thread(spool.trim, request.keep_s)
+        return pb.UploadWalResponse.Result(archived_until_ms=until_ms, has_uploaded=needs_upload, scan_error=scan.error)
 
     async def replay(self, stream_id: str, image: ImageAccess, top: Path) -> int:
         """Replay everything that has been received onto the volume directory `top`."""
@@ -112,18 +120,17 @@ class ReceivedStreams:
                 raise BackupVerificationFailed(f"a received segment after {start} is incomplete on the node")
         await asyncio.to_thread(spool.record_upload, names, fingerprint)
 
-    async def _find_last_commit_ms(self, request: pb.UploadWalRequest, spool: Spool, fingerprint: str) -> int:
-        """Return 0 after an error, because the upload is more important than its time."""
+    async def _scan(self, request: pb.UploadWalRequest, spool: Spool, fingerprint: str) -> _Scan:
+        """An error is part of the result, because it must not prevent the upload."""
         scanned, commit_ms = self._last_commits.get(request.stream.id, ("", 0))
         if scanned != fingerprint:
             try:
                 async with _stage(spool, "upload") as (segments, _):
                     commit_ms = await find_last_commit_ms(self._programs, request.image, segments)
             except CloudlessError as error:
-                logger.warning("cannot find the last commit of stream {}: {}", request.stream.id, error)
-                return 0
+                return _Scan(error=str(error))
             self._last_commits[request.stream.id] = fingerprint, commit_ms
-        return commit_ms
+        return _Scan(commit_ms)
 
     async def _stop(self, stream_id: str) -> None:
         if (receiver := self._receivers.get(stream_id)) is not None:

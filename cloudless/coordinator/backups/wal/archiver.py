@@ -32,6 +32,8 @@ LAG_MAX_MS = 180_000
 STANDBY_AGE_MAX_S = 600.0
 """The log is not kept for the replay onto an older standby."""
 KEEP_MARGIN_S = 30.0
+SCAN_RETRY_MS = DAY_MS
+"""How long a leader keeps the files of an ended stream whose last commit cannot be found."""
 CHECK_PARTS = 28
 """A check blocks the uploads, so it reads only one of this many parts."""
 
@@ -42,6 +44,7 @@ class Archiver:
         self._keeper = keeper
         self._repositories = context.dependencies.repositories
         self._is_initialized = False
+        self._scan_failing_since_ms: dict[str, int] = {}
 
     async def run(self) -> None:
         context, clock = self._context, self._context.dependencies.clock
@@ -109,9 +112,9 @@ class Archiver:
             if not context.record.deleting:
                 await self._upload(stream)
         except BackupVerificationFailed as error:
-            if not stream.end_reason:
-                await context.update(streams.end_stream, error.message, context.now_ms())
+            await context.update(streams.record_loss, stream.id, error.message, context.now_ms())
         if stream.end_reason:
+            self._scan_failing_since_ms.pop(stream.id, None)
             async with context.call(stream.node_id) as agent:
                 await agent.DeleteWal(pb.DeleteWalRequest(stream_id=stream.id))
             await context.update(streams.update_stream, stream.id, node_id="")
@@ -135,8 +138,19 @@ class Archiver:
         await context.update(
             streams.record_upload, stream.id, result.archived_until_ms, has_uploaded=result.has_uploaded
         )
-        if measured_at_ms - max(result.archived_until_ms, stream.started_at_ms) > LAG_MAX_MS:
+        if result.scan_error:
+            await self._report_failed_scan(stream, result.scan_error)
+        elif measured_at_ms - max(result.archived_until_ms, stream.started_at_ms) > LAG_MAX_MS:
             raise BackupError(f"the receiver on node {stream.node_id} is several minutes behind the database")
+
+    async def _report_failed_scan(self, stream: WalStream, cause: str) -> None:
+        """Raise BackupError, which keeps the stream's files for another scan, or record a gap after the time limit."""
+        context, now_ms = self._context, self._context.now_ms()
+        message = f"cannot find the last commit in the log on node {stream.node_id}: {cause}"
+        since_ms = self._scan_failing_since_ms.setdefault(stream.id, now_ms) if stream.end_reason else now_ms
+        if now_ms - since_ms < SCAN_RETRY_MS:
+            raise BackupError(message)
+        await context.update(streams.record_loss, stream.id, message, now_ms)
 
     async def _initialize(self, archive: BackupRepository) -> None:
         view = self._context.view

@@ -69,6 +69,14 @@ def end_stream(repository: BackupRepository, reason: str, gap_at_ms: int = 0) ->
     return update_archive(ended, gap=reason, gap_at_ms=gap_at_ms) if gap_at_ms else ended
 
 
+def record_loss(repository: BackupRepository, stream_id: str, reason: str, now_ms: int) -> BackupRepository:
+    """Report that a part of a stream cannot be restored, and end the stream if it is open."""
+    reason = escape_controls(reason)[:ERROR_LENGTH_MAX]
+    if (stream := find_stream(repository, stream_id)) is not None and not stream.end_reason:
+        repository = end_stream(repository, reason)
+    return update_archive(repository, gap=reason, gap_at_ms=now_ms)
+
+
 def detach_streams(repository: BackupRepository) -> BackupRepository:
     """End the streams of a recovered cluster, whose receivers belong to the original cluster."""
     if repository.wal is None:
@@ -118,6 +126,5 @@ def _should_end_backoff(repository: BackupRepository, now_ms: int) -> bool:
     if now_ms - max(archive.failing_since_ms, archive.resumed_at_ms) >= LONG_OUTAGE_MS:
         return True
     operations = (repository.backup, repository.verification, repository.pruning)
-    return not any(
-        operation.failures and operation.failing_since_ms < archive.resumed_at_ms for operation in operations
-    )
+    failing = (operation for operation in operations if operation.failures)
+    return all(operation.failing_since_ms >= archive.resumed_at_ms for operation in failing)
