@@ -1,4 +1,4 @@
-"""Run the scripts that stream, replay and export PostgreSQL against a real server, without containers."""
+"""Run the scripts that stream and replay PostgreSQL against a real server, without containers."""
 
 import shutil
 import socket
@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.api.wal import SOURCE_ADDRESS
+from cloudless.agent.backups.postgresql.programs import find_data_directory
 from cloudless.agent.backups.postgresql.spool import Spool
-from cloudless.agent.backups.presets import build_restore_command, build_script_command
-from cloudless.core.backups.volumes.presets import POSTGRESQL
+from cloudless.agent.backups.presets import build_script_command
 from tests import postgresql
 from tests.waiting import wait_until
 
@@ -238,11 +238,11 @@ def test_a_server_whose_commits_would_wait_is_unsuitable(server):
     assert "commits would wait" in server.configure()["obstacle"]
 
 
-def test_the_export_of_a_crashed_copy_needs_no_login_and_loads(server):
-    server.insert(1)
-    server.copy()
-    export = build_script_command(["postgresql_offline", "postgresql_export", "postgresql_login", "postgresql_dump"])
-    server.run(*export, PGDATA=server.root / "copy", DUMP=server.root / "dump", PGUSER="")
-    dump = (server.root / "dump").read_text()
-    server.run(*build_restore_command(POSTGRESQL, 0, check=False), stdin=dump, PGDATA=server.root / "new")
-    assert server.switch("new") == ["1"]
+def test_the_log_selects_its_data_directory_inside_that_of_an_earlier_version(server):
+    volume = server.root / "volume"
+    server.run("initdb", "--no-sync", volume)
+    server.run("mkdir", volume / "18")
+    server.copy("fast")
+    (server.root / "copy").rename(volume / "18/docker")
+    server.collect()
+    assert find_data_directory(volume, server.root / "wal") == volume / "18/docker"

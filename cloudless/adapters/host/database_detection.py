@@ -6,6 +6,7 @@ Tasks control the contents of the tree, so the search follows no symlink, opens 
 from __future__ import annotations
 
 import os
+import re
 import stat
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
@@ -28,6 +29,7 @@ ENTRIES_MAX = 200
 """The number of entries listed per directory. Marker files are looked up by name, so this limit does not hide them."""
 
 _START_BYTES = 512
+_POSTGRESQL_DIRECTORY = re.compile(r"base|global|log|pg_\w+")
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
@@ -75,15 +77,18 @@ def _inspect(
     """Scan one directory for database files. Return the databases and the subdirectories to scan next."""
     directory = _open_directory(top, path)
     try:
-        for marker, kind in markers.items():
-            if _has_marker(directory, marker):
-                version = _read_version(directory, marker) if kind == POSTGRESQL else ""
-                return [Database(kind, path, version)], []
+        marker = next((marker for marker in markers if _has_marker(directory, marker)), None)
+        if marker is not None and markers[marker] != POSTGRESQL:
+            return [Database(markers[marker], path)], []
         with os.scandir(directory) as listing:
             entries = sorted(islice(listing, ENTRIES_MAX), key=lambda entry: entry.name)
+        subdirectories = [path / entry.name for entry in entries if entry.is_dir(follow_symlinks=False)]
+        if marker is not None:  # The data directory of a later version can be inside that of an earlier version.
+            others = [other for other in subdirectories if not _POSTGRESQL_DIRECTORY.fullmatch(other.name)]
+            return [Database(POSTGRESQL, path, _read_version(directory, marker))], others
         files = [entry.name for entry in entries if with_sqlite and entry.is_file(follow_symlinks=False)]
         databases = [Database(SQLITE, path / name) for name in files if _is_sqlite(directory, name)]
-        return databases, [path / entry.name for entry in entries if entry.is_dir(follow_symlinks=False)]
+        return databases, subdirectories
     finally:
         os.close(directory)
 

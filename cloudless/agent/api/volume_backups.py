@@ -14,6 +14,7 @@ from cloudless.agent.backups.command_runner import CommandRunner
 from cloudless.agent.backups.download import SnapshotDownloader
 from cloudless.agent.backups.export import stream_archive
 from cloudless.agent.backups.operations import BackupOperations, Connect
+from cloudless.agent.backups.postgresql.server_settings import ServerSettings
 from cloudless.agent.backups.storage_relay import RenewableGrants
 from cloudless.agent.backups.upload import VolumeUploader
 from cloudless.agent.state.volumes import VolumeStore
@@ -48,6 +49,7 @@ class AgentBackups:
         self._capture = VolumeCapture(data_dir, reserve_mb, volumes, runner, images)
         self._uploader = VolumeUploader(self._capture, connect)
         self._downloader = SnapshotDownloader(volumes, reserve_mb, CommandRunner(data_dir, reserve_mb, runner), connect)
+        self._settings = ServerSettings(volumes, runner)
         self._operations = BackupOperations(grants)
 
     async def close(self) -> None:
@@ -86,7 +88,7 @@ class AgentBackups:
     def UpgradeData(self, request: pb.UpgradeDataRequest, context: Any) -> AsyncGenerator[pb.UpgradeDataResponse, None]:
         self._require_ready()
         _validate_directory(request.volume)
-        work = partial(self._downloader.upgrade, request, self._capture)
+        work = partial(self._downloader.upgrade, request, self._capture, self._settings)
         return self._operations.stream(("upgrade", request.source_id), work, pb.UpgradeDataResponse)
 
     def ArchiveVolume(

@@ -24,6 +24,7 @@ from cloudless.agent.backups.capture import VolumeCapture
 from cloudless.agent.backups.command_runner import CommandRunner
 from cloudless.agent.backups.operations import Connect, Progress
 from cloudless.agent.backups.postgresql.replay import download_log, replay_log
+from cloudless.agent.backups.postgresql.server_settings import ServerSettings
 from cloudless.agent.backups.postgresql.upgrade import convert_data
 from cloudless.agent.backups.restored_tree import create_empty, move_tree, require_layout
 from cloudless.agent.backups.snapshot_commands import Dump, SnapshotCommands
@@ -94,20 +95,20 @@ class SnapshotDownloader:
             return pb.RestoredSnapshot(file_count=tags.file_count, size_bytes=tags.size_bytes)
 
     async def upgrade(
-        self, request: pb.UpgradeDataRequest, capture: VolumeCapture, progress: Progress
+        self, request: pb.UpgradeDataRequest, capture: VolumeCapture, servers: ServerSettings, progress: Progress
     ) -> pb.UpgradeDataResponse.Result:
         volume, programs = codec.from_message(request.volume, HeldVolume), self._commands.programs
         if self._volumes.has(volume.id):
             return pb.UpgradeDataResponse.Result()
         await programs.fetch(request.new_image)
+        settings = await servers.read(request.source_id, request.upgrade.workload, is_rehearsal=request.is_rehearsal)
         started_s = time.monotonic()
         async with self._open_staging(volume.id) as staging:
             with self._volumes.reserve():
                 async with capture.copy([request.source_id], request.freeze_timeout_s) as captured:
                     copy, space = captured.volumes[request.source_id].path, StagingSpace(staging, self._reserve_bytes)
-                    converted = _Restored(
-                        await convert_data(programs, request, copy, space, progress), is_claim(volume.name)
-                    )
+                    tree = await convert_data(programs, request, settings, copy, space, progress)
+            converted = _Restored(tree, is_claim(volume.name))
             if not request.is_rehearsal:
                 await _finish(self._install(volume, converted, staging.with_name(f"{staging.name}.complete")))
         return pb.UpgradeDataResponse.Result(duration_s=time.monotonic() - started_s)

@@ -45,7 +45,11 @@ class SnapshotCommands:
             command = build_restore_command(preset, request.spec.limits.memory_mb, check=check)
             request = replace(request, command=command, owns_directory=True)
         mounted = await asyncio.to_thread(create_empty, tree, is_claim=is_claim(source.volume_name))
-        await self._run(request, dump, f"{preset.title} restore" if preset else "restore command")
+        try:
+            await self._run(request, dump, f"{preset.title} restore" if preset else "restore command")
+        except BackupVerificationFailed as error:
+            hint = error.hint or "to edit the dump or load it by hand, get it with `cloudless backup download`"
+            raise BackupVerificationFailed(error.message, hint=hint) from error
         await asyncio.to_thread(self._require_data, mounted)
 
     async def check(self, command: Sequence[str], tree: Path, dump: Dump | None = None) -> None:

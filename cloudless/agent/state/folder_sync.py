@@ -20,6 +20,7 @@ from typing import Any
 from loguru import logger
 
 from cloudless.adapters.host.artifact_files import ReadContent, adjust_permissions
+from cloudless.adapters.host.database_detection import find_databases
 from cloudless.adapters.host.durable_files import write_durably
 from cloudless.adapters.host.volume_files import VolumeTree
 from cloudless.core.artifacts.file_index import Entry, EntryKind, Index
@@ -71,6 +72,12 @@ def read_sync_state(volume: Path) -> SyncState:
         return SyncState()
 
 
+def copy_sync_state(source: Path, volume: Path) -> None:
+    """Record that a claim replaces the claim `source`, so that the same folder version is not applied again."""
+    if (state := read_sync_state(source)) != SyncState():
+        _write(volume, state)
+
+
 def sync_folder(
     volume: Path, target: SyncState, read: ReadContent, mounted: Collection[str] = (), *, marks_generated: bool = True
 ) -> list[str]:
@@ -87,7 +94,8 @@ def sync_folder(
         )
         applied = replace(applied, index=(top,))
     tree = VolumeTree(volume)
-    guarded = find_protected_paths(applied.index, applied.begun, new, tree.has, tree.is_sqlite)
+    servers = {database.kind for database in find_databases(volume, with_sqlite=False)}
+    guarded = find_protected_paths(applied.index, applied.begun, new, tree.has, tree.is_sqlite, servers)
     generated = _find_generated(applied, new, tree) if marks_generated else set(applied.generated)
     paths = {entry.path for entry in new}
     omitted = set(filter(tree.has, generated - paths))

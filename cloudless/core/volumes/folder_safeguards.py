@@ -5,8 +5,9 @@ version may come from a checkout with different data or no data.
 
 ::
 
-    the volume contains a database               the database is kept intact, because mixing versions corrupts it
-    most files of a directory would be deleted   the files are kept
+    the volume contains a database                the database is kept intact, because mixing versions corrupts it
+    the folder has another database of that kind  it is not copied, because it could hide the volume's database
+    most files of a directory would be deleted    the files are kept
 
 Afterwards, the protected files are treated as if tasks had created them.
 """
@@ -14,11 +15,11 @@ Afterwards, the protected files are treated as if tasks had created them.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from posixpath import basename
 
 from cloudless.core.artifacts.file_index import EntryKind, Index
-from cloudless.core.volumes.database_detection import SERVER_MARKERS
+from cloudless.core.volumes.database_detection import SERVER_EXECUTABLES, SERVER_MARKERS
 from cloudless.core.volumes.folder_sync import ROOT, find_changed, parent_of
 
 BULK_DELETION_MIN_FILES = 5
@@ -31,13 +32,14 @@ def find_protected_paths(
     new: Index,
     exists: Callable[[str], bool],
     is_sqlite: Callable[[str], bool],
+    servers: Collection[str] = (),
 ) -> dict[str, str]:
     """Return the paths that a folder sync must not change.
 
     Each path maps to the database or directory that it belongs to.
 
     `exists` returns whether a path exists in the volume. `is_sqlite` returns whether a file starts with the SQLite
-    header.
+    header. `servers` has the kinds of the databases in the volume.
     """
     applied_paths, interrupted_paths = (
         {entry.path for entry in applied},
@@ -49,7 +51,13 @@ def find_protected_paths(
         # A path from an interrupted update may be incomplete.
         return path in applied_paths or (path not in interrupted_paths and exists(path))
 
-    databases = {parent_of(path) for path in paths if basename(path) in SERVER_MARKERS and is_in_use(path)}
+    def is_second_database(marker: str) -> bool:
+        # An application can have any number of LevelDB stores.
+        kind = SERVER_MARKERS[basename(marker)]
+        return kind in servers and kind in SERVER_EXECUTABLES and marker not in interrupted_paths
+
+    markers = (path for path in paths if basename(path) in SERVER_MARKERS)
+    databases = {parent_of(marker) for marker in markers if is_in_use(marker) or is_second_database(marker)}
     databases.intersection_update(ancestor for path in changed for ancestor in _list_ancestors(path))
     protected = _find_deleted_in_bulk(applied, new)
     directories = {entry.path for entry in (*applied, *new) if entry.kind is EntryKind.DIRECTORY}

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from cloudless.adapters.host import volume_files
-from cloudless.agent.state.folder_sync import SyncState, read_sync_state, sync_folder
+from cloudless.agent.state.folder_sync import SyncState, copy_sync_state, read_sync_state, sync_folder
 from tests.unit.agent.folder_sync_fixtures import V1, V2, bring, index_of, read
 
 pytestmark = pytest.mark.any_user
@@ -173,3 +173,16 @@ def test_a_generated_file_survives_a_checkout_without_it_and_still_receives_edit
         for other in ({"a": "1"}, {}):
             bring(volume, other)
             assert read(volume) == files | other
+
+
+def test_a_converted_volume_does_not_get_the_local_database_of_the_old_version(volume, tmp_path):
+    local = {"PG_VERSION": "15", "table": "old"}
+    bring(volume, local)
+    converted = tmp_path / "converted/data"
+    (converted / "18/docker").mkdir(parents=True)
+    (converted / "18/docker/PG_VERSION").write_text("18")
+    whole = read(converted)
+    copy_sync_state(volume, converted)
+    assert not read_sync_state(converted).needs_sync(repr(local), 2)
+    for text in ("edited", "edited again"):
+        assert (bring(converted, local | {"table": text}), read(converted)) == (["."], whole)

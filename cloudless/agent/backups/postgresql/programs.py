@@ -6,6 +6,7 @@ import asyncio
 import os
 import secrets
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -21,6 +22,9 @@ from cloudless.errors import BackupError
 from cloudless.ports import StartRequest
 from cloudless.rpc.v1.agent_backup_pb2 import ImageAccess
 
+_IDENTIFIER_BYTES = 8
+_SEGMENT_IDENTIFIER_OFFSET = 24
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Program:
@@ -34,6 +38,7 @@ class Program:
     inputs: Mapping[str, Path] = field(default_factory=dict)
     owner: tuple[int, int] = field(default_factory=lambda: (os.geteuid(), os.getegid()))
     timeout_s: float | None = None
+    security_options: tuple[str, ...] = ()
 
 
 class ProgramRunner:
@@ -59,14 +64,28 @@ class ProgramRunner:
         raise BackupError("PostgreSQL's programs need Docker", hint="check that Docker is running on the node")
 
 
-def find_data_directory(top: Path) -> Path:
-    """Return the only PostgreSQL data directory in a volume. This call blocks."""
+def find_data_directory(top: Path, segments: Path) -> Path:
+    """Return the PostgreSQL data directory in a volume to which the log in `segments` belongs. This call blocks."""
     found = [top / other.path for other in find_databases(top, with_sqlite=False) if other.kind == POSTGRESQL]
-    if len(found) > 1:  # The others may be left over from a manual upgrade.
+    if len(found) > 1:  # The others may be left over from an upgrade.
+        identifiers = {_read_identifier(segment, _SEGMENT_IDENTIFIER_OFFSET) for segment in segments.iterdir()} - {b""}
+        found = [path for path in found if _read_identifier(path / "global/pg_control", 0) in identifiers] or found
+    if len(found) > 1:
         found = [path for path in found if os.path.lexists(path / "postmaster.pid")] or found
     if len(found) != 1:
         raise BackupError(f"the volume must contain one PostgreSQL data directory, but it contains {len(found)}")
     return found[0]
+
+
+def _read_identifier(path: Path, offset: int) -> bytes:
+    """Return the system identifier that initdb has assigned, or nothing if the file cannot be read."""
+    with suppress(OSError):
+        file = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+        try:
+            return os.pread(file, _IDENTIFIER_BYTES, offset)
+        finally:
+            os.close(file)
+    return b""
 
 
 def read_owner(path: Path) -> tuple[int, int]:
@@ -104,7 +123,10 @@ def _build_start_request(program: Program) -> StartRequest:
         stop_signal="SIGINT",
         container=ContainerSettings(no_network=True, no_healthcheck=True),
         security_context=SecurityContext(
-            run_as_user=program.owner[0], run_as_group=program.owner[1], drop_capabilities=("ALL",)
+            run_as_user=program.owner[0],
+            run_as_group=program.owner[1],
+            drop_capabilities=("ALL",),
+            options=program.security_options,
         ),
     )
     return StartRequest(

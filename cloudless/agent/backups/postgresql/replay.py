@@ -27,7 +27,7 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 async def replay_log(programs: ProgramRunner, image: ImageAccess, top: Path, segments: Path, until_ms: int = 0) -> int:
     """Return the time of the last replayed commit, or 0. After an error, the data in `top` is unusable."""
-    directory = await asyncio.to_thread(find_data_directory, top)
+    directory = await asyncio.to_thread(find_data_directory, top, segments)
     last_moment = _EPOCH + timedelta(milliseconds=until_ms, microseconds=999)
     limit = f"{last_moment:%Y-%m-%dT%H:%M:%S.%f}" if until_ms else "end"
     program = Program(

@@ -17,14 +17,23 @@ LOAD_MEMORY_MAX_MB = 1024
 
 def build_dump_command(preset: Preset, mount_paths: Iterable[str]) -> tuple[str, ...]:
     """`mount_paths` are the paths of the volume in the task. An image volume has none."""
-    login = ["postgresql_login"] if preset is POSTGRESQL else []
-    return build_script_command([*login, f"{preset.name}_dump"], *mount_paths)
+    functions = ["postgresql_login", "postgresql_header"] if preset is POSTGRESQL else []
+    return build_script_command([*functions, f"{preset.name}_dump"], *mount_paths)
 
 
 def build_restore_command(preset: Preset, memory_limit_mb: int, *, check: bool) -> tuple[str, ...]:
     """With `check`, the command also checks the loaded tables. This may modify the database."""
     memory_mb = min(memory_limit_mb or LOAD_MEMORY_MAX_MB, LOAD_MEMORY_MAX_MB)
     return build_script_command([f"{preset.name}_restore"], str(memory_mb), "check" if check else "restore")
+
+
+def build_export_command(new_major: str) -> tuple[str, ...]:
+    names = ["postgresql_offline", "postgresql_login", "postgresql_header", "postgresql_export"]
+    return build_script_command(names, new_major)
+
+
+def build_export_dump_command(new_major: str) -> tuple[str, ...]:
+    return build_script_command(["postgresql_offline", "postgresql_header", "postgresql_export_dump"], new_major)
 
 
 def build_script_command(names: Sequence[str], *arguments: str) -> tuple[str, ...]:
