@@ -24,10 +24,11 @@ from cloudless.core import keys
 from cloudless.core.backups.volumes.catalog import format_repository_path, repository_key
 from cloudless.core.backups.volumes.key_ring import KeyRing
 from cloudless.core.backups.volumes.targets import MARKER_FILE, derive_password
-from cloudless.core.backups.wal.batches import index_batches
+from cloudless.core.backups.wal.batches import index_uploads
 from cloudless.core.backups.wal.periods import list_periods
 from cloudless.core.backups.wal.segments import shift_segment
-from cloudless.core.backups.wal.streams import end_stream, to_wal_repository
+from cloudless.core.backups.wal.streams import end_stream, to_wal_repository, update_archive
+from cloudless.core.model import ClusterRecord
 from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
 from cloudless.errors import BackupError
 from cloudless.rpc.codec import decode_record
@@ -62,6 +63,7 @@ class Log:
 
     def __init__(self, root):
         self.root, self.stage, self.segments = root, RestoreStage.backed_up(), {}
+        self.partial_segments = {}
         self.now_ms = self.started_at_ms = time.time_ns() // 1_000_000
         volume = self.stage.volume(NAME)
         stream = WalStream(id="s1", node_id=volume.node_id, segment_bytes=SEGMENT_BYTES, started_at_ms=self.now_ms)
@@ -107,7 +109,7 @@ class Log:
                 partial.write_bytes(self.segments[partial.stem])
                 partial.rename(partial.with_suffix(""))
             name = shift_segment(FIRST_SEGMENT, len(self.segments), SEGMENT_BYTES)
-            self.segments[name] = os.urandom(100).ljust(SEGMENT_BYTES, b"\0")
+            self.segments[name] = self.partial_segments[name] = os.urandom(100).ljust(SEGMENT_BYTES, b"\0")
             (self.spool.received / f"{name}.partial").write_bytes(self.segments[name])
             self.now_ms += HOUR_MS
             await self.archiver.upload()
@@ -116,9 +118,12 @@ class Log:
         """Return the numbers of the segments that a replay receives, and check their contents."""
         record, staging = self.context.record, self.root / f"staging-{from_hour}"
         staging.mkdir()
-        async with self.repositories.grant_wal(record, record.wal.streams[0], "n0", self.to_ms(from_hour)) as wal:
+        stream = next(stream for stream in record.wal.streams if stream.archived_until_ms >= self.to_ms(from_hour))
+        async with self.repositories.grant_wal(record, stream, "n0", self.to_ms(from_hour)) as wal:
             paths = sorted((await download_log(self.repository, wal, staging)).iterdir())
-        assert all(path.read_bytes() == self.segments[path.name] for path in paths)
+        assert all(path.read_bytes() == self.segments[path.name] for path in paths[:-1])
+        last_segments = self.segments if stream.id == "s1" else self.partial_segments
+        assert paths[-1].read_bytes() == last_segments[paths[-1].name]
         return [int(path.name[-8:], 16) for path in paths]
 
     def list_hours(self):
@@ -170,6 +175,24 @@ async def test_a_damaged_upload_is_a_gap_and_the_later_log_stays_restorable(log)
     assert await log.download(from_hour=4) == [3, 4, 5]
 
 
+async def test_the_log_before_a_damaged_upload_stays_restorable(log):
+    log.stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.14"))
+    await log.context.update(update_archive, window_s=24 * 3600)
+    await log.write(hours=4)
+    earlier_packs = set((log.directory / "data").glob("*/*"))
+    await log.write(hours=1)
+    packs = set((log.directory / "data").glob("*/*")) - earlier_packs
+    await log.write(hours=1)
+    await log.back_up()
+    await log.write(hours=1)
+    max(packs, key=lambda path: path.stat().st_size).unlink()
+    for _ in range(2):
+        await log.archiver.prune()
+        assert log.list_hours() == [(0, 4), (6, 7)]
+    assert await log.download(from_hour=0) == [1, 2, 3, 4]
+    assert await log.download(from_hour=6) == [5, 6, 7]
+
+
 async def end_with_failed_scan(log, monkeypatch):
     """The last two hours of the log are received, but not uploaded, when the stream ends."""
     scan = AsyncMock(side_effect=BackupError("Docker is not running"))
@@ -191,7 +214,7 @@ async def test_the_end_of_a_log_becomes_restorable_when_a_failed_scan_is_repeate
     assert await log.context.attempt("upload_error", log.archiver.upload())
     assert log.list_hours() == [(0, 4)]
     assert "Docker is not running" in error
-    assert index_batches(await log.repository.list_snapshots())["s1"][-1].stream.archived_until_ms == log.to_ms(4)
+    assert index_uploads(await log.repository.list_snapshots())["s1"][-1].stream.archived_until_ms == log.to_ms(4)
     assert not log.spool.exists()
 
 

@@ -31,7 +31,7 @@ from cloudless.core.backups.volumes.snapshot_tags import DUMP_METHOD
 from cloudless.core.backups.volumes.storage_nodes import format_location
 from cloudless.core.backups.volumes.streaming import require_method_support
 from cloudless.core.backups.volumes.targets import build_access, derive_password
-from cloudless.core.backups.wal.batches import index_batches, select_batches
+from cloudless.core.backups.wal.batches import index_uploads, list_batches, select_batches
 from cloudless.core.backups.wal.streams import to_wal_repository
 from cloudless.core.model import BackupPolicy, BackupRepository, BackupTargetRecord, VolumeSnapshot
 from cloudless.core.model.storage.wal_archive import DatabaseImage, WalStream
@@ -164,7 +164,7 @@ class Repositories:
         with suppress(RepositoryMissing):
             async with self.lock(archive), self.open(archive) as repository:
                 listed = await repository.list_snapshots()
-        batches = select_batches(index_batches(listed).get(stream.id, ()), from_ms, until_ms)
+        batches = select_batches(list_batches(index_uploads(listed), stream), from_ms, until_ms)
         expected_ms = min(until_ms or stream.uploaded_until_ms, stream.uploaded_until_ms)
         if not batches or batches[-1].stream.archived_until_ms < expected_ms:
             raise BackupError(

@@ -14,7 +14,8 @@ from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.base_backups import DAY_MS, list_streams
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.backups.wal import retention, streams
-from cloudless.core.backups.wal.batches import adopt_batches, index_batches
+from cloudless.core.backups.wal.batches import adopt_batches
+from cloudless.core.backups.wal.damage import exclude_damaged
 from cloudless.core.backups.wal.periods import is_upload_awaited
 from cloudless.core.backups.wal.sources import find_server_task
 from cloudless.core.model import BackupRepository
@@ -194,8 +195,6 @@ class Archiver:
         if abs(now_ms - archive.checked_at_ms) < DAY_MS and not archive.pruning_error:
             return frozenset()
         result = await repository.check(f"{now_ms // DAY_MS % CHECK_PARTS + 1}/{CHECK_PARTS}", repair=True)
-        batches = (batch for batches in index_batches(listed).values() for batch in batches)
-        damaged = [batch for batch in batches if batch.snapshot.id in result.damaged_ids]
-        await context.update(retention.exclude_damaged, damaged, now_ms)
+        await context.update(exclude_damaged, context.view, listed, result.damaged_ids, now_ms)
         await context.update(streams.update_archive, checked_at_ms=now_ms)
         return result.damaged_ids

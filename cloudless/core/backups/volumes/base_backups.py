@@ -19,7 +19,7 @@ def list_bases(repository: BackupRepository, stream: WalStream) -> list[VolumeSn
     return [
         snapshot
         for snapshot in repository.snapshots
-        if snapshot.wal_stream_id in ("", stream.id)
+        if snapshot.wal_stream_id in ("", stream.original_id)
         and stream.started_at_ms <= snapshot.captured_at_ms
         and (not stream.end_reason or snapshot.captured_at_ms <= stream.archived_until_ms)
         and not (is_dump(snapshot.method) or snapshot.method == LIVE_METHOD)

@@ -7,7 +7,7 @@ incomplete segment. The tags are stored in targets: never rename one.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core.backups.volumes.base_backups import list_streams
@@ -58,16 +58,22 @@ def parse_batch(snapshot: ResticSnapshot) -> WalBatch | None:
         return None
 
 
-def index_batches(snapshots: Iterable[ResticSnapshot]) -> dict[str, list[WalBatch]]:
-    """Return the last upload of each batch, by stream ID and in the order of the log."""
+def index_uploads(snapshots: Iterable[ResticSnapshot]) -> dict[str, list[WalBatch]]:
+    """Return the complete uploads, by stream ID and in the order of the log."""
 
     def rank(batch: WalBatch) -> tuple[str, int, int, int]:
         return batch.first_segment, batch.snapshot.size_bytes, batch.stream.archived_until_ms, batch.snapshot.time_ms
 
-    index: dict[str, dict[str, WalBatch]] = {}
-    for batch in sorted(filter(None, map(parse_batch, snapshots)), key=rank):
-        index.setdefault(batch.stream.id, {})[batch.first_segment] = batch
-    return {stream_id: list(batches.values()) for stream_id, batches in index.items()}
+    index: dict[str, list[WalBatch]] = {}
+    for upload in sorted(filter(None, map(parse_batch, snapshots)), key=rank):
+        index.setdefault(upload.stream.id, []).append(upload)
+    return index
+
+
+def list_batches(index: Mapping[str, Sequence[WalBatch]], stream: WalStream) -> list[WalBatch]:
+    """Return the last upload of each of a stream's batches, in the order of the log."""
+    uploads = (upload for upload in index.get(stream.original_id, ()) if _belongs_to(upload, stream))
+    return list({upload.first_segment: upload for upload in uploads}.values())
 
 
 def select_batches(batches: Sequence[WalBatch], from_ms: int, until_ms: int = 0) -> list[WalBatch]:
@@ -87,10 +93,18 @@ def adopt_batches(repository: BackupRepository, snapshots: Iterable[ResticSnapsh
     if not streams:
         return repository
     image = list_streams(repository)[-1].image
-    for stream_id, batches in index_batches(snapshots).items():
-        found = replace(batches[-1].stream, image=image, end_reason="the stream was found in the target")
+    for stream_id, uploads in index_uploads(snapshots).items():
+        found = replace(uploads[-1].stream, image=image, end_reason="the stream was found in the target")
         known = streams.get(stream_id, found)
         if found.archived_until_ms > known.uploaded_until_ms:
             streams[stream_id] = replace(known, archived_until_ms=max(known.archived_until_ms, found.archived_until_ms))
     ordered = sorted(streams.values(), key=lambda stream: (not stream.end_reason, stream.started_at_ms))
     return update_archive(repository, streams=tuple(ordered[-STREAMS_MAX:]))
+
+
+def _belongs_to(upload: WalBatch, stream: WalStream) -> bool:
+    """A replay must not receive the segments on the other side of a damaged upload."""
+    until_ms = upload.stream.archived_until_ms
+    if stream.damaged_until_ms and until_ms <= stream.damaged_until_ms:
+        return False
+    return not stream.parent_id or until_ms <= stream.archived_until_ms

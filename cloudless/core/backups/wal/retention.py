@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.base_backups import DAY_MS, list_bases, list_streams
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
-from cloudless.core.backups.wal.batches import WalBatch, index_batches, parse_batch, select_batches
-from cloudless.core.backups.wal.streams import end_stream, find_stream, get_archive, update_archive, update_stream
+from cloudless.core.backups.wal.batches import index_uploads, list_batches, parse_batch, select_batches
+from cloudless.core.backups.wal.streams import end_stream, get_archive, update_archive
 from cloudless.core.model import BackupRepository
 from cloudless.core.state.cluster_view import View
 
@@ -49,17 +49,6 @@ def expire_streams(repository: BackupRepository, view: View, now_ms: int) -> Bac
     return update_archive(repository, streams=tuple(kept))
 
 
-def exclude_damaged(repository: BackupRepository, damaged: Iterable[WalBatch], now_ms: int) -> BackupRepository:
-    """Start each stream after its last damaged batch."""
-    for batch in damaged:
-        if (stream := find_stream(repository, batch.stream.id)) is not None:
-            start_ms = max(stream.started_at_ms, batch.uploaded_at_ms)
-            repository = update_stream(repository, stream.id, started_at_ms=start_ms)
-            repository = end_stream(repository, "the archive is damaged")
-            repository = update_archive(repository, gap="a check found damaged data in the target", gap_at_ms=now_ms)
-    return repository
-
-
 def exclude_all(repository: BackupRepository, now_ms: int) -> BackupRepository:
     """End all periods of a deleted archive. A stream remains until its receiver has deleted its files."""
     reason = "its repository was deleted from the target"
@@ -70,10 +59,10 @@ def exclude_all(repository: BackupRepository, now_ms: int) -> BackupRepository:
 
 def select_unneeded(repository: BackupRepository, snapshots: Sequence[ResticSnapshot]) -> set[str]:
     """Return the IDs of the uploads that have been replaced or have expired."""
-    index = index_batches(snapshots)
+    index = index_uploads(snapshots)
     needed = {
         batch.snapshot.id
         for stream in list_streams(repository)
-        for batch in select_batches(index.get(stream.id, ()), stream.started_at_ms)
+        for batch in select_batches(list_batches(index, stream), stream.started_at_ms)
     }
     return {snapshot.id for snapshot in snapshots if parse_batch(snapshot)} - needed

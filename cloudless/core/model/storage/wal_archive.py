@@ -35,6 +35,14 @@ class WalStream(Evolving):
     end_reason: str = ""
     uploaded_until_ms: int = 0
     """The value of `archived_until_ms` at the last upload. An idle database needs no uploads."""
+    parent_id: str = ""
+    """Set if this is the intact part of that stream before a damaged upload. Its uploads and bases have that ID."""
+    damaged_until_ms: int = 0
+    """The uploads up to this time do not belong to the stream, because the last of them was damaged."""
+
+    @property
+    def original_id(self) -> str:
+        return self.parent_id or self.id
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

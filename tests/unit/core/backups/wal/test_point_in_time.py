@@ -134,7 +134,9 @@ def test_only_the_last_complete_upload_of_each_needed_batch_is_used(stage):
     repository = store(stage, replace(SECOND, started_at_ms=2 * DAY_MS))
     assert retention.select_unneeded(repository, listed) == {"expired", "replaced"}
     for until_ms, expected in ((3 * DAY_MS, ["b"]), (4 * DAY_MS, ["b", "c"]), (0, ["b", "c"])):
-        selected = batches.select_batches(batches.index_batches(listed)["s2"], 2 * DAY_MS, until_ms)
+        selected = batches.select_batches(
+            batches.list_batches(batches.index_uploads(listed), SECOND), 2 * DAY_MS, until_ms
+        )
         assert [batch.snapshot.id for batch in selected] == expected
 
 
