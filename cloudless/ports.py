@@ -367,6 +367,7 @@ class StartRequest:
     - `hostname` is the host name that the replica keeps. It takes precedence over the host name in `spec`.
     - `owner` is the task ID and attempt number of the container whose namespaces a sidecar joins.
     - `overlapped_task_id` is a task that may keep using this task's exclusive volumes.
+    - `has_protected_volume` means that the task must start only if the watchdog can cut it off.
     """
 
     task_id: str
@@ -390,6 +391,7 @@ class StartRequest:
     hostname: str = ""
     owner: tuple[str, int] | None = None
     overlapped_task_id: str = ""
+    has_protected_volume: bool = False
 
     @property
     def log_name(self) -> str:

@@ -15,6 +15,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import psutil
 import pytest
@@ -520,6 +521,19 @@ async def test_the_ids_of_new_and_existing_containers_are_recorded(agent, tmp_pa
         await agent.start("exit 0", task_id=task_id)
     recorded = {path.name: path.read_text() for path in ContainerIdFiles(tmp_path).directory.iterdir()}
     assert recorded == {row["Labels"]["cloudless.task"]: row["Id"] for row in agent.daemon.containers()}
+
+
+async def test_a_task_with_a_protected_volume_does_not_start_without_a_recorded_id(agent, tmp_path, monkeypatch):
+    await agent.end()
+    agent.build = partial(DockerExecutor, id_files=ContainerIdFiles(tmp_path))
+    agent.begin()
+    monkeypatch.setattr(Path, "write_bytes", Mock(side_effect=OSError("Too many open files")))
+    spec = TaskSpec(image=IMAGE, command=("sleep", "600"))
+    request = StartRequest(task_id="protected", attempt=1, spec=spec, has_protected_volume=True)
+    with pytest.raises(ExecutorUnavailable, match="Too many open files"):
+        await agent.executor.start(request)
+    assert (await agent.start(task_id="other")).running
+    await agent.until(lambda: agent.states() == {"cloudless-other-1": "running"})
 
 
 async def test_a_later_attempt_ends_an_earlier_one_and_only_the_newest_are_kept(agent: Agent) -> None:

@@ -170,7 +170,8 @@ class DockerExecutor:
         rows = await self._containers.list_rows()
         for row in rows:
             if self._id_files is not None and row["State"] in ACTIVE_STATES:
-                await asyncio.to_thread(self._id_files.write, row["Labels"][LABEL_TASK], row["Id"])
+                with suppress(OSError):  # The ID was recorded before the container started.
+                    await asyncio.to_thread(self._id_files.write, row["Labels"][LABEL_TASK], row["Id"])
         instances = {row_name(row): read_row(row) for row in rows}
         inspections = [asyncio.create_task(self._adopt(row, instances)) for row in rows]
         try:

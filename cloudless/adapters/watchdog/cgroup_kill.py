@@ -7,17 +7,23 @@ open, so their connections are aborted too. The watchdog imports this module, wh
 from __future__ import annotations
 
 import ctypes
+import errno
 import os
 import signal
 import socket
 import struct
 import threading
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 
 CGROUP_ROOT = "/sys/fs/cgroup"
 CONTAINER_ID_LENGTH = 64
 LIBC = ctypes.CDLL(None)
+
+OnError = Callable[[OSError], None]
+"""Receives a read error, after which an empty result proves nothing. The kill continues with the other cgroups."""
+_ABSENT_ERRNOS = (errno.ENOENT, errno.ENOTDIR, errno.ENODEV, errno.EOPNOTSUPP)
+"""A cgroup that is being removed returns ENODEV. A threaded one returns EOPNOTSUPP, and its parent has the PIDs."""
 
 # See sock_diag(7).
 _NETLINK_SOCK_DIAG, _SOCK_DIAG_BY_FAMILY, _SOCK_DESTROY = 4, 20, 21
@@ -40,34 +46,37 @@ class Cgroups:
 
     def kill(self, task_id: str) -> int | None:
         """Kill a task. Return how many of its processes have not exited yet, or None if one may still run."""
-        cgroups = self.find(task_id)
+        errors: list[OSError] = []
+        container_id = self._read_container_id(task_id, errors.append)
+        cgroups = self._find(task_id, container_id, errors.append)
         killed = {pid for cgroup in cgroups for pid in _kill_members(cgroup)}
         for cgroup in cgroups:  # in version 1, a killed process exits only after it is thawed
             write_control(f"{cgroup}/freezer.state", "THAWED")
-        remaining = {pid for cgroup in cgroups for pid in read_members(cgroup)}
+        remaining = {pid for cgroup in cgroups for pid in read_members(cgroup, errors.append)}
         if remaining:
             self._start_abort(task_id, remaining)
         # An agent in a container sees neither systemd nor the cgroups of other containers.
-        is_visible = cgroups or (self._read_container_id(task_id) and os.path.isdir("/run/systemd/system"))
-        return len(remaining) if is_visible and remaining <= killed else None
+        is_visible = cgroups or (container_id and os.path.isdir("/run/systemd/system"))
+        return len(remaining) if is_visible and not errors and remaining <= killed else None
 
-    def has_members(self, task_id: str) -> bool:
-        return any(map(read_members, self.find(task_id)))
+    def may_have_members(self, task_id: str) -> bool:
+        errors: list[OSError] = []
+        container_id = self._read_container_id(task_id, errors.append)
+        cgroups = self._find(task_id, container_id, errors.append)
+        return any(read_members(cgroup, errors.append) for cgroup in cgroups) or bool(errors)
 
-    def find(self, task_id: str) -> list[str]:
+    def _find(self, task_id: str, container_id: str, on_error: OnError) -> list[str]:
         """Return the directories of a task's cgroups, including nested cgroups."""
         is_unified = os.path.exists(f"{CGROUP_ROOT}/cgroup.controllers")
         hierarchies = [CGROUP_ROOT] if is_unified else [f"{CGROUP_ROOT}/freezer", f"{CGROUP_ROOT}/pids"]
-        if container_id := self._read_container_id(task_id):
-            return [path for root in hierarchies for path, _, _ in os.walk(root) if container_id in path]
+        if container_id:
+            return [path for root in hierarchies for path in _list_cgroups(root, on_error) if container_id in path]
         roots = [f"{hierarchy}/{self.scope}/{task_id}" for hierarchy in hierarchies] if self.scope else []
-        return [path for root in roots for path, _, _ in os.walk(root)]
+        return [path for root in roots for path in _list_cgroups(root, on_error)]
 
-    def _read_container_id(self, task_id: str) -> str:
-        with suppress(OSError, ValueError), open(f"{self.ids_dir}/{task_id}") as file:
-            if len(container_id := file.read()) == CONTAINER_ID_LENGTH:  # a partial ID could match other cgroups
-                return container_id
-        return ""
+    def _read_container_id(self, task_id: str, on_error: OnError) -> str:
+        container_id = _read_file(f"{self.ids_dir}/{task_id}", on_error)
+        return container_id if len(container_id) == CONTAINER_ID_LENGTH else ""  # A partial ID could match others.
 
     def _start_abort(self, task_id: str, pids: set[int]) -> None:
         """Use a new thread, which may change its network namespace and wait for a kernel module."""
@@ -79,25 +88,42 @@ class Cgroups:
 
 
 def _kill_members(cgroup: str) -> list[int]:
-    """Return the PIDs that have received SIGKILL."""
-    members = read_members(cgroup)
-    if not members or write_control(f"{cgroup}/cgroup.kill", "1"):
+    """Return the PIDs that are known to have received SIGKILL."""
+    errors: list[OSError] = []
+    members = read_members(cgroup, errors.append)
+    if not (members or errors) or write_control(f"{cgroup}/cgroup.kill", "1"):
         return members
     # Version 1 has no `cgroup.kill`. Freezing keeps its processes from forking while they are being killed.
     write_control(f"{cgroup}/freezer.state", "FROZEN")
     killed = []
-    for pid in filter(None, read_members(cgroup)):
+    for pid in filter(None, read_members(cgroup, errors.append)):
         with suppress(OSError):
             os.kill(pid, signal.SIGKILL)
             killed.append(pid)
     return killed
 
 
-def read_members(cgroup: str) -> list[int]:
+def read_members(cgroup: str, on_error: OnError) -> list[int]:
     """Return the PIDs in a cgroup. The kernel lists a process of another PID namespace as 0."""
-    with suppress(OSError), open(f"{cgroup}/cgroup.procs") as file:
-        return list(map(int, file.read().split()))
-    return []
+    return list(map(int, _read_file(f"{cgroup}/cgroup.procs", on_error).split()))
+
+
+def _list_cgroups(root: str, on_error: OnError) -> list[str]:
+    return [path for path, _, _ in os.walk(root, onerror=lambda error: _report_unless_absent(error, on_error))]
+
+
+def _read_file(path: str, on_error: OnError) -> str:
+    try:
+        with open(path, "rb") as file:
+            return file.read().decode(errors="replace")
+    except OSError as error:
+        _report_unless_absent(error, on_error)
+        return ""
+
+
+def _report_unless_absent(error: OSError, on_error: OnError) -> None:
+    if error.errno not in _ABSENT_ERRNOS:
+        on_error(error)
 
 
 def write_control(path: str, value: str) -> bool:

@@ -128,7 +128,7 @@ class Watchdog:
         running = {
             task_id for task_id in known if task_id in self.containers.running or task_id not in self.shims.absent
         }
-        running |= {task_id for task_id in known - running if self.cgroups.has_members(task_id)}
+        running |= {task_id for task_id in known - running if self.cgroups.may_have_members(task_id)}
         self.expired = {id: at_s for id, at_s in self.expired.items() if id in running or id in self.tasks}
         self.tentatively_expired &= self.expired.keys()
         if running:
@@ -137,7 +137,7 @@ class Watchdog:
     def is_done(self, linger_s: float) -> bool:
         """Return whether the watchdog can exit because the agent has exited and no work remains."""
         is_abandoned = self.orphaned and (self.shims.is_data_deleted or is_host_halting())
-        if is_abandoned and not any(map(self.cgroups.has_members, self.tasks)):
+        if is_abandoned and not any(map(self.cgroups.may_have_members, self.tasks)):
             return True
         last_s = max(self.expired.values(), default=0.0) if len(self.expired) == len(self.tasks) else float("inf")
         idle_s = self.checked_at_s - self.busy_s  # Only a check can show that no task is running.

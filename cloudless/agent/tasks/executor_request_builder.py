@@ -39,6 +39,7 @@ def build_request(
         },
         ports=keep_declared(ports),
         overlapped_task_id=desired.overlapped_task_id,
+        has_protected_volume=bool(desired.protected_volume_ids or desired.fence),
         labels={
             "namespace": desired.namespace,
             "workload": desired.workload,

@@ -41,7 +41,7 @@ from cloudless.adapters.docker.storage.volume_initializer import create_volumes
 from cloudless.adapters.docker.storage.writable_layer import check_space, inherit_files
 from cloudless.adapters.docker.volume_drivers import check_named_volumes
 from cloudless.core.model import Instance
-from cloudless.errors import TemporaryError
+from cloudless.errors import ExecutorUnavailable, TemporaryError
 from cloudless.observability import tracing
 from cloudless.ports import StartRequest
 
@@ -119,7 +119,7 @@ class ContainerStarter:
         if (previous := _find_last_exited(await self._containers.list_rows(request.task_id))) is None:
             return False
         self._monitor.forget_external_stop(previous["Id"])
-        await self._record_container_id(request.task_id, previous["Id"])
+        await self._record_container_id(request, previous["Id"])
         with self._track_start(request):
             return await self._restarts.restart(request, previous["Id"], document)
 
@@ -128,9 +128,9 @@ class ContainerStarter:
     ) -> None:
         if created is None:
             with tracing.child("create container"):
-                await self._create(name, document)
+                await self._create(request, name, document)
         else:
-            await self._record_container_id(request.task_id, created.id)
+            await self._record_container_id(request, created.id)
         await self._inherit_files(request, name, document)
         with self._track_start(request):
             await self._start_container(name, document, request.networks)
@@ -153,10 +153,19 @@ class ContainerStarter:
             self._containers.mark_abandoned(name)
             raise TemporaryError("the task was stopped before it started")
 
-    async def _record_container_id(self, task_id: str, container_id: str) -> None:
+    async def _record_container_id(self, request: StartRequest, container_id: str) -> None:
         """Record every container for the watchdog, because a task can get a volume fence while it is running."""
-        if self._id_files is not None:
-            await asyncio.to_thread(self._id_files.write, task_id, container_id)
+        if self._id_files is None:
+            return
+        is_required = request.has_protected_volume
+        try:
+            await asyncio.to_thread(self._id_files.write, request.task_id, container_id, is_required=is_required)
+        except OSError as error:
+            self._containers.mark_abandoned(container_name(request.task_id, request.attempt))
+            raise ExecutorUnavailable(
+                f"cannot record the container's ID, which the agent needs to stop it if Docker fails: {error}",
+                hint="check the node's free memory and its limit of open files",
+            ) from error
 
     async def _inherit_files(self, request: StartRequest, name: str, document: dict[str, Any]) -> None:
         """Copy the files that a task wrote in its previous container into its new container. If the copy does not fit
@@ -181,14 +190,14 @@ class ContainerStarter:
             return ""
         await self._containers.remove(name)
         if resolved := await resolve_mount_targets(self._engine, request, self._agent_id, document):
-            await self._create(name, resolved)
+            await self._create(request, name, resolved)
             if not (error := await inherit_files(self._engine, source_id, name)):
                 return ""
             await self._containers.remove(name)
-        await self._create(name, document)
+        await self._create(request, name, document)
         return error
 
-    async def _create(self, name: str, document: dict[str, Any]) -> None:
+    async def _create(self, request: StartRequest, name: str, document: dict[str, Any]) -> None:
         try:
             created = await self._engine.call(
                 lambda client: client.create_container_from_config(document, name), about=name
@@ -203,7 +212,7 @@ class ContainerStarter:
                 snap = (await self._features.describe()).snap
                 raise classify_start_error(refused, 0, _command(document), snap=snap) from refused
             container_id = existing.id
-        await self._record_container_id(document["Labels"][LABEL_TASK], container_id)
+        await self._record_container_id(request, container_id)
 
     async def _start_container(
         self, name: str, document: dict[str, Any], networks: Mapping[str, tuple[str, ...]]

@@ -1,7 +1,11 @@
-"""Record the container ID of each task in tmpfs, so that its cgroup can be found while Docker or the disk hangs."""
+"""Record the container ID of each task in tmpfs, so that its cgroup can be found while Docker or the disk hangs.
+
+An ID without a cgroup counts as proof that the task has exited, so a file must never name an earlier container.
+"""
 
 from __future__ import annotations
 
+import os
 from contextlib import suppress
 from pathlib import Path
 
@@ -28,19 +32,36 @@ class ContainerIdFiles:
                 if not copy.exists() or copy.stat().st_mtime < path.stat().st_mtime:
                     self.write(path.name, path.read_text())
 
-    def write(self, task_id: str, container_id: str) -> None:
+    def write(self, task_id: str, container_id: str, *, is_required: bool = False) -> None:
+        """Raise OSError if an earlier ID remains, or if a required ID cannot be written."""
+        if self._is_recorded(task_id, container_id):
+            return
         path = self.directory / task_id
+        if os.path.lexists(path):
+            path.unlink()
         try:
-            if self.directory == self._on_disk:
-                self.directory.mkdir(mode=0o700, exist_ok=True)
-            else:
-                create_parent_dirs(self.directory)
-            if not path.exists() or path.read_bytes() != container_id.encode():
-                path.write_bytes(container_id.encode())
-        except OSError as error:  # the watchdog can still stop the container through Docker
+            self._create_directory()
+            path.write_bytes(container_id.encode())
+        except OSError as error:
+            if is_required:
+                raise
+            # The watchdog can still stop the container through Docker.
             logger.warning("cannot record the container ID of task {task}: {}", error, task=task_id)
+            with suppress(OSError):  # `migrate` would copy an earlier ID back.
+                (self._on_disk / task_id).unlink()
 
     def delete(self, task_id: str) -> None:
         for directory in (self.directory, self._on_disk):
             with suppress(OSError):
                 (directory / task_id).unlink()
+
+    def _is_recorded(self, task_id: str, container_id: str) -> bool:
+        with suppress(OSError):
+            return (self.directory / task_id).read_bytes() == container_id.encode()
+        return False
+
+    def _create_directory(self) -> None:
+        if self.directory == self._on_disk:
+            self.directory.mkdir(mode=0o700, exist_ok=True)
+        else:
+            create_parent_dirs(self.directory)
