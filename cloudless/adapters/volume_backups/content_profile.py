@@ -22,6 +22,7 @@ _MYSQL = re.compile(
     r"([^/]+/)?[^/]+\.(ibd|frm|sdi|opt|par|TR[GN])|#innodb_\w+/.*"
     r"|(mysql|sys)/[^/]+\.(MA[DI]|MY[DI]|CS[MV])"  # The preset rejects tables of these engines in other schemas.
     r"|(ibdata|ibtmp|ib_|#ib_|undo_?\d|aria_log|(mysql|mariadb)_upgrade_)[^/]*"
+    r"|system_mysql_backup_[^/]*\.sql\.zst"  # MariaDB's image saves the old system tables before an upgrade.
     r"|[^/]*\.(\d{6}|index|idx|state|info|cnf|pem|pid|lock|err|log|flag)"
 )
 _SERVER_FILES = {"PostgreSQL": _POSTGRESQL, "MySQL": _MYSQL, "MariaDB": _MYSQL}
