@@ -13,6 +13,7 @@ from typing import Any
 from cloudless import __version__
 from cloudless.adapters.address_watch import AddressWatch
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
+from cloudless.coordinator.api.backups.volumes.preset_checks import check_presets
 from cloudless.coordinator.api.backups.volumes.restore_downloads import RestoreDownloads
 from cloudless.coordinator.api.backups.volumes.volume_profiles import fetch_profiles
 from cloudless.coordinator.api.registry_images.adopter import DigestAdopter
@@ -262,6 +263,7 @@ def _build_backup_reconciler(components: Components) -> Controller:
         ),
         clock=components.clock,
         ids=components.ids,
+        check_presets=partial(check_presets, components.replica.machine, components.credentials.dialler),
         fetch_profiles=partial(fetch_profiles, components.replica.machine, components.credentials.dialler),
         save_state=components.state_backups.save,
     )

@@ -52,9 +52,17 @@ class Server:
     def query(self, sql):
         return self.run("psql", "-XAtqc", sql).split()
 
-    def configure(self, mode="add"):
-        command = build_script_command(["postgresql_login", "postgresql_wal_source"], mode, "s1", str(self.data))
-        return dict(line.split(" ", 1) for line in self.run(*command, stdin="secret\n").splitlines() if " " in line)
+    def configure(self, mode="add", stream_id="s1", **env):
+        command = build_script_command(["postgresql_login", "postgresql_wal_source"], mode, stream_id, str(self.data))
+        output = self.run(*command, stdin="secret\n", **env)
+        return dict(line.split(" ", 1) for line in output.splitlines() if " " in line)
+
+    def require_passwords(self):
+        """As in Bitnami's image, only the user postgres is a superuser, and no login is trusted."""
+        self.query("CREATE USER postgres SUPERUSER PASSWORD 'admin'; CREATE USER shop PASSWORD 'shop'")
+        rules = self.data / "pg_hba.conf"
+        rules.write_text(rules.read_text().replace("trust", "scram-sha-256"))
+        self.run("pg_ctl", "restart", "-l", self.root / "log")
 
     def receive(self):
         env = self.env | {"WAL": self.spool.received, "PGPASSWORD": "secret"}
@@ -230,6 +238,35 @@ def test_only_the_user_edits_a_linked_or_mounted_rules_file(server, external_rul
     assert server.query("SELECT to_regrole('cloudless_wal') IS NULL") == ["t"]
     assert (server.data / "pg_hba.conf").samefile(external_rules)
     assert external_rules.read_text() == f"{rule}\n{original}"
+
+
+@pytest.mark.parametrize(
+    "env",
+    [
+        {"POSTGRESQL_PASSWORD": "admin"},
+        {"POSTGRESQL_PASSWORD": "shop", "POSTGRESQL_POSTGRES_PASSWORD": "admin"},
+        {"POSTGRES_USER": "shop", "POSTGRES_PASSWORD": "shop", "POSTGRES_POSTGRES_PASSWORD": "admin"},
+        {"POSTGRES_PASSWORD": "admin", "POSTGRESQL_PASSWORD": "unrelated"},
+    ],
+)
+def test_the_login_reads_the_variables_of_bitnami(server, env):
+    server.require_passwords()
+    assert "position" in server.configure(**env)
+
+
+def test_a_denied_login_is_an_obstacle_but_neither_ends_a_stream_nor_counts_as_a_removal(server):
+    server.require_passwords()
+    assert "POSTGRESQL_POSTGRES_PASSWORD" in server.configure(stream_id="")["obstacle"]
+    for mode in ("add", "remove"):
+        with pytest.raises(AssertionError, match="cannot log in"):
+            server.configure(mode)
+
+
+def test_a_server_that_was_never_prepared_needs_no_login_for_the_removal(server):
+    server.configure("remove")
+    server.query("VACUUM FULL pg_authid")
+    server.require_passwords()
+    assert server.configure("remove") == {}
 
 
 def test_a_server_whose_commits_would_wait_is_unsuitable(server):

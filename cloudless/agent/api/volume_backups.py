@@ -15,6 +15,7 @@ from cloudless.agent.backups.download import SnapshotDownloader
 from cloudless.agent.backups.export import stream_archive
 from cloudless.agent.backups.operations import BackupOperations, Connect
 from cloudless.agent.backups.postgresql.server_settings import ServerSettings
+from cloudless.agent.backups.preset_check import find_preset_obstacle
 from cloudless.agent.backups.storage_relay import RenewableGrants
 from cloudless.agent.backups.upload import VolumeUploader
 from cloudless.agent.state.volumes import VolumeStore
@@ -46,6 +47,7 @@ class AgentBackups:
         grants: RenewableGrants | None = None,
     ) -> None:
         self._runner = runner
+        self._volumes = volumes
         self._capture = VolumeCapture(data_dir, reserve_mb, volumes, runner, images)
         self._uploader = VolumeUploader(self._capture, connect)
         self._downloader = SnapshotDownloader(volumes, reserve_mb, CommandRunner(data_dir, reserve_mb, runner), connect)
@@ -64,6 +66,14 @@ class AgentBackups:
         key = ("backup", *sorted(source.volume_id for source in request.volumes))
         work, repositories = partial(self._uploader.back_up, request), [source.repository for source in request.volumes]
         return self._operations.stream(key, work, pb.BackUpVolumesResponse, request.attachment, repositories)
+
+    async def CheckPreset(self, request: pb.CheckPresetRequest, context: Any) -> pb.CheckPresetResponse:
+        self._require_ready()
+        if request.method not in PRESETS:
+            raise InvalidSpec([FieldViolation("method", f"must be one of {', '.join(PRESETS)}")])
+        volume = self._volumes.get(request.volume_id)
+        obstacle = await find_preset_obstacle(self._runner, volume, request.workload, PRESETS[request.method])
+        return pb.CheckPresetResponse(obstacle=obstacle)
 
     def VerifySnapshot(
         self, request: pb.VerifySnapshotRequest, context: Any

@@ -31,6 +31,7 @@ RPC_RULES: dict[str, Rule] = {
     "cloudless.rpc.v1.AgentPortService/TryTaskPort": Rule(machines=(Role.COORDINATOR,)),
     "cloudless.rpc.v1.AgentPortService/ProbeTrialPorts": Rule(machines=(Role.COORDINATOR,)),
     "cloudless.rpc.v1.AgentBackupService/BackUpVolumes": Rule(machines=(Role.COORDINATOR,)),
+    "cloudless.rpc.v1.AgentBackupService/CheckPreset": Rule(machines=(Role.COORDINATOR,)),
     "cloudless.rpc.v1.AgentBackupService/VerifySnapshot": Rule(machines=(Role.COORDINATOR,)),
     "cloudless.rpc.v1.AgentBackupService/RestoreSnapshot": Rule(machines=(Role.COORDINATOR,)),
     "cloudless.rpc.v1.AgentBackupService/UpgradeData": Rule(machines=(Role.COORDINATOR,)),

@@ -43,6 +43,11 @@ class AgentBackupServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.BackUpVolumesRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.BackUpVolumesResponse.FromString,
                 _registered_method=True)
+        self.CheckPreset = channel.unary_unary(
+                '/cloudless.rpc.v1.AgentBackupService/CheckPreset',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.CheckPresetRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.CheckPresetResponse.FromString,
+                _registered_method=True)
         self.VerifySnapshot = channel.unary_stream(
                 '/cloudless.rpc.v1.AgentBackupService/VerifySnapshot',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.VerifySnapshotRequest.SerializeToString,
@@ -78,6 +83,13 @@ class AgentBackupServiceServicer:
 
     def BackUpVolumes(self, request, context):
         """Capture volumes at one point in time, and upload each volume to its repository.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CheckPreset(self, request, context):
+        """Run the checks of a preset's dump in the database's task. An error means that the result is unknown. Since 0.14.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -126,6 +138,11 @@ def add_AgentBackupServiceServicer_to_server(servicer, server):
                     servicer.BackUpVolumes,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.BackUpVolumesRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.BackUpVolumesResponse.SerializeToString,
+            ),
+            'CheckPreset': grpc.unary_unary_rpc_method_handler(
+                    servicer.CheckPreset,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.CheckPresetRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.CheckPresetResponse.SerializeToString,
             ),
             'VerifySnapshot': grpc.unary_stream_rpc_method_handler(
                     servicer.VerifySnapshot,
@@ -183,6 +200,33 @@ class AgentBackupService:
             '/cloudless.rpc.v1.AgentBackupService/BackUpVolumes',
             cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.BackUpVolumesRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.BackUpVolumesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CheckPreset(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.AgentBackupService/CheckPreset',
+            cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.CheckPresetRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.CheckPresetResponse.FromString,
             options,
             channel_credentials,
             insecure,

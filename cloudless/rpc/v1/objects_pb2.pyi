@@ -2608,6 +2608,7 @@ class VolumeProfile(_message.Message):
     DATABASE_FIELD_NUMBER: _builtins.int
     DATABASE_BYTES_FIELD_NUMBER: _builtins.int
     HAS_OTHER_DATA_FIELD_NUMBER: _builtins.int
+    PRESET_OBSTACLE_FIELD_NUMBER: _builtins.int
     method: _builtins.str
     """The method that the file system supports: "snapshot", "reflink" or "freeze"."""
     disk_bytes: _builtins.int
@@ -2623,6 +2624,8 @@ class VolumeProfile(_message.Message):
     database_bytes: _builtins.int
     has_other_data: _builtins.bool
     """Set if the volume has files that are not part of that database."""
+    preset_obstacle: _builtins.str
+    """Why the database's preset cannot work. It is tested only if a copy reaches a limit. Since 0.14."""
     def __init__(
         self,
         *,
@@ -2635,10 +2638,11 @@ class VolumeProfile(_message.Message):
         database: _builtins.str = ...,
         database_bytes: _builtins.int = ...,
         has_other_data: _builtins.bool = ...,
+        preset_obstacle: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["database", b"database", "database_bytes", b"database_bytes", "disk_bytes", b"disk_bytes", "file_count", b"file_count", "has_other_data", b"has_other_data", "method", b"method", "partial", b"partial", "pool_bytes", b"pool_bytes", "staging_bytes", b"staging_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["database", b"database", "database_bytes", b"database_bytes", "disk_bytes", b"disk_bytes", "file_count", b"file_count", "has_other_data", b"has_other_data", "method", b"method", "partial", b"partial", "pool_bytes", b"pool_bytes", "preset_obstacle", b"preset_obstacle", "staging_bytes", b"staging_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -7,6 +7,8 @@ from dataclasses import dataclass, replace
 
 import pytest
 
+from cloudless.agent.backups.preset_check import find_preset_obstacle
+from cloudless.core.backups.volumes.presets import PRESETS
 from cloudless.core.model import Limits, SecurityContext, TaskState
 from cloudless.errors import BackupError
 from tests.processes.capture.backup_client import BackupClient
@@ -137,6 +139,10 @@ async def run_in_task(node, script):
         return (capture.volumes["data"].path / "dump").read_text()
 
 
+async def check_preset(node, database):
+    return await find_preset_obstacle(node.runner, node.volumes.get("data"), "", PRESETS[database.method])
+
+
 def parse_count(output):
     match = re.search(r"transfers=(\d+)", output)
     assert match, f"the balances do not add up: {output}"
@@ -161,8 +167,20 @@ async def test_a_restored_database_has_all_commits_and_the_same_logins(node, dat
     result = await node.run_command(inspect, await client.restore(snapshot_id), client.spec)
     assert parse_count(result.output) >= committed
 
+    assert await check_preset(node, database) == ""
     await run_in_task(node, database.spoil)
+    assert database.error in await check_preset(node, database)
     with pytest.raises(BackupError, match=database.error):
         await client.back_up(method=database.method)
     assert len(await client.repository.list_snapshots()) == RESTORES
     assert node.list_staging() == []
+
+
+@pytest.mark.parametrize("database", [POSTGRESQL, MARIADB], ids=["postgresql", "mariadb"])
+async def test_only_a_denied_login_is_an_obstacle(node, database):
+    await start_database(node, replace(database, load="sleep 3600"))
+    (node.data / "secret").write_text("outdated")
+    assert "cannot log in" in await check_preset(node, database)
+    await run_in_task(node, "rm -f /mnt/socket /mnt/.s.PGSQL.5432; echo")
+    with pytest.raises(BackupError, match="may still be starting"):
+        await check_preset(node, database)

@@ -2,26 +2,22 @@
 
 from __future__ import annotations
 
-import asyncio
 import secrets
 from collections.abc import Mapping
-from contextlib import aclosing, suppress
-from dataclasses import dataclass, field, replace
+from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import Any
 
-from cloudless.agent.backups.command_types import OutputTail
 from cloudless.agent.backups.dump_command import select_task
 from cloudless.agent.backups.presets import build_script_command
+from cloudless.agent.backups.task_scripts import run_script
 from cloudless.agent.state.volumes import VolumeStore
-from cloudless.agent.tasks.probes import ProbeTarget
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.backups.volumes.commands import list_mounts
 from cloudless.core.backups.wal.segments import SEGMENT_NAME
 from cloudless.errors import BackupError, Denied
-from cloudless.ports import ExecRequest
 from cloudless.rpc.v1 import agent_wal_pb2 as pb
 
-CONFIGURE_TIMEOUT_S = 30.0
 _NUMBERS = ("time_ms", "position", "received_position", "segment_bytes")
 _TEXTS = ("history", "oldest_segment", "current_segment")
 
@@ -58,27 +54,12 @@ class WalSources:
         paths = (mount.mount_path for mount in list_mounts(target.request.spec, volume.name))
         mode = "add" if request.receiver_node_id else "remove"
         command = build_script_command(["postgresql_login", "postgresql_wal_source"], mode, request.stream_id, *paths)
-        output = await _run_in_task(target, command, grant.secret)
-        values = dict(line.split(" ", 1) for line in output.splitlines() if " " in line)
+        values = await run_script(target, command, "configuration of PostgreSQL", grant.secret)
         if mode == "remove" or "obstacle" in values:
             self._grants.pop(request.volume_id, None)
             return pb.WalSource(obstacle=values.get("obstacle", ""))
         grant.task_id, grant.port = target.request.task_id, values.get("port", "")
         return _parse_source(values, grant.secret)
-
-
-async def _run_in_task(target: ProbeTarget, command: tuple[str, ...], secret: str) -> str:
-    request, output, exit_code = ExecRequest(attempt=target.request, command=command, stdin=True), OutputTail(), None
-    with suppress(TimeoutError):
-        async with asyncio.timeout(CONFIGURE_TIMEOUT_S), target.executor.exec(request) as execution:
-            await execution.write(f"{secret}\n".encode())
-            async with aclosing(execution.output()) as chunks:
-                async for chunk in chunks:
-                    output.add(chunk.data)
-            exit_code = await execution.wait()
-    result = output.build_result(exit_code)
-    replace(result, output=result.output.replace(secret, "…")).require_success("configuration of PostgreSQL")
-    return result.output
 
 
 def _parse_source(values: Mapping[str, str], secret: str) -> pb.WalSource:

@@ -17,8 +17,12 @@ LOAD_MEMORY_MAX_MB = 1024
 
 def build_dump_command(preset: Preset, mount_paths: Iterable[str]) -> tuple[str, ...]:
     """`mount_paths` are the paths of the volume in the task. An image volume has none."""
-    functions = ["postgresql_login", "postgresql_header"] if preset is POSTGRESQL else []
-    return build_script_command([*functions, f"{preset.name}_dump"], *mount_paths)
+    return build_script_command(_list_dump_scripts(preset), *mount_paths)
+
+
+def build_check_command(preset: Preset, mount_paths: Iterable[str]) -> tuple[str, ...]:
+    """The command runs only the checks of a dump. It prints a line that starts with "obstacle" if one of them fails."""
+    return build_script_command(["preset_check", *_list_dump_scripts(preset)], *mount_paths)
 
 
 def build_restore_command(preset: Preset, memory_limit_mb: int, *, check: bool) -> tuple[str, ...]:
@@ -40,3 +44,8 @@ def build_script_command(names: Sequence[str], *arguments: str) -> tuple[str, ..
     """Return the command that runs the named scripts in one shell."""
     script = "".join(files(__name__).joinpath(f"{name}.sh").read_text("utf-8") for name in ("prelude", *names))
     return "/bin/sh", "-c", script, f"{names[-1]}.sh", *arguments
+
+
+def _list_dump_scripts(preset: Preset) -> list[str]:
+    functions = ["postgresql_login", "postgresql_header"] if preset is POSTGRESQL else []
+    return [*functions, f"{preset.name}_dump"]

@@ -38,7 +38,11 @@ log_in() {
     password=$(read_variable MARIADB_PASSWORD MYSQL_PASSWORD)
     try_login "$(read_variable MARIADB_USER MYSQL_USER)" "$password" 'SELECT 1' && return
   fi
-  fail "cannot log in to the database ($errors); set MYSQL_ROOT_PASSWORD in the workload to the current root password"
+  case $errors in # Only these codes mean that the server has denied the access.
+    *'ERROR 1044'* | *'ERROR 1045'* | *'ERROR 1142'* | *'ERROR 1698'*) ;;
+    *) fail "cannot log in to the database, which may still be starting ($errors)" ;;
+  esac
+  reject "cannot log in to the database ($errors); set MYSQL_ROOT_PASSWORD in the workload to the current root password"
 }
 
 require_volume() {
@@ -46,21 +50,21 @@ require_volume() {
   for path; do
     case $(pwd -P)/ in "$(cd "$path" && pwd -P)"/*) return ;; esac
   done
-  fail "the server's data directory $data_dir is not in this volume"
+  reject "the server's data directory $data_dir is not in this volume"
 }
 
 require_complete_dump() {
   tables=$(query "SELECT CONCAT(table_schema, '.', table_name) FROM information_schema.tables
     WHERE table_schema NOT IN ($system_schemas) AND engine IN ('MyISAM', 'Aria', 'ARCHIVE', 'CSV') LIMIT 5")
-  [ -z "$tables" ] || fail "cannot dump tables without transactions consistently: $tables;" \
+  [ -z "$tables" ] || reject "cannot dump tables without transactions consistently: $tables;" \
     "convert them with ALTER TABLE ... ENGINE=InnoDB, or select another backup method"
   for name in innodb_data_home_dir innodb_log_group_home_dir innodb_undo_directory; do
     path=$(query "SELECT COALESCE(@@$name, '')")
-    [ "${path:-.}" -ef . ] || fail "a dump cannot restore $name=$path; select another backup method"
+    [ "${path:-.}" -ef . ] || reject "a dump cannot restore $name=$path; select another backup method"
   done
   stored=$(printf '%s\n' */ | grep -cvE '^(#.*|mysql|sys|performance_schema|lost\+found)/$') || :
   [ -n "$is_admin" ] || [ "$stored" -le "$(printf %s "$databases" | grep -c '')" ] ||
-    fail "user $user cannot read all databases; set MYSQL_ROOT_PASSWORD in the workload to the current root password"
+    reject "user $user cannot read all databases; set MYSQL_ROOT_PASSWORD in the workload to the current root password"
 }
 
 describe_server() {
@@ -138,6 +142,7 @@ esac
 cd "$data_dir"
 require_volume "$@"
 require_complete_dump
+start_dump
 describe_server
 set -f
 if [ -n "$is_admin" ]; then dump_system_tables; else dump_known_accounts; fi

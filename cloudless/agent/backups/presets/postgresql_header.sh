@@ -53,7 +53,8 @@ describe_extensions() {
 
 write_dump_header() {
   skipped=$(query "SELECT datname FROM pg_database WHERE NOT datallowconn AND datname <> 'template0'")
-  [ -z "$skipped" ] || fail "cannot dump databases that accept no connections: $skipped; set their ALLOW_CONNECTIONS"
+  [ -z "$skipped" ] || reject "cannot dump databases that accept no connections: $skipped; set their ALLOW_CONNECTIONS"
+  start_dump
   write_header data_dir "$data_dir"
   if [ "$data_dir" -ef "${PGDATA:-}" ]; then write_header uses_pgdata yes; fi
   write_header owner "$owner"

@@ -22,11 +22,9 @@ run_client() { as_owner env PATH="${programs:-/usr/bin}:$PATH" "$@"; }
 
 query() { run_client psql -XAtqw -c "$1"; }
 
-log_in() {
-  PGPASSWORD=$(read_variable POSTGRES_PASSWORD PGPASSWORD)
-  export PGPASSWORD PGUSER PGDATABASE
-  errors=
-  for PGUSER in "$(read_variable POSTGRES_USER)" "${PGUSER:-}" postgres "$owner"; do
+try_password() {
+  PGPASSWORD=$1
+  for PGUSER in "$(read_variable POSTGRES_USER)" "$given_user" postgres "$owner"; do
     [ -n "$PGUSER" ] || continue
     for PGDATABASE in postgres template1; do
       answer=$(query "SELECT 'superuser=' || current_setting('is_superuser')" 2>&1) || :
@@ -34,5 +32,26 @@ log_in() {
     done
     errors=${errors:-$answer}
   done
-  fail "cannot log in to PostgreSQL as a superuser ($errors); set POSTGRES_USER and POSTGRES_PASSWORD in the workload"
+  return 1
+}
+
+try_passwords() {
+  errors=
+  if [ -n "$bitnami_password" ] && try_password "$bitnami_password"; then return; fi
+  try_password "$given_password"
+}
+
+log_in() {
+  given_user=${PGUSER:-}
+  given_password=$(read_variable POSTGRES_PASSWORD PGPASSWORD)
+  # In Bitnami's image, a custom user is not a superuser, and the user postgres then has its own variable.
+  bitnami_password=$(read_variable POSTGRESQL_POSTGRES_PASSWORD POSTGRES_POSTGRES_PASSWORD POSTGRESQL_PASSWORD) || :
+  export PGPASSWORD PGUSER PGDATABASE
+  if try_passwords; then return; fi
+  run_client pg_isready -q || fail "cannot log in to PostgreSQL, which may still be starting ($errors)"
+  # The server may have become ready after the first attempt.
+  if try_passwords; then return; fi
+  case $errors in *'too many clients'* | *'connection slots'*) fail "cannot log in to PostgreSQL ($errors)" ;; esac
+  reject "cannot log in to PostgreSQL as a superuser ($errors); set POSTGRES_USER and POSTGRES_PASSWORD in the" \
+    "workload, or POSTGRESQL_POSTGRES_PASSWORD for Bitnami's image"
 }

@@ -10,11 +10,6 @@ owns_setting='cloudless has set wal_keep_size'
 export PGOPTIONS='-c search_path=pg_catalog -c default_transaction_read_only=off -c synchronous_commit=local
   -c password_encryption=scram-sha-256 -c statement_timeout=10s'
 
-reject() {
-  echo "obstacle $*"
-  exit 0
-}
-
 # The password must appear in no argument, log or statement statistics, because copies of the data can include those.
 run_sql() {
   run_client psql -XAtqw -v ON_ERROR_STOP=1 -c 'SET pg_stat_statements.track_utility = off; SET pgaudit.log = none' \
@@ -109,11 +104,19 @@ SELECT pg_reload_conf();
 END
 }
 
+# This test needs no login. The directory global contains the table of roles.
+has_preparations() { as_owner sh -c 'grep -qs cloudless_wal pg_hba.conf global/[0-9]*'; }
+
 find_server "$@"
-log_in
 if [ "$mode" = remove ]; then
+  if ! (log_in) 2>/dev/null && ! has_preparations; then exit 0; fi
+  log_in
   remove_preparations
 else
+  # An obstacle would end an open stream, which outlasts a short period with an outdated password.
+  if [ -z "$stream" ]; then reports_obstacles=yes; fi
+  log_in
+  reports_obstacles=yes
   check_server
   add_access
   keep_and_describe_log

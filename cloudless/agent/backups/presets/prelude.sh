@@ -9,6 +9,17 @@ fail() {
   exit 1
 }
 
+# Stop because of a fault that only the user can correct. For some callers, that fault is a result and not an error.
+reports_obstacles=
+reject() {
+  [ -n "$reports_obstacles" ] || fail "$@"
+  printf '%s\n' "obstacle $(printf '%s' "$*" | tr '\n' ' ')"
+  exit 0
+}
+
+# A dump script calls this function after its checks, and before its first output.
+start_dump() { :; }
+
 has() { command -v "$1" >/dev/null; }
 
 find_program() {

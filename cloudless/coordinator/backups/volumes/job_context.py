@@ -14,6 +14,7 @@ from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core import feature_gates
 from cloudless.core.backoff import compute_backoff
+from cloudless.core.backups.methods.preset_checks import PresetCheck, PresetResult
 from cloudless.core.backups.volumes.catalog import find_repository, plan_repository_update
 from cloudless.core.backups.volumes.planner import Job
 from cloudless.core.backups.volumes.suspicious_backups import list_shrinkage_events
@@ -42,6 +43,7 @@ class BackupDependencies:
     clock: Clock
     ids: IdGenerator
     fetch_profiles: Callable[[Sequence[VolumeRecord], float], Awaitable[Mapping[str, VolumeProfile]]] | None = None
+    check_presets: Callable[[Sequence[PresetCheck], float], Awaitable[Sequence[PresetResult]]] | None = None
     save_state: Callable[[str], Awaitable[None]] | None = None
 
 

@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 from cloudless.coordinator.backups.volumes.job_context import JobContext
+from cloudless.core import feature_gates
 from cloudless.core.backups.methods import copy_limits
 from cloudless.core.backups.methods.copy_limits import Limit
 from cloudless.core.backups.methods.method_advice import (
@@ -16,9 +17,12 @@ from cloudless.core.backups.methods.method_advice import (
     predict_freeze_s,
     select_profiles,
 )
+from cloudless.core.backups.methods.preset_checks import add_obstacles, list_candidate_checks
 from cloudless.core.backups.volumes import catalog, freeze_timeouts, methods
 from cloudless.core.model import VolumeRecord
 from cloudless.core.reason_codes import ReasonCode
+from cloudless.core.state.cluster_view import feature_level_of
+from cloudless.core.versions import has_reached
 from cloudless.errors import FreezeTimeout, InsufficientDiskSpace
 
 PROFILE_TIMEOUT_S = 60.0
@@ -36,7 +40,7 @@ async def track_limits(context: JobContext) -> AsyncIterator[None]:
     try:
         yield
     except FreezeTimeout as error:
-        profiles = await _update_profiles(context, volumes)
+        profiles = await _update_profiles(context, volumes, tests_presets=True)
         is_too_large = _is_too_large(context, volumes, profiles)
         for record in records:
             settings_hash = hashes[record.id]
@@ -46,7 +50,7 @@ async def track_limits(context: JobContext) -> AsyncIterator[None]:
         hint = advise(view, volumes, profiles, Limit.FREEZE)
         raise FreezeTimeout(error.message, hint=hint).with_reason(ReasonCode.BACKUP_LIMIT) from error
     except InsufficientDiskSpace as error:
-        profiles = await _update_profiles(context, volumes)
+        profiles = await _update_profiles(context, volumes, tests_presets=True)
         policy = catalog.resolve_policy(view, volumes[0].namespace, volumes[0].name)
         if methods.is_captured_alone(policy) or not copy_limits.find_space_shortage(select_profiles(volumes, profiles)):
             raise
@@ -63,7 +67,9 @@ def _is_too_large(context: JobContext, volumes: list[VolumeRecord], profiles: Pr
     return not was_short and predict_freeze_s(context.view, volumes, profiles) > timeout_s
 
 
-async def _update_profiles(context: JobContext, volumes: list[VolumeRecord]) -> Profiles:
+async def _update_profiles(
+    context: JobContext, volumes: list[VolumeRecord], *, tests_presets: bool = False
+) -> Profiles:
     """Store and return the new profiles. The stored profiles remain if the node does not respond."""
     fetch, records = context.dependencies.fetch_profiles, context.job.repositories
     profiles = {record.volume_id: record.profile for record in records if record.profile is not None}
@@ -71,9 +77,20 @@ async def _update_profiles(context: JobContext, volumes: list[VolumeRecord]) -> 
         await context.complete_steps("measure")
         for volume_id, profile in (await fetch(volumes, PROFILE_TIMEOUT_S)).items():
             profiles[volume_id] = replace(profile, staging_bytes=profile.staging_bytes + _sum_verified_bytes(context))
+    if tests_presets:
+        profiles = dict(await _add_preset_obstacles(context, volumes, profiles))
     for record in records:
         await context.update(record, replace, profile=profiles.get(record.volume_id))
     return profiles
+
+
+async def _add_preset_obstacles(context: JobContext, volumes: list[VolumeRecord], profiles: Profiles) -> Profiles:
+    """The result keeps the advice and the leader from selecting a preset that cannot work."""
+    check_presets = context.dependencies.check_presets
+    if check_presets is None or not has_reached(feature_level_of(context.view), feature_gates.PRESET_CHECKS):
+        return profiles
+    checks = list(list_candidate_checks(context.view, volumes, profiles))
+    return add_obstacles(profiles, await check_presets(checks, PROFILE_TIMEOUT_S))
 
 
 def _sum_verified_bytes(context: JobContext) -> int:

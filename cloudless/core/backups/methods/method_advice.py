@@ -67,7 +67,7 @@ def lacks_root_login(view: View, volume: VolumeRecord, preset: str) -> bool:
 def find_lossless_preset(view: View, volume: VolumeRecord, profile: VolumeProfile) -> str:
     """Return the preset that covers all data in a volume, or ""."""
     preset = methods.PRESET_BY_DATABASE.get(profile.database, "")
-    if not preset or profile.has_other_data or lacks_root_login(view, volume, preset):
+    if not preset or profile.has_other_data or profile.preset_obstacle or lacks_root_login(view, volume, preset):
         return ""
     return preset if methods.can_select_method(view, volume) and find_database_workload(view, volume) else ""
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 from cloudless.core import feature_gates
 from cloudless.core.backups.methods import copy_limits, method_advice
 from cloudless.core.backups.methods.method_advice import Profiles
+from cloudless.core.backups.methods.preset_checks import PresetCheck, list_candidate_checks
 from cloudless.core.backups.volumes import catalog, methods, placement
 from cloudless.core.backups.volumes.presets import PRESETS
 from cloudless.core.backups.volumes.transitions import Operation, add_request
@@ -39,6 +40,16 @@ def plan_switch(view: View, policy: BackupPolicy) -> Iterator[tuple[str, Change]
         # The first backup in a new repository needs no request.
         requested = [add_request(repository, Operation.BACKUP) for repository in existing if repository is active]
         yield volume.id, catalog.plan_repository_update(view, requested, f"back up volume {volume.name}")
+
+
+def list_preset_checks(view: View, policy: BackupPolicy, profiles: Profiles, *, is_explicit: bool) -> list[PresetCheck]:
+    """Return the tests for the presets that a request selects. `is_explicit` means that it names its method."""
+    if is_explicit and policy.method in PRESETS:
+        volumes = list_volumes_in_scope(view, policy.namespace, policy.volume)
+        return [PresetCheck(volume, policy.method, policy.workload) for volume in volumes]
+    selected = select_presets(view, policy, profiles)
+    volumes = [volume for other in selected for volume in list_volumes_in_scope(view, other.namespace, other.volume)]
+    return list(list_candidate_checks(view, volumes, profiles))
 
 
 def select_presets(view: View, policy: BackupPolicy, profiles: Profiles) -> Iterator[BackupPolicy]:
@@ -104,6 +115,8 @@ def _check_method(view: View, volume: VolumeRecord, method: str, profiles: Profi
         return f"its database is {database}"
     if method in PRESETS and not database and profiles.get(volume.id, VolumeProfile()).disk_bytes:
         return f"it contains files, but no {PRESETS[method].title} database"
+    if method in PRESETS:
+        return profiles.get(volume.id, VolumeProfile()).preset_obstacle
     if method == methods.SNAPSHOT and not check_disk(view, volume.node_id, volume.agent_id):
         measured = method_advice.select_profiles(methods.list_captured_together(view, volume), profiles)
         return check_pool(view, volume.node_id, volume.agent_id) or copy_limits.check_pool_space(measured)

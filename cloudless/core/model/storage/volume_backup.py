@@ -103,6 +103,7 @@ class VolumeProfile(Evolving):
     database: str = ""
     database_bytes: int = 0
     has_other_data: bool = False
+    preset_obstacle: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.coordinator.api.backups.volumes.covered_volumes import describe_covered
+from cloudless.coordinator.api.backups.volumes.preset_checks import check_presets
 from cloudless.coordinator.api.backups.volumes.recovery_key import (
     is_key_pending,
     require_backup_support,
@@ -19,6 +20,7 @@ from cloudless.coordinator.identity.caller import allowed_namespaces
 from cloudless.core import feature_gates, keys
 from cloudless.core.backups.methods import method_notes, method_selection
 from cloudless.core.backups.methods.method_advice import Profiles
+from cloudless.core.backups.methods.preset_checks import PresetResult, add_obstacles, list_untested_warnings
 from cloudless.core.backups.volumes import catalog, methods, placement
 from cloudless.core.backups.volumes.commands import get_command_workload
 from cloudless.core.backups.volumes.policies import COMMAND_FIELDS, KEEP_FIELDS, list_uncovered, validate_policy
@@ -32,12 +34,13 @@ from cloudless.core.state import View
 from cloudless.core.state.cluster_view import record_unchanged, require_level
 from cloudless.core.volumes.names import is_valid_name
 from cloudless.core.volumes.volume_lookup import find_volume
-from cloudless.errors import Conflict, FieldViolation, InvalidSpec
+from cloudless.errors import CloudlessError, Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import common_pb2, objects_pb2
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
 
 PROFILE_TIMEOUT_S = 5.0
+PRESET_TIMEOUT_S = 10.0
 _SETTINGS = ("target", "schedule", "time_zone", *KEEP_FIELDS, "verify_interval_s", "freeze_timeout_s", "workload")
 
 
@@ -54,6 +57,8 @@ class PolicyHandlers:
         view = await self._access.read_view(common_pb2.ReadOptions(), context)
         measured = method_selection.list_volumes_to_measure(view, namespace, volume)
         profiles = await fetch_profiles(view, self._dialer, measured, min(PROFILE_TIMEOUT_S, deadline_s(context) / 2))
+        results = await self._check_presets(view, request, profiles, min(PRESET_TIMEOUT_S, deadline_s(context) / 2))
+        profiles = add_obstacles(profiles, results)
         written = await self._access.write(
             request.options,
             serialize_request(request),
@@ -62,7 +67,7 @@ class PolicyHandlers:
         )
         view = await self._access.read_view(common_pb2.ReadOptions(min_revision=written.revision), context)
         policy, now_ms = catalog.resolve_policy(view, namespace, volume), self._access.clock.wall_ms()
-        volumes, warnings = [], list(_list_warnings(view, policy))
+        volumes, warnings = [], [*_list_warnings(view, policy), *list_untested_warnings(results)]
         for entry in self._list_covered(namespace, volume):
             covered = describe_covered(view, entry, profiles, written.answer.get("switched", ()), now_ms)
             if covered.needs_test_restore and request.method != covered.method:
@@ -105,11 +110,24 @@ class PolicyHandlers:
             header=self._access.header(written.revision), still_enabled=still_enabled
         )
 
-    def _plan_enable(self, view: View, request: pb.EnableVolumeBackupsRequest, profiles: Profiles) -> WriteDecision:
+    async def _check_presets(
+        self, view: View, request: pb.EnableVolumeBackupsRequest, profiles: Profiles, timeout_s: float
+    ) -> list[PresetResult]:
+        try:
+            policy = self._build_policy(view, request)
+        except CloudlessError:  # The write reports the error, unless it repeats a request that has succeeded.
+            return []
+        checks = method_selection.list_preset_checks(view, policy, profiles, is_explicit=bool(request.method))
+        return await check_presets(view, self._dialer, checks, timeout_s)
+
+    def _build_policy(self, view: View, request: pb.EnableVolumeBackupsRequest) -> BackupPolicy:
         require_backup_support(view)
         if request.volume and not _is_known_volume(view, request.namespace, request.volume):
             raise explain_missing_volume(request.namespace, request.volume)
-        policy = _apply_settings(view, self._copy_policy(view, request.namespace, request.volume), request)
+        return _apply_settings(view, self._copy_policy(view, request.namespace, request.volume), request)
+
+    def _plan_enable(self, view: View, request: pb.EnableVolumeBackupsRequest, profiles: Profiles) -> WriteDecision:
+        policy = self._build_policy(view, request)
         if policy.target:
             catalog.get_target(view, policy.target)
         elif not catalog.list_targets(view) and len(view.nodes) <= 1:

@@ -22,6 +22,7 @@ from cloudless.coordinator.backups.volumes.job_context import BackupDependencies
 from cloudless.coordinator.backups.volumes.reconciler import VolumeBackupReconciler
 from cloudless.coordinator.controllers.volume_backups import VolumeBackupController
 from cloudless.core import keys
+from cloudless.core.backups.methods.preset_checks import PresetResult
 from cloudless.core.backups.volumes.catalog import list_repositories
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot, SnapshotTags, format_tags
 from cloudless.core.model import ClusterRecord, NodeStatus, Reachability, Volume, VolumeRecord
@@ -175,6 +176,7 @@ class Rig:
         self.size_bytes = 0
         self.version_access = ""
         self.profiles = {}
+        self.preset_result = {}
         service.clock.wall_ms = self.now_ms
         self.durations_s, self.starts, self.active, self.term = {}, Counter(), [], 0
         self.coordinators = {name: CoordinatorSteps(name, self.connect_to_coordinator) for name in ("c0", "c1", "c2")}
@@ -208,6 +210,9 @@ class Rig:
     async def fetch_profiles(self, *_):
         return self.profiles
 
+    async def check_presets(self, *arguments):
+        return [PresetResult(check, **self.preset_result) for check in arguments[-2]]
+
     async def probe_version_access(self, *_):
         return self.version_access
 
@@ -238,6 +243,7 @@ class Rig:
             clock=service.clock,
             ids=service.access.ids,
             fetch_profiles=self.fetch_profiles,
+            check_presets=self.check_presets,
             save_state=save_state,
         )
         controller = VolumeBackupController(cluster.replica, partial(VolumeBackupReconciler, dependencies))
@@ -326,6 +332,7 @@ async def backup_rig(directory):
             patch.object(state_repositories, "Repository", partial(FakeRepository, rig)),
             patch.object(targets, "probe_version_access", rig.probe_version_access),
             patch.object(policies, "fetch_profiles", rig.fetch_profiles),
+            patch.object(policies, "check_presets", rig.check_presets),
             patch.object(targets, "BackupAgents", lambda _: rig.agents),
         ):
             yield rig
