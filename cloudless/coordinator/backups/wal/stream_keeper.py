@@ -9,6 +9,7 @@ from dataclasses import replace
 from cloudless.coordinator.backups.wal.context import WalContext
 from cloudless.core.backups.volumes.base_backups import list_streams
 from cloudless.core.backups.volumes.catalog import find_source_volume
+from cloudless.core.backups.volumes.policies import FREEZE_TIMEOUT_MAX_S
 from cloudless.core.backups.wal import sources, streams
 from cloudless.core.model import VolumeRecord
 from cloudless.core.model.storage.wal_archive import DatabaseImage, WalStream
@@ -37,6 +38,7 @@ class StreamKeeper:
         self._samples: deque[pb.WalSource] = deque(maxlen=SAMPLES_MAX)
         self._lock = asyncio.Lock()
         self._configured_task_id = ""
+        self._unresponsive_since_ms = 0
         self.is_streaming = False
 
     async def run(self) -> None:
@@ -94,8 +96,9 @@ class StreamKeeper:
             self._require_capacity(node_id)
             self._samples.clear()
             self.is_streaming = False
-        if not self.is_streaming or task.id != self._configured_task_id:
-            await self._configure(volume, task, node_id, stream.id if stream else "")
+        is_outdated = not self.is_streaming or task.id != self._configured_task_id
+        if is_outdated and not await self._configure_unless_frozen(volume, task, node_id, stream.id if stream else ""):
+            return
         source = self._samples[-1]
         await context.update(streams.update_archive, obstacle=source.obstacle)
         if reason := source.obstacle or (stream and await self._check_continuity(stream, source)):
@@ -138,6 +141,20 @@ class StreamKeeper:
             image=image,
             started_at_ms=source.time_ms,
         )
+
+    async def _configure_unless_frozen(self, volume: VolumeRecord, task: Task, node_id: str, stream_id: str) -> bool:
+        """Return False if a backup may have frozen the server. No command runs in it then, but no log is lost."""
+        context = self._context
+        try:
+            await self._configure(volume, task, node_id, stream_id)
+        except CloudlessError:
+            self._unresponsive_since_ms = self._unresponsive_since_ms or context.now_ms()
+            is_recent = context.now_ms() - self._unresponsive_since_ms <= 1000 * FREEZE_TIMEOUT_MAX_S
+            if is_recent and context.record.backup.phase and not streams.get_archive(context.record).receive_error:
+                return False
+            raise
+        self._unresponsive_since_ms = 0
+        return True
 
     async def _configure(self, volume: VolumeRecord, task: Task, node_id: str, stream_id: str) -> None:
         request = pb.ConfigureWalSourceRequest(

@@ -4,12 +4,14 @@ from contextlib import nullcontext
 from copy import deepcopy
 from itertools import count
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
 
 from cloudless.coordinator.backups.wal.context import WalContext
 from cloudless.coordinator.backups.wal.stream_keeper import StreamKeeper
 from cloudless.core import keys
+from cloudless.core.backups.volumes.transitions import Operation, update_status
 from cloudless.core.backups.wal.streams import find_open_stream
 from cloudless.core.model import BackupPolicy, ExecutorKind, NamespaceRecord
 from cloudless.errors import BackupError
@@ -106,3 +108,17 @@ async def test_a_new_leader_continues_the_stream_and_turning_it_off_cleans_the_s
     database.set_window(0)
     await database.keeper.reconcile()
     assert (database.stream, database.receiver_node_id, database.context.record.wal.gap) == (None, "", "")
+
+
+@virtually
+async def test_a_server_that_a_backup_has_frozen_is_no_failure_until_the_longest_freeze_has_passed(database):
+    await database.keeper.reconcile()
+    await database.context.update(update_status, Operation.BACKUP, phase="uploading")
+    with patch.object(StreamKeeper, "_configure", side_effect=BackupError("cannot exec in a paused container")):
+        assert await database.keeper.measure_received_ms(database.stream) == 0
+        await database.keeper.reconcile()
+        database.stage.now_ms += 301_000
+        with pytest.raises(BackupError):
+            await database.keeper.reconcile()
+    await database.keeper.reconcile()
+    assert (database.stream.id, database.keeper.is_streaming) == ("1", True)
