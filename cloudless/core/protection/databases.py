@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from cloudless.core import feature_gates
 from cloudless.core.backups.volumes.catalog import is_paused, list_repositories
+from cloudless.core.backups.volumes.methods import is_captured_alone
 from cloudless.core.backups.volumes.placement import Assignment, list_assignments
 from cloudless.core.backups.volumes.requests import explain_missing_volume
 from cloudless.core.backups.volumes.schedule import compute_next_verification_ms
@@ -15,6 +16,7 @@ from cloudless.core.backups.wal.failover import describe_replay
 from cloudless.core.backups.wal.periods import find_withdrawal, list_periods, list_restorable_periods
 from cloudless.core.backups.wal.streams import get_archive
 from cloudless.core.model import NamespaceRecord, VolumeProfile, VolumeRecord
+from cloudless.core.protection.database_bases import explain_missing_base, list_base_risks, plan_base
 from cloudless.core.state.cluster_view import View, feature_level_of, require_level
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.durations import format_age
@@ -37,6 +39,7 @@ class PlannedDatabase:
     is_streamed: bool
     obstacle: str
     failover_note: str
+    backup_notes: tuple[str, ...]
 
 
 def plan_databases(
@@ -45,10 +48,12 @@ def plan_databases(
     """`profiles` has new measurements by volume ID. The volumes `with_standby` are about to get a standby."""
     for entry in _list_databases(view, namespace, profiles, now_ms):
         volume = entry.volume
+        base = plan_base(view, entry, profiles, gets_standby=volume.name in with_standby)
         yield PlannedDatabase(
             volume=volume.name,
             is_streamed=bool(sources.get_window_s(view, namespace, volume.name)),
-            obstacle=_find_obstacle(view, entry),
+            obstacle=_find_obstacle(view, entry) or base.obstacle,
+            backup_notes=base.notes,
             failover_note=describe_replay(view, volume) if volume.protection or volume.name in with_standby else "",
         )
 
@@ -90,6 +95,7 @@ def list_database_gaps(view: View, namespace: str, now_ms: int) -> Iterator[str]
         if reason := _explain_unprotected(view, entry):
             yield f"volume {entry.volume.name} has no point-in-time recovery: {reason}"
             continue
+        yield from list_base_risks(view, entry)
         if _is_verified_by_reading(entry):
             yield (
                 f"the replay of the log of volume {entry.volume.name} was not tested, because no node has space for a "
@@ -148,6 +154,8 @@ def _explain_unprotected(view: View, entry: Assignment) -> str:
 
 
 def _find_obstacle(view: View, entry: Assignment) -> str:
+    if is_captured_alone(entry.policy):
+        return explain_missing_base(view, entry)
     if entry.repository is None:
         return sources.find_obstacle(view, entry.volume, "")
     return sources.find_obstacle(view, entry.volume, entry.repository.target) or get_archive(entry.repository).obstacle

@@ -2524,7 +2524,9 @@ class BackupPolicy(_message.Message):
     privileged: _builtins.bool
     updated_at_ms: _builtins.int
     inherits: _builtins.bool
-    """Set if only the method is specific to the volume. The other settings follow the policy for all volumes. Since 0.12."""
+    """Set if only the method is specific to the volume. The other settings follow the policy for all volumes. Since 0.12.
+    From 0.14 on, a method that copies the files also keeps its longer freeze timeout.
+    """
     uses_target_verify_interval: _builtins.bool
     """Set if the target's verification interval applies instead of `verify_interval_s`. Since 0.12."""
     method: _builtins.str

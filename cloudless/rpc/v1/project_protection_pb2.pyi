@@ -341,11 +341,16 @@ class PlannedDatabase(_message.Message):
     IS_STREAMED_FIELD_NUMBER: _builtins.int
     OBSTACLE_FIELD_NUMBER: _builtins.int
     FAILOVER_NOTE_FIELD_NUMBER: _builtins.int
+    BACKUP_NOTES_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
     is_streamed: _builtins.bool
     obstacle: _builtins.str
     failover_note: _builtins.str
     """What a failover does with the log. Empty without a standby."""
+    @_builtins.property
+    def backup_notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """How a large database is backed up if its log is streamed, and what that costs, as sentences. Since 0.14."""
+
     def __init__(
         self,
         *,
@@ -353,10 +358,11 @@ class PlannedDatabase(_message.Message):
         is_streamed: _builtins.bool = ...,
         obstacle: _builtins.str = ...,
         failover_note: _builtins.str = ...,
+        backup_notes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["failover_note", b"failover_note", "is_streamed", b"is_streamed", "obstacle", b"obstacle", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_notes", b"backup_notes", "failover_note", b"failover_note", "is_streamed", b"is_streamed", "obstacle", b"obstacle", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -608,6 +608,7 @@ class EnableVolumeBackupsRequest(_message.Message):
     WORKLOAD_FIELD_NUMBER: _builtins.int
     METHOD_FIELD_NUMBER: _builtins.int
     HOURLY_FIELD_NUMBER: _builtins.int
+    WAL_VOLUMES_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     """If empty, all namespaces are selected. Required together with `volume`."""
     volume: _builtins.str
@@ -650,6 +651,12 @@ class EnableVolumeBackupsRequest(_message.Message):
     def check_command(self) -> Global___BackupCommand:
         """Runs on the restored data during a verification, without network access."""
 
+    @_builtins.property
+    def wal_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The volumes in `namespace` whose write-ahead log is about to be streamed. If this request first enables the backups
+        of such a volume, it prefers a longer freeze to a dump. Since 0.14.
+        """
+
     def __init__(
         self,
         *,
@@ -671,10 +678,11 @@ class EnableVolumeBackupsRequest(_message.Message):
         workload: _builtins.str | None = ...,
         method: _builtins.str | None = ...,
         hourly: _builtins.bool = ...,
+        wal_volumes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_weekly", b"_keep_weekly", "_method", b"_method", "_schedule", b"_schedule", "_target", b"_target", "_time_zone", b"_time_zone", "_verify_interval_s", b"_verify_interval_s", "_workload", b"_workload", "check_command", b"check_command", "dump_command", b"dump_command", "freeze_timeout_s", b"freeze_timeout_s", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_weekly", b"keep_weekly", "method", b"method", "options", b"options", "restore_command", b"restore_command", "schedule", b"schedule", "target", b"target", "time_zone", b"time_zone", "verify_interval_s", b"verify_interval_s", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_weekly", b"_keep_weekly", "_method", b"_method", "_schedule", b"_schedule", "_target", b"_target", "_time_zone", b"_time_zone", "_verify_interval_s", b"_verify_interval_s", "_workload", b"_workload", "check_command", b"check_command", "dump_command", b"dump_command", "freeze_timeout_s", b"freeze_timeout_s", "hourly", b"hourly", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_weekly", b"keep_weekly", "method", b"method", "namespace", b"namespace", "options", b"options", "restore_command", b"restore_command", "schedule", b"schedule", "target", b"target", "time_zone", b"time_zone", "verify_interval_s", b"verify_interval_s", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_weekly", b"_keep_weekly", "_method", b"_method", "_schedule", b"_schedule", "_target", b"_target", "_time_zone", b"_time_zone", "_verify_interval_s", b"_verify_interval_s", "_workload", b"_workload", "check_command", b"check_command", "dump_command", b"dump_command", "freeze_timeout_s", b"freeze_timeout_s", "hourly", b"hourly", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_weekly", b"keep_weekly", "method", b"method", "namespace", b"namespace", "options", b"options", "restore_command", b"restore_command", "schedule", b"schedule", "target", b"target", "time_zone", b"time_zone", "verify_interval_s", b"verify_interval_s", "volume", b"volume", "wal_volumes", b"wal_volumes", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__freeze_timeout_s: _TypeAlias = _typing.Literal["freeze_timeout_s"]  # noqa: Y015
     _WhichOneofArgType__freeze_timeout_s: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s"]  # noqa: Y015

@@ -248,7 +248,7 @@ def test_the_output_has_the_schedule_and_ends_with_the_recovery_command(cluster)
     [(True, [], 604_800), (False, [], None), (False, ["--pitr", "7d"], 604_800), (True, ["--pitr", "off"], 0)],
 )
 def test_streaming_starts_only_with_the_first_run_or_on_request(cluster, is_first_run, flags, window_s):
-    databases = [{"volume": "db"}, {"volume": "other", "obstacle": "fsync is off"}]
+    databases = [{"volume": "db", "backup_notes": ["It pauses."]}, {"volume": "other", "obstacle": "fsync is off"}]
     cluster.responses["PROTECT_PROJECT"] = project_protection_pb2.ProtectProjectResponse(
         databases=databases, is_first_run=is_first_run, supports_wal=True
     )
@@ -256,6 +256,8 @@ def test_streaming_starts_only_with_the_first_run_or_on_request(cluster, is_firs
     request = cluster.written["PROTECT_PROJECT"]
     assert (request.wal_window_s if request.HasField("wal_window_s") else None) == window_s
     assert request.wal_volumes == (["db"] if window_s else [])
+    assert cluster.written["ENABLE_VOLUME_BACKUPS"].wal_volumes == request.wal_volumes
+    assert ("It pauses." in result.output) == bool(window_s)
     assert ("role cloudless_wal" in result.output) == bool(window_s)
     assert "fsync is off" in result.output
 

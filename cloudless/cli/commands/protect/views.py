@@ -147,6 +147,7 @@ def _describe_databases(plan: ProjectPlan) -> Iterator[str]:
             yield f"{name}: the log cannot be streamed: {database.obstacle}."
         elif plan.wal_window_s or database.is_streamed:
             yield f"{name}: stream the write-ahead log, so that you can restore any second of the last {window}."
+            yield from database.backup_notes
             if note := database.failover_note:
                 yield f"{note[0].upper()}{note[1:]}."
                 yield "A database whose log is replayed usually loses less than a second."

@@ -79,9 +79,8 @@ def _back_up_volumes(client: Client, plan: ProjectPlan, timeout_s: float) -> set
     """Enable backups, and return the names of the volumes once each has a current, verified backup."""
     repositories = (info.repository for info in list_backups(client, plan.namespace).repositories)
     earlier_ids = {repository.id for repository in repositories if repository.backup.finished_at_ms}
-    volumes = enable_backups(
-        client, plan.namespace, "", {"target": plan.target, "hourly": plan.proposal.hourly}
-    ).volumes
+    settings = {"target": plan.target, "hourly": plan.proposal.hourly, "wal_volumes": plan.wal_volumes}
+    volumes = enable_backups(client, plan.namespace, "", settings).volumes
     for volume in volumes:
         for note in volume.notes if volume.needs_test_restore else ():
             report(f"volume {volume.name}: {note}")

@@ -1,7 +1,7 @@
 """Select the one command that keeps the backups of a volume working when its copy reaches a limit.
 
 The order is a dump that loses no data, snapshots, a live copy of plain files, and an upload in place, which has the
-longest pause.
+longest pause. A dump is never suggested for a database whose log is archived, because the log needs a base.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from cloudless.core.backups.volumes import catalog, methods
 from cloudless.core.backups.volumes.commands import get_command_workload
 from cloudless.core.backups.volumes.policies import FREEZE_TIMEOUT_MAX_S
 from cloudless.core.backups.volumes.presets import MYSQL
+from cloudless.core.backups.wal.sources import get_window_s
 from cloudless.core.model import BackupPolicy, VolumeProfile, VolumeRecord, WorkloadRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
@@ -46,6 +47,10 @@ def predict_freeze_s(view: View, volumes: Sequence[VolumeRecord], profiles: Prof
     if methods.are_uploaded_in_place(view, volumes):
         return copy_limits.estimate_in_place_freeze_s(measured)
     return copy_limits.estimate_freeze_s(measured)
+
+
+def is_log_archived(view: View, volume: VolumeRecord) -> bool:
+    return bool(get_window_s(view, volume.namespace, volume.name))
 
 
 def find_database_workload(view: View, volume: VolumeRecord) -> WorkloadRecord | None:
@@ -90,7 +95,9 @@ def advise(view: View, volumes: Sequence[VolumeRecord], profiles: Profiles, limi
     remedy = "free up or add disk space" if limit is Limit.SPACE else "reduce the load"
     retry = f"cloudless backup run {name}" if policy.enabled and policy.method != methods.LIVE else enable
     database, caveat = profiles.get(largest.id, VolumeProfile()).database, ""
-    if preset := methods.PRESET_BY_DATABASE.get(database):
+    if is_log_archived(view, largest):
+        caveat = "; a dump would need no copy, but would end the point-in-time recovery"
+    elif preset := methods.PRESET_BY_DATABASE.get(database):
         caveat = f"; the method {preset} may not cover all data in this volume"
     elif database:
         caveat = f"; {database} has no preset, but your own `--dump-command` would need no copy"
@@ -123,7 +130,8 @@ def _select_method(view: View, largest: VolumeRecord, volumes: Sequence[VolumeRe
         return ""
     if copy_limits.find_space_shortage(select_profiles([other for other in volumes if other is not largest], profiles)):
         return ""  # a method for the largest volume alone would leave the others without backups
-    if preset := find_lossless_preset(view, largest, profiles[largest.id]):
+    preset = find_lossless_preset(view, largest, profiles[largest.id])
+    if preset and not is_log_archived(view, largest):
         return preset
     if not copy_limits.check_pool_space(measured) and not find_conversion_error(view, largest):
         return methods.SNAPSHOT

@@ -5,7 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.core.backups.methods import pool_conversion
-from cloudless.core.backups.methods.method_advice import Profiles, advise, lacks_root_login, select_profiles
+from cloudless.core.backups.methods.base_methods import advise_base_method
+from cloudless.core.backups.methods.method_advice import (
+    Profiles,
+    advise,
+    is_log_archived,
+    lacks_root_login,
+    select_profiles,
+)
 from cloudless.core.backups.methods.method_selection import predict_shortage
 from cloudless.core.backups.volumes import methods
 from cloudless.core.backups.volumes.placement import Assignment, find_capture_group
@@ -59,6 +66,9 @@ def list_notes(view: View, entry: Assignment, method: str) -> Iterator[str]:
 def list_method_warnings(view: View, entry: Assignment, method: str, profiles: Profiles) -> Iterator[str]:
     volume, profile = entry.volume, profiles.get(entry.volume.id, VolumeProfile())
     name = qualified(volume.namespace, volume.name)
+    if methods.is_captured_alone(entry.policy) and is_log_archived(view, volume):
+        advice = advise_base_method(view, volume, profiles)
+        yield f"volume {name} has no point-in-time recovery with this method; to keep that recovery, {advice}"
     if method in PRESETS and profile.method and not profile.database:
         yield f"no {PRESETS[method].title} database was found in volume {name}, and a dump includes no other files"
     elif method in PRESETS and profile.has_other_data and not profile.partial:

@@ -1,22 +1,24 @@
-"""Select dump presets when backups are first enabled, and validate the method that a user selects."""
+"""Select the method of a large database when its backups are first enabled, and validate the method of a user."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 
 from cloudless.core import feature_gates
-from cloudless.core.backups.methods import copy_limits, method_advice
-from cloudless.core.backups.methods.method_advice import Profiles
-from cloudless.core.backups.methods.preset_checks import PresetCheck, list_candidate_checks
+from cloudless.core.backups.methods import base_methods, copy_limits, method_advice
+from cloudless.core.backups.methods.method_advice import Profiles, is_log_archived
+from cloudless.core.backups.methods.preset_checks import PresetCheck
 from cloudless.core.backups.volumes import catalog, methods, placement
+from cloudless.core.backups.volumes.pool_requirements import needs_pool
 from cloudless.core.backups.volumes.presets import PRESETS
 from cloudless.core.backups.volumes.transitions import Operation, add_request
-from cloudless.core.model import BackupPolicy, VolumeProfile, VolumeRecord
+from cloudless.core.model import BackupPolicy, BackupRepository, VolumeProfile, VolumeRecord
 from cloudless.core.plan import Change
 from cloudless.core.standbys.standby_choice import check_disk, check_pool
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.core.text.qualified_names import qualified
+from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict
 
 
@@ -42,31 +44,56 @@ def plan_switch(view: View, policy: BackupPolicy) -> Iterator[tuple[str, Change]
         yield volume.id, catalog.plan_repository_update(view, requested, f"back up volume {volume.name}")
 
 
-def list_preset_checks(view: View, policy: BackupPolicy, profiles: Profiles, *, is_explicit: bool) -> list[PresetCheck]:
-    """Return the tests for the presets that a request selects. `is_explicit` means that it names its method."""
-    if is_explicit and policy.method in PRESETS:
-        volumes = list_volumes_in_scope(view, policy.namespace, policy.volume)
-        return [PresetCheck(volume, policy.method, policy.workload) for volume in volumes]
-    selected = select_presets(view, policy, profiles)
-    volumes = [volume for other in selected for volume in list_volumes_in_scope(view, other.namespace, other.volume)]
-    return list(list_candidate_checks(view, volumes, profiles))
+def list_preset_checks(view: View, policies: Iterable[BackupPolicy]) -> Iterator[PresetCheck]:
+    for policy in (policy for policy in policies if policy.method in PRESETS):
+        for volume in list_volumes_in_scope(view, policy.namespace, policy.volume):
+            yield PresetCheck(volume, policy.method, policy.workload)
 
 
-def select_presets(view: View, policy: BackupPolicy, profiles: Profiles) -> Iterator[BackupPolicy]:
-    """Yield a policy for each database that is too large to copy, and whose backups `policy` is about to enable."""
-    if policy.method or policy.dump_command or policy.restore_command:
-        return
+def select_methods(
+    view: View, policy: BackupPolicy, profiles: Profiles, wal_volumes: Collection[str]
+) -> Iterator[BackupPolicy]:
+    """Yield a policy for each volume that is too large for `policy`, and whose backups it is about to enable.
+
+    The volumes `wal_volumes` of the policy's namespace are about to be streamed, so they get a base if possible.
+    """
     for volume in list_volumes_in_scope(view, policy.namespace, policy.volume):
-        profile = profiles.get(volume.id, VolumeProfile())
-        shortage = copy_limits.find_shortage(
-            [profile], copy_limits.estimate_freeze_s([profile]), policy.freeze_timeout_s
-        )
-        if shortage is None or not _is_first_enabled(view, volume, policy):
+        if not is_selectable(view, volume, policy):
             continue
-        preset = method_advice.find_lossless_preset(view, volume, profile)
-        if preset and (workload := method_advice.find_database_workload(view, volume)):
-            selected = replace(policy, method=preset, workload=workload.name, inherits=not policy.volume)
-            yield replace(selected, namespace=volume.namespace, volume=volume.name)
+        own = replace(policy, namespace=volume.namespace, volume=volume.name, inherits=not policy.volume)
+        needs_base = is_log_archived(view, volume) or (bool(policy.namespace) and volume.name in wal_volumes)
+        selected = _select_base(view, volume, own, profiles) if needs_base else None
+        if selected := selected or _select_preset(view, volume, own, profiles):
+            yield selected
+
+
+def is_selectable(view: View, volume: VolumeRecord, policy: BackupPolicy) -> bool:
+    """Return whether cloudless may select a volume's method when `policy` is enabled."""
+    has_own_method = policy.method or policy.dump_command or policy.restore_command
+    return not has_own_method and methods.can_select_method(view, volume) and _is_first_enabled(view, volume, policy)
+
+
+def _select_base(view: View, volume: VolumeRecord, policy: BackupPolicy, profiles: Profiles) -> BackupPolicy | None:
+    group = base_methods.measure_group(view, volume, profiles)
+    if not base_methods.exceeds_policy(group, policy) or (base := base_methods.select_base_method(group)) is None:
+        return None
+    is_in_place = base.method == methods.IN_PLACE
+    return replace(
+        policy,
+        method=methods.IN_PLACE if is_in_place else "",
+        freeze_timeout_s=max(policy.freeze_timeout_s, base.freeze_timeout_s),
+        hourly=policy.hourly and not is_in_place,
+        inherits=policy.inherits and has_reached(feature_level_of(view), feature_gates.BASE_METHODS),
+    )
+
+
+def _select_preset(view: View, volume: VolumeRecord, policy: BackupPolicy, profiles: Profiles) -> BackupPolicy | None:
+    profile = profiles.get(volume.id, VolumeProfile())
+    preset = method_advice.find_lossless_preset(view, volume, profile)
+    workload = method_advice.find_database_workload(view, volume)
+    if not preset or workload is None or not base_methods.exceeds_policy([profile], policy):
+        return None
+    return replace(policy, method=preset, workload=workload.name)
 
 
 def _is_first_enabled(view: View, volume: VolumeRecord, policy: BackupPolicy) -> bool:
@@ -105,6 +132,18 @@ def predict_shortage(view: View, volumes: list[VolumeRecord], profiles: Profiles
     staged = [] if methods.are_uploaded_in_place(view, volumes) else method_advice.select_profiles(volumes, profiles)
     timeout_s = method_advice.get_freeze_timeout_s(view, volumes)
     return copy_limits.find_shortage(staged, method_advice.predict_freeze_s(view, volumes, profiles), timeout_s)
+
+
+def find_measured_shortage(
+    view: View, volume: VolumeRecord, repository: BackupRepository, profiles: Profiles
+) -> copy_limits.Shortage | None:
+    """Return the limit that a volume's last backup has approached, unless the volume is moving into the pool."""
+    if not repository.snapshots or repository.backup.error or needs_pool(view, volume):
+        return None
+    group = methods.list_captured_together(view, volume)
+    staged = [] if methods.are_uploaded_in_place(view, group) else method_advice.select_profiles(group, profiles)
+    timeout_s = method_advice.get_freeze_timeout_s(view, group)
+    return copy_limits.find_shortage(staged, repository.snapshots[-1].freeze_s, timeout_s)
 
 
 def _check_method(view: View, volume: VolumeRecord, method: str, profiles: Profiles) -> str:

@@ -1,7 +1,8 @@
 """Select a database preset for a volume whose backups were suspended after freeze timeouts.
 
 No other method is safe without a user's decision: snapshots need a restart, a backup in place freezes even longer, and
-a live copy corrupts any database that was not recognized.
+a live copy corrupts any database that was not recognized. A database whose log is archived keeps its method,
+because the log can still be replayed onto its last backup, but not onto a dump.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from cloudless.core import feature_gates, keys
-from cloudless.core.backups.methods.method_advice import find_database_workload, find_lossless_preset
+from cloudless.core.backups.methods.method_advice import find_database_workload, find_lossless_preset, is_log_archived
 from cloudless.core.backups.volumes import catalog, freeze_timeouts, methods, placement
 from cloudless.core.backups.volumes.presets import PRESETS
 from cloudless.core.backups.volumes.transitions import Operation, add_request
@@ -34,6 +35,8 @@ def _select_policy(view: View, repository: BackupRepository, now_ms: int) -> Bac
     (entry,) = placement.list_assignments(view, now_ms, repository.namespace, repository.volume)
     volume, policy = entry.volume, entry.policy
     if entry.repository is not repository or not policy.enabled or policy.method or policy.restore_command:
+        return None
+    if is_log_archived(view, volume):
         return None
     if repository.profile is None or len(methods.list_captured_together(view, volume)) > 1:
         return None

@@ -6,6 +6,8 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from cloudless.core import keys
+from cloudless.core.backups.volumes.presets import is_dump
+from cloudless.core.backups.volumes.snapshot_tags import IN_PLACE_METHOD
 from cloudless.core.backups.volumes.storage_nodes import LOCATION_PREFIX, StorageNode, find_node
 from cloudless.core.model import (
     BackupPolicy,
@@ -75,7 +77,12 @@ def _inherit_settings(view: View, policy: BackupPolicy) -> BackupPolicy:
     if not (policy.inherits and policy.volume):
         return policy
     inherited = replace(resolve_policy(view, policy.namespace, ""), namespace=policy.namespace, volume=policy.volume)
-    return replace(inherited, method=policy.method, workload=policy.workload, inherits=True)
+    inherited = replace(inherited, method=policy.method, workload=policy.workload, inherits=True)
+    if is_dump(policy.method):
+        return inherited
+    # The method was selected as a base for a log, which makes a long pause in every hour unnecessary.
+    timeout_s = max(policy.freeze_timeout_s, inherited.freeze_timeout_s)
+    return replace(inherited, freeze_timeout_s=timeout_s, hourly=inherited.hourly and policy.method != IN_PLACE_METHOD)
 
 
 def find_repository(view: View, namespace: str, repository_id: str) -> BackupRepository | None:

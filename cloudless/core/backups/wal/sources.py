@@ -16,6 +16,7 @@ from cloudless.core.volumes.restore_state import is_data_available
 from cloudless.core.volumes.standby_state import find_standby
 from cloudless.core.volumes.status import find_tasks_using
 
+NEEDS_BASE = "a log can be replayed only onto a consistent backup of the files"
 WINDOW_RANGE_S = (3_600, 35 * 86_400)
 RECEIVER_OUTAGE_MAX_MS = 120_000
 """After this time, the database's own node replaces a standby's node that is offline."""
@@ -57,7 +58,7 @@ def find_obstacle(view: View, volume: VolumeRecord, target_name: str) -> str:
     """Return why the cluster's settings prevent streaming, or "". The agent checks the server's settings."""
     if is_captured_alone(catalog.resolve_policy(view, volume.namespace, volume.name)):
         command = f"cloudless backup enable {qualified(volume.namespace, volume.name)} --method snapshot"
-        return f"a log can be replayed only onto a consistent backup of the files; run `{command}`"
+        return f"{NEEDS_BASE}; run `{command}`"
     if not catalog.can_prune(view, target_name):
         return f"target {target_name} has no pruning credentials, which are needed to merge the uploads"
     task = find_server_task(view, volume)

@@ -61,7 +61,8 @@ class BackupPolicy(Record):
     An empty `volume` selects all volumes of the namespace, and an empty `namespace` selects all namespaces. An empty
     `target` selects the oldest target, or another node if there is no target. A `verify_interval_s` of 0 verifies every
     backup. `privileged` is set if the author of the commands may run commands in privileged tasks.
-    A policy that `inherits` stores only a method, and takes its other settings from the policy for all volumes.
+    A policy that `inherits` stores only a method and the freeze timeout that this method needs, and takes its other
+    settings from the policy for all volumes.
     If `method` is empty, the agent selects the method from the file system of the volume.
     """
 

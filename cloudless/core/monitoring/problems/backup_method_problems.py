@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from cloudless.core.backups.methods import copy_limits, pool_conversion
-from cloudless.core.backups.methods.method_advice import Profiles, advise, get_freeze_timeout_s, select_profiles
-from cloudless.core.backups.methods.method_selection import advise_other_method
+from cloudless.core.backups.methods import pool_conversion
+from cloudless.core.backups.methods.method_advice import Profiles, advise
+from cloudless.core.backups.methods.method_selection import advise_other_method, find_measured_shortage
 from cloudless.core.backups.volumes import methods
 from cloudless.core.backups.volumes.placement import Assignment
-from cloudless.core.backups.volumes.pool_requirements import needs_pool
 from cloudless.core.backups.volumes.presets import PRESETS
 from cloudless.core.model import BackupRepository, VolumeRecord
 from cloudless.core.monitoring.cluster_problem import ClusterProblem
@@ -34,19 +33,15 @@ def find_method_problems(view: View, assignments: Sequence[Assignment]) -> Itera
             yield from _check_live_copy(view, entry.volume, profiles)
         elif entry.policy.method == methods.SNAPSHOT:
             yield from _check_conversion(view, entry.volume)
-        elif not methods.is_captured_alone(entry.policy) and repository.snapshots and not repository.backup.error:
+        elif not methods.is_captured_alone(entry.policy):
             yield from _check_limits(view, entry.volume, repository, profiles)
 
 
 def _check_limits(
     view: View, volume: VolumeRecord, repository: BackupRepository, profiles: Profiles
 ) -> Iterator[ClusterProblem]:
-    group = methods.list_captured_together(view, volume)
-    freeze_s, timeout_s = repository.snapshots[-1].freeze_s, get_freeze_timeout_s(view, group)
-    staged = [] if methods.are_uploaded_in_place(view, group) else group
-    shortage = copy_limits.find_shortage(select_profiles(staged, profiles), freeze_s, timeout_s)
-    if shortage is not None and not needs_pool(view, volume):
-        advice = advise(view, group, profiles, shortage.limit)
+    if shortage := find_measured_shortage(view, volume, repository, profiles):
+        advice = advise(view, methods.list_captured_together(view, volume), profiles, shortage.limit)
         finding = f"is outgrowing its backup method: {shortage.description}"
         yield _build(volume, finding, f"{advice[0].upper()}{advice[1:]}.")
 

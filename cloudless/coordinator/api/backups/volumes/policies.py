@@ -117,8 +117,9 @@ class PolicyHandlers:
             policy = self._build_policy(view, request)
         except CloudlessError:  # The write reports the error, unless it repeats a request that has succeeded.
             return []
-        checks = method_selection.list_preset_checks(view, policy, profiles, is_explicit=bool(request.method))
-        return await check_presets(view, self._dialer, checks, timeout_s)
+        selected = method_selection.select_methods(view, policy, profiles, request.wal_volumes)
+        checks = method_selection.list_preset_checks(view, [policy] if request.method and policy.method else selected)
+        return await check_presets(view, self._dialer, list(checks), timeout_s)
 
     def _build_policy(self, view: View, request: pb.EnableVolumeBackupsRequest) -> BackupPolicy:
         require_backup_support(view)
@@ -135,8 +136,8 @@ class PolicyHandlers:
         if request.method and policy.method:
             require_level(view, "backup methods", feature_gates.BACKUP_METHODS)
             method_selection.require_suitable_method(view, policy, profiles)
-        presets = list(method_selection.select_presets(view, policy, profiles))
-        policies = (presets or [policy]) if policy.volume else [policy, *presets]
+        selected = list(method_selection.select_methods(view, policy, profiles, request.wal_volumes))
+        policies = (selected or [policy]) if policy.volume else [policy, *selected]
         switches = dict(switch for other in policies for switch in method_selection.plan_switch(view, other))
         change = merge_changes(*(self._plan_write(view, other) for other in policies), *switches.values())
         return WriteDecision(with_recovery_key(view, self._issuer, change), {"switched": list(switches)})
