@@ -1,7 +1,7 @@
 """Select how a large database is backed up if its write-ahead log needs a base, which a dump cannot be.
 
-No choice restarts a task. A staging copy with a longer freeze timeout comes first, because its pause is about a quarter
-of that of an upload in place. A move into the pool is only suggested, because it needs a restart and has no verified
+No choice restarts a task. A staging copy with a longer freeze timeout comes first, because an upload in place pauses
+about four times as long. A move into the pool is only suggested, because it needs a restart and has no verified
 backup to fall back on.
 """
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -35,7 +35,7 @@ def list_candidate_checks(view: View, volumes: Iterable[VolumeRecord], profiles:
             yield PresetCheck(volume, preset, workload.name)
 
 
-def add_obstacles(profiles: Profiles, results: Iterable[PresetResult]) -> Mapping[str, VolumeProfile]:
+def add_obstacles(profiles: Profiles, results: Iterable[PresetResult]) -> dict[str, VolumeProfile]:
     updated = dict(profiles)
     for result in results:
         volume_id = result.check.volume.id
