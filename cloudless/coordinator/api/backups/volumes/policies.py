@@ -28,8 +28,7 @@ from cloudless.core.backups.volumes.presets import PRESETS
 from cloudless.core.backups.volumes.requests import explain_missing_volume
 from cloudless.core.model import BackupPolicy
 from cloudless.core.name_patterns import NAME_PATTERN
-from cloudless.core.plan import Change, PutRecord
-from cloudless.core.standbys.switch_records import merge_changes
+from cloudless.core.plan import Change, PutRecord, merge_changes
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import record_unchanged, require_level
 from cloudless.core.volumes.names import is_valid_name
