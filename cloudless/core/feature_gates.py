@@ -154,6 +154,8 @@ WAL_STREAMING = "0.13"
 
 TRIAL_CLONES = "0.14"
 """The clone with which a failover tests its standby does not include the write-ahead log."""
+C_LIBRARY_UPGRADES = "0.14"
+"""A data upgrade can keep the major version and change only the C library."""
 CHOSEN_DATA = "0.14"
 """A volume records that a user has selected its data."""
 SPLIT_STREAMS = "0.14"

@@ -49,6 +49,11 @@ def read_tagged_major(reference: str) -> str:
     return match[1] if match else ""
 
 
+def may_have_major(reference: str, label: str) -> bool:
+    """Return false if an image's tag names another major version than the label of a DatabaseVersion."""
+    return read_tagged_major(reference) in ("", label.partition(" ")[0])
+
+
 def list_current_images(view: View, volume: VolumeRecord, workload: str, major: str) -> list[DatabaseImage]:
     """Return the released images of a service that may belong to the volume's current data, which has `major`."""
     released = (record for record in list_released_services(view, volume.namespace) if record.name == workload)
@@ -56,7 +61,7 @@ def list_current_images(view: View, volume: VolumeRecord, workload: str, major: 
     return [
         image
         for image in dict.fromkeys(to_database_image(record.spec) for record in released)
-        if image not in excluded and read_tagged_major(image.reference) in ("", major)
+        if image not in excluded and may_have_major(image.reference, major)
     ]
 
 
@@ -64,6 +69,8 @@ def record_switch(view: View, volume: VolumeRecord, left: OtherVersion, new_id: 
     """Complete `left`, which describes the volume's current data, for the switch to the directory `new_id`."""
     before = volume.other_version or OtherVersion(workload=left.workload, current_major=left.major)
     majors = {id: get_major(before, id) for id in _list_directory_ids(view, volume)}
+    # The label of the current version depends on the version to which it is compared.
+    majors = {id: left.major if major == before.current_major else major for id, major in majors.items()}
     majors[volume.id] = left.major
     others = {id: major for id, major in majors.items() if id != new_id and major != left.current_major}
     return replace(left, directory_id=volume.id, directory_majors=others, switched_at_ms=now_ms)

@@ -58,7 +58,7 @@ def list_active_sources(view: View, *, with_clones: bool = True) -> Iterator[tup
 
 def describe_restore_action(record: VolumeRecord) -> str:
     if record.restore is not None and record.restore.upgrade is not None:
-        return f"converted to PostgreSQL {record.restore.upgrade.new.major}"
+        return f"converted to PostgreSQL {record.restore.upgrade.new.label}"
     return "returned to its data from before a restore" if is_undoing(record) else "restored from a backup"
 
 

@@ -95,6 +95,7 @@ class CheckDatabasesResponse(_message.Message):
     HEADER_FIELD_NUMBER: _builtins.int
     RISKS_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -103,16 +104,21 @@ class CheckDatabasesResponse(_message.Message):
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """One message for each service with PostgreSQL data whose new image could not be checked."""
 
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What the user should do after the deployment. Since 0.14."""
+
     def __init__(
         self,
         *,
         header: _common_pb2.ResponseHeader | None = ...,
         risks: _abc.Iterable[Global___DatabaseRisk] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        notes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "risks", b"risks", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "notes", b"notes", "risks", b"risks", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -127,6 +133,7 @@ class DatabaseRisk(_message.Message):
     REMEDY_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
     CAN_UPGRADE_FIELD_NUMBER: _builtins.int
+    OPENS_DATA_FIELD_NUMBER: _builtins.int
     kind: _builtins.str
     """"database-version" or "empty-volume"."""
     problem: _builtins.str
@@ -135,6 +142,8 @@ class DatabaseRisk(_message.Message):
     """The volume or host directory that has the existing data."""
     can_upgrade: _builtins.bool
     """StartDataUpgrades can convert the data."""
+    opens_data: _builtins.bool
+    """The new version uses the data without a conversion, but needs preparation or prevents a rollback. Since 0.14."""
     def __init__(
         self,
         *,
@@ -143,10 +152,11 @@ class DatabaseRisk(_message.Message):
         remedy: _builtins.str = ...,
         volume: _builtins.str = ...,
         can_upgrade: _builtins.bool = ...,
+        opens_data: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["can_upgrade", b"can_upgrade", "kind", b"kind", "problem", b"problem", "remedy", b"remedy", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["can_upgrade", b"can_upgrade", "kind", b"kind", "opens_data", b"opens_data", "problem", b"problem", "remedy", b"remedy", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -162,11 +172,21 @@ class ImageLayout(_message.Message):
     PG_DATA_FIELD_NUMBER: _builtins.int
     UPGRADES_DATA_FIELD_NUMBER: _builtins.int
     VOLUME_PATHS_FIELD_NUMBER: _builtins.int
+    C_LIBRARY_FIELD_NUMBER: _builtins.int
+    SYSTEM_RELEASE_FIELD_NUMBER: _builtins.int
+    ENGINE_FIELD_NUMBER: _builtins.int
+    ENGINE_SERIES_FIELD_NUMBER: _builtins.int
     pg_major: _builtins.str
-    """The variables PG_MAJOR and PGDATA."""
+    """The major version of PostgreSQL, and its default data directory."""
     pg_data: _builtins.str
     upgrades_data: _builtins.bool
     """Whether the image converts the data of older versions when it starts."""
+    c_library: _builtins.str
+    """The C library of PostgreSQL, "glibc" or "musl", and the release of its distribution. Since 0.14."""
+    system_release: _builtins.str
+    engine: _builtins.str
+    """"MySQL", "MariaDB" or "MongoDB", and its version without the patch level. Since 0.14."""
+    engine_series: _builtins.str
     @_builtins.property
     def volume_paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The `VOLUME` paths."""
@@ -178,10 +198,14 @@ class ImageLayout(_message.Message):
         pg_data: _builtins.str = ...,
         upgrades_data: _builtins.bool = ...,
         volume_paths: _abc.Iterable[_builtins.str] | None = ...,
+        c_library: _builtins.str = ...,
+        system_release: _builtins.str = ...,
+        engine: _builtins.str = ...,
+        engine_series: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["pg_data", b"pg_data", "pg_major", b"pg_major", "upgrades_data", b"upgrades_data", "volume_paths", b"volume_paths"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["c_library", b"c_library", "engine", b"engine", "engine_series", b"engine_series", "pg_data", b"pg_data", "pg_major", b"pg_major", "system_release", b"system_release", "upgrades_data", b"upgrades_data", "volume_paths", b"volume_paths"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -8845,9 +8845,12 @@ class DatabaseVersion(_message.Message):
     MAJOR_FIELD_NUMBER: _builtins.int
     IMAGE_FIELD_NUMBER: _builtins.int
     PATH_FIELD_NUMBER: _builtins.int
+    C_LIBRARY_FIELD_NUMBER: _builtins.int
     major: _builtins.str
     path: _builtins.str
     """The data directory, relative to the volume."""
+    c_library: _builtins.str
+    """Set if the conversion changes only the C library. Since 0.14."""
     @_builtins.property
     def image(self) -> Global___DatabaseImage: ...
     def __init__(
@@ -8856,10 +8859,11 @@ class DatabaseVersion(_message.Message):
         major: _builtins.str = ...,
         image: Global___DatabaseImage | None = ...,
         path: _builtins.str = ...,
+        c_library: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["image", b"image"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "major", b"major", "path", b"path"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["c_library", b"c_library", "image", b"image", "major", b"major", "path", b"path"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -18,10 +18,13 @@ from cloudless.client.progress import warn
 from cloudless.client.transport.rpc_catalog import CHECK_DATABASES
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.image_layout import ImageLayout, parse_image_layout
+from cloudless.core.backups.restores.data_upgrades import explain_unchecked
 from cloudless.core.compose.plan.manifests import Manifest, list_values
-from cloudless.core.compose.safeguards.database_changes import DatabaseRisk, omit_stranded_data
+from cloudless.core.compose.safeguards.database_changes import omit_stranded_data
+from cloudless.core.compose.safeguards.database_facts import DatabaseRisk
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.core.volumes.database_detection import DATA_MARKERS
+from cloudless.core.volumes.database_versions import read_tagged_major
 from cloudless.core.volumes.names import parse_name
 from cloudless.errors import CloudlessError, Conflict, Unavailable
 from cloudless.rpc import codec
@@ -39,15 +42,17 @@ def find_database_risks(deployment: Deployment, *, is_built: bool = False, renew
     manifests = deployment.conversion.manifests
     built = {build.image for build in deployment.builds}
     selected = [manifest for manifest in manifests.values() if not is_built or manifest["spec"].get("image") in built]
+    upgrades = deployment.data_upgrades
+    if upgrades.is_requested:
+        _require_no_local_conversion(deployment)
     if not selected or not _may_have_data(deployment):
         return []
     request = _build_request(deployment, selected, unbuilt=() if is_built else built)
-    response = request_database_check(deployment.client, request)
-    upgrades = deployment.data_upgrades
+    response = request_database_check(deployment.client, request, must_be_complete=upgrades.is_requested)
     upgrades.convertible_volumes.update(risk.volume for risk in response.risks if risk.can_upgrade)
     risks = [risk for risk in response.risks if not (upgrades.is_requested and risk.can_upgrade)]
     for risk in risks:
-        if upgrades.is_requested and risk.kind == RiskKind.DATABASE_VERSION:
+        if upgrades.is_requested and risk.kind == RiskKind.DATABASE_VERSION and not risk.opens_data:
             raise Conflict(risk.problem, hint=risk.remedy)
     discarded = {manifests[service]["metadata"]["name"] for service in renewed if service in manifests}
     found = [
@@ -58,16 +63,20 @@ def find_database_risks(deployment: Deployment, *, is_built: bool = False, renew
     return omit_stranded_data(found, collect_volume_inputs(deployment))
 
 
-def request_database_check(client: Client, request: pb.CheckDatabasesRequest) -> pb.CheckDatabasesResponse:
-    """Report the warnings of the check. The response is empty if the cluster cannot run it."""
+def request_database_check(
+    client: Client, request: pb.CheckDatabasesRequest, *, must_be_complete: bool = False
+) -> pb.CheckDatabasesResponse:
+    """Report the warnings of the check. The response has no risks if the cluster cannot run it."""
     try:
         response = client.call(CHECK_DATABASES, request, timeout_s=CHECK_TIMEOUT_S)
     except Unavailable as error:
-        warn(f"cannot check whether the project's databases can still use their data: {error.message}")
-        return pb.CheckDatabasesResponse()
+        warning = f"cannot check whether the project's databases can still use their data: {error.message}"
+        response = pb.CheckDatabasesResponse(warnings=[warning])
     except CloudlessError:  # The cluster is older, or the deployment itself will report the error.
         return pb.CheckDatabasesResponse()
-    for warning in response.warnings:
+    if must_be_complete and response.warnings:
+        raise explain_unchecked(response.warnings[0])
+    for warning in (*response.warnings, *response.notes):
         warn(warning)
     return response
 
@@ -118,13 +127,33 @@ def _read_layout_to_push(deployment: Deployment, image: str) -> ImageLayout | No
     return parse_image_layout(details.get("Config"))
 
 
-def _list_folders_without_database(deployment: Deployment) -> Iterator[str]:
-    """Search the local directories that will fill new volumes of an existing project."""
+def _list_new_volume_folders(deployment: Deployment) -> Iterator[tuple[str, Path]]:
+    """Yield the name and the local directory of each folder that will fill a new volume."""
     claims = list_values(deployment.conversion.manifests.values(), "volumes", "claim")
     for name, folder in deployment.conversion.prerequisites.folders.items():
         keeps_pushed_files = folder.missing and name in deployment.inventory.folders
         if name in claims and name not in deployment.volumes and not keeps_pushed_files:
-            errors: list[OSError] = []
-            has_database = any(find_databases(Path(folder.path), errors.append, markers=DATA_MARKERS))
-            if not has_database and all(isinstance(error, FileNotFoundError) for error in errors):
-                yield name
+            yield name, Path(folder.path)
+
+
+def _list_folders_without_database(deployment: Deployment) -> Iterator[str]:
+    for name, path in _list_new_volume_folders(deployment):
+        errors: list[OSError] = []
+        has_database = any(find_databases(path, errors.append, markers=DATA_MARKERS))
+        if not has_database and all(isinstance(error, FileNotFoundError) for error in errors):
+            yield name
+
+
+def _require_no_local_conversion(deployment: Deployment) -> None:
+    """Only the data in a volume can be converted, so a local database must match the tag of its service's image."""
+    for name, path in _list_new_volume_folders(deployment):
+        manifests = deployment.conversion.manifests.values()
+        users = (manifest for manifest in manifests if name in list_values([manifest], "volumes", "claim"))
+        majors = {read_tagged_major(manifest["spec"].get("image", "")) for manifest in users}
+        versions = [database.version for database in find_databases(path, with_sqlite=False) if database.version]
+        if versions and majors.isdisjoint(versions):
+            raise Conflict(
+                f"nothing was upgraded or deployed, because the PostgreSQL {versions[0]} data in {path} is not in "
+                "the cluster yet",
+                hint=f"first deploy an image of PostgreSQL {versions[0]} without --upgrade-data",
+            )

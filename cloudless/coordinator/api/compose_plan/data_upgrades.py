@@ -11,7 +11,7 @@ from cloudless.coordinator.api.releases.images import read_image_request
 from cloudless.coordinator.api.state_access import WriteDecision, deadline_s, serialize_request, with_puts
 from cloudless.coordinator.api.volumes.volumes import parse_volume_ref
 from cloudless.core.backups.restores import data_upgrades
-from cloudless.core.compose.safeguards.database_changes import DatabaseRisk
+from cloudless.core.compose.safeguards.database_facts import DatabaseRisk
 from cloudless.core.compose.safeguards.risk import RiskKind
 from cloudless.core.model.storage.data_upgrade import DataUpgrade
 from cloudless.core.plan import merge_changes
@@ -57,8 +57,8 @@ class DataUpgradeHandlers:
             volume = data_upgrades.get_upgrading(view, namespace, name, request.order)
             upgrade = data_upgrades.get_upgrade(volume)
             answer = {
-                "old_major": upgrade.old.major,
-                "new_major": upgrade.new.major,
+                "old_major": upgrade.old.label,
+                "new_major": upgrade.new.label,
                 "rehearsal_s": upgrade.rehearsal_s,
                 "is_converted": upgrade.is_converted,
             }
@@ -71,11 +71,11 @@ class DataUpgradeHandlers:
 
 
 def _reject(warning: str) -> None:
-    raise Conflict(f"nothing was upgraded or deployed: {warning}", hint="check the nodes and the image, and try again")
+    raise data_upgrades.explain_unchecked(warning)
 
 
 def _select_upgrades(risks: Sequence[DatabaseRisk]) -> dict[str, DataUpgrade]:
     for found in risks:
-        if found.upgrade is None and found.risk.kind is RiskKind.DATABASE_VERSION:
+        if found.upgrade is None and found.risk.kind is RiskKind.DATABASE_VERSION and not found.opens_data:
             raise Conflict(found.risk.problem, hint=found.risk.remedy)
     return {found.volume: found.upgrade for found in risks if found.upgrade is not None}

@@ -22,19 +22,21 @@ from cloudless.core.compose.plan.volume_changes import VolumeInputs
 from cloudless.core.compose.safeguards import service_history
 from cloudless.core.compose.safeguards.data_locations import ServiceLayout
 from cloudless.core.compose.safeguards.database_changes import (
-    DatabaseRisk,
-    ServiceChange,
+    can_compare_versions,
     find_database_risk,
     infer_contents,
     infer_image,
     omit_stranded_data,
 )
+from cloudless.core.compose.safeguards.database_facts import DatabaseRisk, ServiceChange
+from cloudless.core.compose.safeguards.database_images import describe_system_change
 from cloudless.core.compose.safeguards.risk import Risk
 from cloudless.core.compose_labels import SERVICE_ANNOTATION
 from cloudless.core.manifest import WorkloadManifest
 from cloudless.core.model import ImagePullPolicy, WorkloadSpec
 from cloudless.core.registry_images.lookups import plan_lookups
 from cloudless.core.registry_images.selection import pin_pushed_images, pin_tags
+from cloudless.core.volumes.engine_versions import ENGINES
 from cloudless.errors import CloudlessError
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import database_check_pb2 as pb
@@ -54,10 +56,16 @@ class DatabaseCheckHandler:
         await self._context.access.read_view(ReadOptions(), context)
         response = pb.CheckDatabasesResponse(header=self._context.access.header())
         check = DatabaseCheck(self._context, manifests, request)
-        for risk, volume, upgrade in await check.run(deadline_s(context), response.warnings.append):
+        for risk, volume, upgrade, opens_data in await check.run(deadline_s(context), response.warnings.append):
             response.risks.add(
-                kind=risk.kind, problem=risk.problem, remedy=risk.remedy, volume=volume, can_upgrade=bool(upgrade)
+                kind=risk.kind,
+                problem=risk.problem,
+                remedy=risk.remedy,
+                volume=volume,
+                can_upgrade=bool(upgrade),
+                opens_data=opens_data,
             )
+        response.notes.extend(sorted(check.notes))
         return response
 
 
@@ -68,8 +76,11 @@ async def find_database_risks(
     timeout_s: float,
     warn: Callable[[str], None] = lambda message: None,
 ) -> list[Risk]:
-    """Check a project that needs no local files. `warn` receives a message for each database that was not checked."""
-    found = await DatabaseCheck(context, manifests, pb.CheckDatabasesRequest()).run(timeout_s, warn)
+    """Check a project that needs no local files. `warn` receives the warnings and notes of the check."""
+    check = DatabaseCheck(context, manifests, pb.CheckDatabasesRequest())
+    found = await check.run(timeout_s, warn)
+    for note in sorted(check.notes):
+        warn(note)
     return omit_stranded_data(found, volumes)
 
 
@@ -89,6 +100,7 @@ class DatabaseCheck:
         """The services with PostgreSQL data whose image has not been compared with that data yet."""
         self._unsearched: set[str] = set()
         """The services for which the query of a node has failed or timed out."""
+        self.notes: list[str] = []
 
     async def run(self, timeout_s: float, warn: Callable[[str], None]) -> list[DatabaseRisk]:
         slots = asyncio.Semaphore(CONCURRENT_SERVICES)
@@ -108,8 +120,8 @@ class DatabaseCheck:
         results = await asyncio.gather(*map(check, selected))
         for service in sorted(self._unchecked):
             warn(
-                f"cannot compare the image of service {service} with its PostgreSQL data, because the image or the "
-                "volume could not be read; make sure that their major versions match"
+                f"cannot compare the image of service {service} with its PostgreSQL data, because the version of "
+                "the image or of the data could not be determined; make sure that their major versions match"
             )
         for service in sorted(self._unsearched - self._unchecked):
             warn(f"cannot check whether service {service} can still use its data, because the query of its node failed")
@@ -138,23 +150,40 @@ class DatabaseCheck:
             before = replace(before, image=await facts.read_layout(before.spec, LOCAL_TIMEOUT_S))
         change = replace(change, before=before, contents=contents)
         has_version = any(database.version for databases in contents.values() for database in databases)
+        has_engine = any(database.kind in ENGINES for databases in contents.values() for database in databases)
         if has_version or infer_contents(change):
             self._mark_unchecked(change)
-        elif not (has_new_mounts and any(contents.values())):
+        elif not has_engine and not (has_new_mounts and any(contents.values())):
             return None
         return await self._check_new_version(manifest, change, facts)
 
     async def _check_new_version(
         self, manifest: WorkloadManifest, change: ServiceChange, facts: DatabaseFacts
     ) -> DatabaseRisk | None:
+        writer = await self._read_writer(manifest, change.before, facts)
         image = await self._read_new_layout(manifest, facts)
         if image is None and not (manifest.spec.image_digest or manifest.spec.image in self._client_images):
             image = infer_image(change.before, manifest.spec.image)
-        if image is not None:
-            self._unchecked.discard(change.service)
         after = replace(change.after, image=image, spec=self._resolved.get(manifest.name, manifest.spec))
         shared = service_history.list_shared_storages(self._view, manifest, self._manifests)
-        return find_database_risk(replace(change, after=after, shared=shared))
+        is_pulled = change.before is not None and not service_history.has_same_image(change.before.spec, after.spec)
+        change = replace(change, after=after, shared=shared, writer=writer)
+        if can_compare_versions(replace(change, has_new_image=change.has_new_image or is_pulled)):
+            self._unchecked.discard(change.service)
+        risk = find_database_risk(change)
+        if risk is None and (note := describe_system_change(change)):
+            self.notes.append(note)
+        return risk
+
+    async def _read_writer(
+        self, manifest: WorkloadManifest, before: ServiceLayout | None, facts: DatabaseFacts
+    ) -> ServiceLayout | None:
+        record = service_history.find_working_version(self._view, manifest.namespace, manifest.name)
+        if record is None:
+            return None
+        if before is not None and service_history.has_same_image(before.spec, record.spec):
+            return replace(before, spec=record.spec)
+        return ServiceLayout(record.name, record.spec, await facts.read_layout(record.spec, LOCAL_TIMEOUT_S))
 
     def _mark_unchecked(self, change: ServiceChange) -> None:
         if change.after.spec.image not in self._request.unbuilt_images:  # It is checked after the build.
@@ -165,6 +194,7 @@ class DatabaseCheck:
         has_same_image = previous is not None and service_history.has_same_image(previous.spec, manifest.spec)
         return ServiceChange(
             service=_get_service_name(manifest),
+            namespace=manifest.namespace,
             before=ServiceLayout(previous.name, previous.spec) if previous else None,
             after=ServiceLayout(manifest.name, manifest.spec),
             contents={},

@@ -12,7 +12,7 @@ from cloudless.coordinator.identity.caller import allowed_namespaces, is_viewer
 from cloudless.core.artifacts.image_layout import ImageLayout, parse_major_version
 from cloudless.core.artifacts.replica_placement import list_sources
 from cloudless.core.compose.safeguards.data_locations import Location, ServiceLayout, Storage, StorageKind
-from cloudless.core.compose.safeguards.database_changes import Contents, StoredDatabase
+from cloudless.core.compose.safeguards.database_facts import Contents, StoredDatabase
 from cloudless.core.identity.privileges import is_privileged
 from cloudless.core.manifest import WorkloadManifest
 from cloudless.core.model import WorkloadSpec

@@ -51,6 +51,8 @@ def start_upgrade(
 ) -> tuple[Change | None, str]:
     """Return the change and the request's order. The same upgrade continues if it is active. Raises Conflict."""
     require_level(view, "data upgrades", feature_gates.DATA_UPGRADES)
+    if upgrade.new.c_library:
+        require_level(view, "conversions for another C library", feature_gates.C_LIBRARY_UPGRADES)
     if (stored := find_volume(view, namespace, name)) is None:
         raise explain_missing_volume(namespace, name)
     active = find_restore(stored.record)
@@ -63,7 +65,15 @@ def start_upgrade(
     change = plan_restore(
         view, namespace, {name: source}, order, now_ms, view.nodes[stored.record.node_id].info, upgrade
     )
-    return replace(change, reason=f"upgrade volume {name} to PostgreSQL {upgrade.new.major}"), order
+    return replace(change, reason=f"upgrade volume {name} to PostgreSQL {upgrade.new.label}"), order
+
+
+def explain_unchecked(warning: str) -> Conflict:
+    """Return the error for a check that could not determine whether a database needs a conversion."""
+    return Conflict(
+        f"nothing was upgraded or deployed: {warning}",
+        hint="check the nodes and the image, and try again; if the versions match, omit --upgrade-data",
+    )
 
 
 def get_upgrading(view: View, namespace: str, name: str, order: str) -> StoredVolume:

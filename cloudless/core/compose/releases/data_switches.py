@@ -9,6 +9,8 @@ from cloudless.core.backups.restores.data_upgrades import get_upgrade
 from cloudless.core.backups.restores.destination import list_related_volumes
 from cloudless.core.backups.restores.requests import require_restorable
 from cloudless.core.backups.restores.steps import get_restore
+from cloudless.core.compose.releases.services import get_service_name
+from cloudless.core.compose.safeguards.service_history import find_working_version
 from cloudless.core.model import VolumeRecord, WorkloadRecord, WorkloadSpec
 from cloudless.core.model.storage.data_upgrade import OtherVersion
 from cloudless.core.model.storage.wal_archive import DatabaseImage
@@ -20,11 +22,12 @@ from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.database_versions import (
     find_converted_volume,
     list_current_images,
-    read_tagged_major,
+    may_have_major,
     record_switch,
     to_database_image,
 )
 from cloudless.core.volumes.directory_installs import Cause, Installation, install_directories
+from cloudless.core.volumes.engine_versions import check_transition, identify_engine
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_copies
 from cloudless.errors import Conflict
 
@@ -41,8 +44,8 @@ def plan_upgrade_switch(view: View, volume: StoredVolume, applied: Iterable[Work
     images = (upgrade.old.image, *_list_left_images(view, volume.record, workload, upgrade.old.major))
     left = OtherVersion(
         workload=workload.name,
-        major=upgrade.old.major,
-        current_major=upgrade.new.major,
+        major=upgrade.old.label,
+        current_major=upgrade.new.label,
         images=tuple(dict.fromkeys(images)),
     )
     return _switch(view, volume, restore.id, left, now_ms)
@@ -56,14 +59,24 @@ def describe_rollback_switch(view: View, restored: WorkloadRecord) -> Iterator[s
             f"{volume.record.id}"
         )
         return
-    tagged = read_tagged_major(restored.spec.image)
     for record in (stored.record for stored in list_stored_volumes(view, restored.namespace)):
         if (
             (other := record.other_version)
             and other.workload == restored.name
-            and tagged not in ("", other.current_major)
+            and not may_have_major(restored.spec.image, other.current_major)
         ):
             yield f"image {restored.spec.image} cannot read the PostgreSQL {other.current_major} data in {record.name}"
+
+
+def describe_engine_rollback(view: View, restored: WorkloadRecord) -> Iterator[str]:
+    """Warn if the tags show that a restored image of MySQL, MariaDB or MongoDB is older than its data."""
+    working = find_working_version(view, restored.namespace, restored.name)
+    old = identify_engine(working.spec.image, None) if working is not None else None
+    new = identify_engine(restored.spec.image, None)
+    transition = check_transition(old, new, "") if old and new else None
+    if transition is not None:
+        problem = f"service {get_service_name(restored)} would run {new}, which {transition.effect} its {old} data"
+        yield f"{problem}; {transition.remedy}"
 
 
 def plan_rollback_switch(view: View, restored: WorkloadRecord, now_ms: int) -> Change | None:

@@ -20,7 +20,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 
 from cloudless.core import keys
-from cloudless.core.compose.releases.data_switches import plan_rollback_switch
+from cloudless.core.compose.releases.data_switches import describe_engine_rollback, plan_rollback_switch
 from cloudless.core.compose.releases.history import HistoryUpdate, add_release, list_changes
 from cloudless.core.compose.releases.restored_versions import FolderChange, VersionSelector, plan_promotions
 from cloudless.core.compose.releases.rollback_target import select_target
@@ -145,6 +145,7 @@ def plan_rollback(
             *(() if is_current else _warn_about_failure(target)),
             *_list_notes(deployed, updates, skipped_jobs, selector),
             *describe_unrestored_images(deployed, restored),
+            *(note for record in restored.values() for note in describe_engine_rollback(view, record)),
         ),
     )
 

@@ -13,6 +13,7 @@ from cloudless.core.model import Volume, WorkloadSpec
 from cloudless.core.tasks.image_volume_paths import find_enclosing_mount, is_mounted
 from cloudless.core.volumes.database_detection import POSTGRESQL
 from cloudless.core.volumes.database_server_identity import find_started_servers
+from cloudless.core.volumes.database_versions import read_tagged_major
 from cloudless.core.volumes.image_volumes import build_image_volume_name, build_subdirectory_name
 from cloudless.core.volumes.names import build_volume_name
 
@@ -73,7 +74,7 @@ class ServiceLayout:
 
     def find_pg_data(self) -> str | None:
         """Return the data directory, or None if it is unknown or the service does not run PostgreSQL."""
-        if self.image is None or not self.image.pg_major or not self._starts_postgresql():
+        if self.image is None or not self.pg_major or not self.may_start(POSTGRESQL):
             return None
         words = " ".join((*self.spec.command, *self.spec.args)).split()
         has_option = any(word.startswith("-D") or "data_directory" in word for word in words)
@@ -83,11 +84,23 @@ class ServiceLayout:
             return None
         return _to_absolute(directory)
 
-    def _starts_postgresql(self) -> bool:
+    def locate_pg_data(self) -> Location | None:
+        directory = self.find_pg_data()
+        return self.locate(directory) if directory else None
+
+    def may_start(self, server: str) -> bool:
         """Backup jobs and other clients use the server's image with another command."""
         command, args = self.spec.command, self.spec.args
         is_default = not command and (not args or args[0].startswith("-"))
-        return is_default or POSTGRESQL in find_started_servers((*command, *args)) | find_started_servers(args)
+        return is_default or server in find_started_servers((*command, *args)) | find_started_servers(args)
+
+    @property
+    def pg_major(self) -> str:
+        """The tag counts only for an image that has been read, and has a data directory but no version."""
+        if self.image is None:
+            return ""
+        has_directory = self.image.pg_data or "PGDATA" in self.spec.env
+        return self.image.pg_major or (read_tagged_major(self.spec.image) if has_directory else "")
 
     @property
     def _image_volume(self) -> Storage:

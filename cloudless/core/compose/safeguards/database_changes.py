@@ -3,72 +3,50 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
-from typing import NamedTuple
+from collections.abc import Sequence
+from dataclasses import replace
 
 from cloudless.core.artifacts.image_layout import ImageLayout
 from cloudless.core.compose.convert.local_paths import is_within
 from cloudless.core.compose.plan.volume_changes import VolumeInputs, find_stranded_data
-from cloudless.core.compose.safeguards.data_locations import Location, ServiceLayout, Storage, StorageKind
+from cloudless.core.compose.safeguards.data_locations import ServiceLayout
+from cloudless.core.compose.safeguards.database_facts import Contents, DatabaseRisk, ServiceChange, StoredDatabase
+from cloudless.core.compose.safeguards.database_images import (
+    POSTGRESQL_HOME,
+    build_version_risk,
+    check_c_library,
+    check_engine,
+)
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
-from cloudless.core.model.storage.data_upgrade import DatabaseVersion, DataUpgrade
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.volumes.database_detection import POSTGRESQL
 from cloudless.core.volumes.database_server_identity import starts_database_server
-from cloudless.core.volumes.database_versions import to_database_image
 
-UPGRADE_GUIDE = "docs/guides/upgrade-postgresql.md"
 _VERSIONED_IMAGE = re.compile(r"(?P<repository>[^@]+):(?:pg)?(?P<major>[1-9][0-9])(?:[.@-][^/]*)?")
-_POSTGRESQL_HOME = "/var/lib/postgresql"
-"""Contains the default data directory of all official images: `data` up to version 17, and then `MAJOR/docker`."""
-
-
-class StoredDatabase(NamedTuple):
-    """`version` is the content of `PG_VERSION`, or "" if it is unknown."""
-
-    kind: str
-    location: Location
-    version: str = ""
-
-    def __str__(self) -> str:
-        software = f"{self.kind} {self.version}".strip()
-        return f"{software} data in {self.location.storage}"
-
-
-Contents = Mapping[Storage, Sequence[StoredDatabase]]
-"""The databases in each storage. A storage with unknown content is omitted."""
-
-
-class DatabaseRisk(NamedTuple):
-    """`volume` is the name of the storage that has the existing data. `upgrade` would resolve the risk."""
-
-    risk: Risk
-    volume: str
-    upgrade: DataUpgrade | None = None
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ServiceChange:
-    """`before` is the deployed version of the service, or its last released version after `down`.
-
-    `is_running` means that `before` has started successfully. `shared` lists the storages that other services write to.
-    """
-
-    service: str
-    before: ServiceLayout | None
-    after: ServiceLayout
-    contents: Contents
-    has_new_image: bool = False
-    is_running: bool = False
-    shared: Collection[Storage] = ()
 
 
 def find_database_risk(change: ServiceChange) -> DatabaseRisk | None:
     change = replace(change, contents={**infer_contents(change), **change.contents})
     if change.after.image is not None and (directory := change.after.find_pg_data()):
         return _check_postgresql(change, change.after.image, directory)
-    return _check_mounts(change, change.before) if change.before is not None else None
+    risk = _check_mounts(change, change.before) if change.before is not None else None
+    return risk or check_engine(change)
+
+
+def can_compare_versions(change: ServiceChange) -> bool:
+    """Return whether the facts show if the new image can read the service's PostgreSQL data."""
+    change, after = replace(change, contents={**infer_contents(change), **change.contents}), change.after
+    if after.image is None:
+        return False
+    if after.find_pg_data():
+        target = after.locate_pg_data()
+        return target is None or target.storage in change.contents
+    if not change.has_new_image or not after.may_start(POSTGRESQL):
+        return True
+    databases = [database for database, _ in change.list_mounted(after) if database.kind == POSTGRESQL]
+    is_server = after.pg_major or starts_database_server(after.spec.image, (*after.spec.command, *after.spec.args))
+    versions = {other.version for other in databases if is_server or other.location.storage not in change.shared}
+    return not versions or after.pg_major in versions - {""}
 
 
 def infer_contents(change: ServiceChange) -> Contents:
@@ -76,8 +54,8 @@ def infer_contents(change: ServiceChange) -> Contents:
     before = change.before
     if not change.is_running or before is None or before.image is None:
         return {}
-    location = _locate_pg_data(before)
-    return {location.storage: [StoredDatabase(POSTGRESQL, location, before.image.pg_major)]} if location else {}
+    location = before.locate_pg_data()
+    return {location.storage: [StoredDatabase(POSTGRESQL, location, before.pg_major)]} if location else {}
 
 
 def infer_image(before: ServiceLayout | None, image: str) -> ImageLayout | None:
@@ -85,10 +63,10 @@ def infer_image(before: ServiceLayout | None, image: str) -> ImageLayout | None:
     if before is None or before.image is None:
         return None
     old, new = _VERSIONED_IMAGE.fullmatch(before.spec.image), _VERSIONED_IMAGE.fullmatch(image)
-    if not (old and new) or old["repository"] != new["repository"] or old["major"] != before.image.pg_major:
+    if not (old and new) or old["repository"] != new["repository"] or old["major"] != before.pg_major:
         return None
     directory = before.image.pg_data.replace(f"/{old['major']}/", f"/{new['major']}/")
-    return replace(before.image, pg_major=new["major"], pg_data=directory)
+    return replace(before.image, pg_major=new["major"], pg_data=directory, c_library="", system_release="")
 
 
 def omit_stranded_data(found: Sequence[DatabaseRisk], inputs: VolumeInputs) -> list[Risk]:
@@ -98,7 +76,7 @@ def omit_stranded_data(found: Sequence[DatabaseRisk], inputs: VolumeInputs) -> l
     reported = {name for data in find_stranded_data(inputs) for _, name in data.volumes}
     mounts = (mount for workload in inputs.observed.services.values() for mount in workload.record.spec.volumes)
     reported.update(mount.volume_name for mount in mounts if mount.volume_name in inputs.claims)  # No longer external.
-    return [risk for risk, volume, _ in found if risk.kind is not RiskKind.EMPTY_VOLUME or volume not in reported]
+    return [risk for risk, volume, *_ in found if risk.kind is not RiskKind.EMPTY_VOLUME or volume not in reported]
 
 
 def _check_postgresql(change: ServiceChange, image: ImageLayout, directory: str) -> DatabaseRisk | None:
@@ -106,27 +84,27 @@ def _check_postgresql(change: ServiceChange, image: ImageLayout, directory: str)
     if target is not None and target.storage not in change.contents:
         return None
     before = change.before and replace(change.before, image=change.before.image or image)
-    previous = _locate_pg_data(before) if before else None
-    database = _find_at(change, target) or _find_at(change, previous) or _find_misplaced(change, directory)
+    previous = before.locate_pg_data() if before else None
+    database = change.find_at(target) or change.find_at(previous) or _find_misplaced(change, directory)
     if database is None or database.kind != POSTGRESQL:
         return None
-    if database.version in ("", image.pg_major):
+    if database.version in ("", change.after.pg_major):
         is_unchanged = target == database.location or (before is not None and target == previous)
-        return None if is_unchanged else _build_empty_risk(change, database)
+        return check_c_library(change, database) if is_unchanged else _build_empty_risk(change, database)
     is_same_storage = target is not None and target.storage == database.location.storage
-    if image.upgrades_data and float(database.version) < float(image.pg_major):
+    if image.upgrades_data and float(database.version) < float(change.after.pg_major):
         return None if is_same_storage else _build_empty_risk(change, database)
     if is_same_storage or change.after.find_path(database.location):
-        return _build_version_risk(change, database, image)
+        return build_version_risk(change, database)
     return _build_empty_risk(change, database)
 
 
 def _find_misplaced(change: ServiceChange, directory: str) -> StoredDatabase | None:
     """Find data that was written with another layout. A copy in an unrelated mount, such as a backup, is ignored."""
     for layout in filter(None, (change.after, change.before)):
-        for database, path in _list_mounted(change, layout):
+        for database, path in change.list_mounted(layout):
             is_nested = is_within(path, directory) or is_within(directory, path)
-            if database.kind == POSTGRESQL and (is_nested or is_within(path, _POSTGRESQL_HOME)):
+            if database.kind == POSTGRESQL and (is_nested or is_within(path, POSTGRESQL_HOME)):
                 return database
     return None
 
@@ -135,9 +113,9 @@ def _check_mounts(change: ServiceChange, before: ServiceLayout) -> DatabaseRisk 
     """Check a service whose data directory is unknown, by assuming that it keeps using the same container paths."""
     after = replace(change.after, image=change.after.image or before.image)
     is_server = starts_database_server(after.spec.image, (*after.spec.command, *after.spec.args))
-    for database, path in _list_mounted(change, before):
+    for database, path in change.list_mounted(before):
         target = after.locate(path)
-        if target is not None and (target.storage not in change.contents or _find_at(change, target)):
+        if target is not None and (target.storage not in change.contents or change.find_at(target)):
             continue
         if not is_server and (database.location.storage in change.shared or _is_read_only(after, path)):
             continue
@@ -157,55 +135,6 @@ def _may_follow_mount(change: ServiceChange, before: ServiceLayout, path: str) -
     settings = {*new.env.values(), *new.command, *new.args} - {*old.env.values(), *old.command, *old.args}
     mount_paths = [mount.mount_path for mount in new.volumes if is_within(path, mount.mount_path)]
     return change.has_new_image or any(mount_path in text for mount_path in mount_paths for text in settings)
-
-
-def _locate_pg_data(layout: ServiceLayout) -> Location | None:
-    directory = layout.find_pg_data()
-    return layout.locate(directory) if directory else None
-
-
-def _find_at(change: ServiceChange, location: Location | None) -> StoredDatabase | None:
-    databases = change.contents.get(location.storage, ()) if location else ()
-    return next((database for database in databases if database.location == location), None)
-
-
-def _list_mounted(change: ServiceChange, layout: ServiceLayout) -> Iterator[tuple[StoredDatabase, str]]:
-    for storage in layout.list_storages():
-        for database in change.contents.get(storage, ()):
-            if path := layout.find_path(database.location):
-                yield database, path
-
-
-def _build_version_risk(change: ServiceChange, database: StoredDatabase, image: ImageLayout) -> DatabaseRisk:
-    problem = (
-        f"service {change.service} would run PostgreSQL {image.pg_major} (image {change.after.spec.image}), which "
-        f"cannot read the {database}"
-    )
-    upgrade, advice = _plan_upgrade(change, database, image)
-    remedy = f"use an image of PostgreSQL {database.version}, or {advice}"
-    return DatabaseRisk(Risk(RiskKind.DATABASE_VERSION, problem, remedy), database.location.storage.name, upgrade)
-
-
-def _plan_upgrade(
-    change: ServiceChange, database: StoredDatabase, image: ImageLayout
-) -> tuple[DataUpgrade | None, str]:
-    """Return the upgrade if it is possible, and the user's next step."""
-    before, after, storage = change.before, change.after, database.location.storage
-    command, manual = "run `cloudless up --upgrade-data`", f"convert the data as described in {UPGRADE_GUIDE}"
-    if float(database.version) > float(image.pg_major):
-        return None, "run `cloudless rollback` if you want to undo an upgrade"
-    if storage.kind is not StorageKind.VOLUME or after.spec.replicas > 1:
-        return None, manual
-    if before is None or (before.image is not None and before.image.pg_major != database.version):
-        return None, f"return to such an image once, for example with `cloudless rollback`, and then {command}"
-    target = _locate_pg_data(after)
-    if target is None or target.storage != storage:
-        directory = after.find_pg_data() or ""
-        path = _POSTGRESQL_HOME if is_within(directory, _POSTGRESQL_HOME) else escape_controls(directory)
-        return None, f"mount the {storage} at {path}, where the new image stores its data, and {command}"
-    old = DatabaseVersion(major=database.version, image=to_database_image(before.spec), path=database.location.path)
-    new = DatabaseVersion(major=image.pg_major, image=to_database_image(after.spec), path=target.path)
-    return DataUpgrade(workload=after.workload, old=old, new=new), f"{command} to convert the data"
 
 
 def _build_empty_risk(change: ServiceChange, database: StoredDatabase) -> DatabaseRisk:

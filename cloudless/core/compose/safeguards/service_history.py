@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from cloudless.core.compose.safeguards.data_locations import ServiceLayout, Storage
 from cloudless.core.manifest import WorkloadManifest
-from cloudless.core.model import TaskState, WorkloadRecord, WorkloadSpec
+from cloudless.core.model import ReleaseStatus, ReleaseSummary, TaskState, WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration.revisions import is_rollout_complete
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import find_project, find_release
@@ -17,10 +17,24 @@ def find_previous_version(view: View, manifest: WorkloadManifest) -> WorkloadRec
     """Return the deployed workload, or its last released version if it was removed."""
     if deployed := view.workloads.get((manifest.namespace, manifest.name)):
         return deployed.record
-    project = find_project(view, manifest.namespace)
-    summaries = reversed(project.releases) if project else ()
-    releases = filter(None, (find_release(view, manifest.namespace, summary.number) for summary in summaries))
-    return next((record for release in releases for record in release.services if record.name == manifest.name), None)
+    return next((record for _, record in _list_released(view, manifest.namespace, manifest.name)), None)
+
+
+def find_working_version(view: View, namespace: str, name: str) -> WorkloadRecord | None:
+    """Return the newest version of a service that has started successfully. A later one has not changed the data."""
+    deployed = view.workloads.get((namespace, name))
+    if deployed is not None and is_running(view, deployed.record):
+        return deployed.record
+    released = _list_released(view, namespace, name)
+    return next((record for summary, record in released if summary.status is ReleaseStatus.HEALTHY), None)
+
+
+def _list_released(view: View, namespace: str, name: str) -> Iterator[tuple[ReleaseSummary, WorkloadRecord]]:
+    """Yield the stored versions of a service, newest first."""
+    project = find_project(view, namespace)
+    for summary in reversed(project.releases if project else ()):
+        release = find_release(view, namespace, summary.number)
+        yield from ((summary, record) for record in (release.services if release else ()) if record.name == name)
 
 
 def is_running(view: View, record: WorkloadRecord) -> bool:

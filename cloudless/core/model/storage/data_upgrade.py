@@ -11,11 +11,19 @@ from cloudless.core.model.unknown_fields import Evolving
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DatabaseVersion(Evolving):
-    """A major version, its image, and the path of its data directory in the volume."""
+    """A major version, its image, and the path of its data directory in the volume.
+
+    `c_library` is set if it is the only difference between the two versions of an upgrade.
+    """
 
     major: str = ""
     image: DatabaseImage = field(default_factory=DatabaseImage)
     path: str = ""
+    c_library: str = ""
+
+    @property
+    def label(self) -> str:
+        return f"{self.major} with {self.c_library}" if self.c_library else self.major
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,7 +42,8 @@ class DataUpgrade(Evolving):
 class OtherVersion(Evolving):
     """The copy that an upgrade or its rollback has left. A rollback of `workload` to one of `images` switches to it.
 
-    `directory_majors` has the version of each earlier directory, unless that is `current_major`.
+    `directory_majors` has the version of each earlier directory, unless that is `current_major`. Each version is the
+    `label` of a DatabaseVersion.
     """
 
     workload: str

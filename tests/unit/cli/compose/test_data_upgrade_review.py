@@ -1,5 +1,6 @@
-"""Only a conversion exempts a volume from the safeguard for changed mounts."""
+"""How `--upgrade-data` changes the review of a deployment."""
 
+from contextlib import nullcontext
 from unittest.mock import Mock
 
 import pytest
@@ -8,6 +9,7 @@ from cloudless.client.compose.deployment import DataUpgrades
 from cloudless.client.compose.safeguards import database_changes, deployment_confirmation
 from cloudless.core.compose.plan.volume_changes import VolumeInputs
 from cloudless.core.compose.project_record import ProjectRecord
+from cloudless.errors import Conflict, Unavailable
 from cloudless.rpc.v1.database_check_pb2 import CheckDatabasesResponse
 from tests.unit.core.compose.plan.states import desire, observe
 
@@ -34,3 +36,21 @@ def test_a_moved_mount_needs_the_flag_and_all_remedies_name_it(monkeypatch, tmp_
     risks = list(deployment_confirmation.find_risks(deployment, {}))
     assert [risk.kind for risk in risks] == kinds
     assert all("--upgrade-data" in risk.remedy for risk in risks)
+
+
+@pytest.mark.parametrize("result", [Unavailable("no leader"), CheckDatabasesResponse(warnings=["cannot compare"])])
+def test_an_incomplete_check_stops_the_upgrade(result):
+    client = Mock(**{"call.side_effect": [result]})
+    with pytest.raises(Conflict, match="nothing was upgraded or deployed: cannot"):
+        database_changes.request_database_check(client, Mock(), must_be_complete=True)
+
+
+@pytest.mark.parametrize("major", [15, 18])
+def test_a_local_database_of_another_version_stops_the_upgrade(tmp_path, major):
+    (tmp_path / "shop/pgdata").mkdir(parents=True)
+    (tmp_path / "shop/pgdata/PG_VERSION").write_text("15")
+    desired = desire(tmp_path, {"db": {"image": f"postgres:{major}", "volumes": ["./pgdata:/pg"]}})
+    deployment = Mock(builds=[], volumes=[], conversion=desired.conversion, data_upgrades=DataUpgrades(True))
+    deployment.observed.services = deployment.inventory.folders = {}
+    with pytest.raises(Conflict, match="is not in the cluster yet") if major == 18 else nullcontext():
+        assert database_changes.find_database_risks(deployment) == []

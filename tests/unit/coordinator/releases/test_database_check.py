@@ -113,3 +113,21 @@ async def test_a_viewer_causes_no_registry_query(tmp_path, monkeypatch):
         assert await check(shop, "renamed", pull="always") == ["empty-volume"]
         assert shop.images.registry_queries == []
         assert not any(call.kwargs["may_pull"] for call in shop.images.find_layout.call_args_list)
+
+
+@virtually
+async def test_a_readable_image_without_a_version_keeps_the_warning(tmp_path, monkeypatch):
+    monkeypatch.setitem(LAYOUTS, NEW, ImageLayout(pg_data="/data"))
+    async with run_database(tmp_path, monkeypatch) as shop:
+        assert await check(shop, pull="always") == []
+        assert "cannot compare the image of service db" in shop.warnings[0]
+
+
+@virtually
+async def test_a_moved_tag_of_mysql_is_checked(tmp_path, monkeypatch):
+    for digest, series in ((OLD, "8.0"), (NEW, "9.7")):
+        monkeypatch.setitem(LAYOUTS, digest, ImageLayout(engine="MySQL", engine_series=series))
+    monkeypatch.setattr(database_changes.service_history, "is_running", lambda view, record: True)
+    async with run_database(tmp_path, monkeypatch) as shop:
+        (tmp_path / "volume/PG_VERSION").rename(tmp_path / "volume/ibdata1")
+        assert (await check(shop, pull="always"), shop.warnings) == (["database-version"], [])

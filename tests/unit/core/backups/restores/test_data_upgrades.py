@@ -208,3 +208,20 @@ def test_neither_the_image_nor_the_data_can_be_reverted_alone(stage, monkeypatch
     group = Mock(volumes=[replace(volume, record=replace(volume.record, undo_snapshots=(earlier,)))])
     with pytest.raises(Conflict, match="another major version"):
         plan_revert(stage.view, group, earlier, "revert", stage.now_ms)
+
+
+def test_a_conversion_for_another_c_library_is_tracked_like_a_new_version(upgraded):
+    musl = DatabaseVersion(major="18", c_library="musl", image=DatabaseImage(reference="postgres:18-alpine"))
+    upgrade = DataUpgrade(workload="web", old=replace(NEW, c_library="glibc"), new=musl)
+    with pytest.raises(Conflict, match=r"feature level 0\.14"):
+        upgrades.start_upgrade(upgraded.view, "default", NAME, upgrade, "order", upgraded.now_ms)
+    upgraded.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.14"))
+    upgraded.store(upgrades.start_upgrade(upgraded.view, "default", NAME, upgrade, "order", upgraded.now_ms)[0])
+    upgraded.convert()
+    upgraded.switch(musl)
+    upgraded.deploy(musl)
+    with pytest.raises(Conflict, match="PostgreSQL 18 with glibc data, but service web has PostgreSQL 18 with musl"):
+        upgraded.request(backup_id="new")
+    upgraded.store(plan_rollback_switch(upgraded.view, upgraded.with_image(NEW), upgraded.now_ms))
+    upgraded.deploy(NEW)
+    assert upgraded.request(backup_id="new").warnings == ()

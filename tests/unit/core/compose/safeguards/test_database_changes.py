@@ -9,12 +9,13 @@ from cloudless.core.compose.plan.volume_changes import VolumeInputs
 from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.compose.safeguards.data_locations import Location, ServiceLayout, Storage, StorageKind
 from cloudless.core.compose.safeguards.database_changes import (
-    ServiceChange,
-    StoredDatabase,
+    can_compare_versions,
     find_database_risk,
     infer_image,
     omit_stranded_data,
 )
+from cloudless.core.compose.safeguards.database_facts import ServiceChange, StoredDatabase
+from cloudless.core.compose.safeguards.database_images import describe_system_change
 from cloudless.core.compose.safeguards.risk import RiskKind
 from cloudless.core.model import Volume, WorkloadSpec
 from tests.unit.core.compose.plan.states import desire, observe
@@ -175,3 +176,105 @@ def test_stranded_data_is_not_reported_twice(tmp_path):
 def test_a_layout_ignores_missing_and_invalid_settings():
     assert parse_image_layout(None) == parse_image_layout({"Env": ["PG_MAJOR=new", "A"], "Volumes": None})
     assert parse_image_layout({"Env": ["PG_MAJOR=18", "PGTARGET=18.0"]}) == ImageLayout("18", upgrades_data=True)
+
+
+ALPINE = ["PG_MAJOR=16", "PG_VERSION=16.9", "PG_SHA256=07c0", f"PGDATA={DATA}"]
+BOOKWORM = ["PG_MAJOR=16", "PG_VERSION=16.8-1.pgdg120+1", f"PGDATA={DATA}"]
+TRIXIE = ["PG_MAJOR=16", "PG_VERSION=16.10-1.pgdg13+1", f"PGDATA={DATA}"]
+
+
+def with_variables(variables, image="db", path=DATA, **spec):
+    return replace(service(image, mount(path=path), **spec), image=parse_image_layout({"Env": variables}))
+
+
+def build_change(before, after, database, **fields):
+    contents = {database.location.storage: [database]}
+    fields = {"writer": before, "has_new_image": True, **fields}
+    return ServiceChange(service="db", namespace="shop", before=before, after=after, contents=contents, **fields)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "labels"),
+    [(ALPINE, BOOKWORM, ("16 with musl", "16 with glibc")), (TRIXIE, ALPINE, ("16 with glibc", "16 with musl"))],
+)
+def test_another_c_library_needs_a_conversion(old, new, labels):
+    found = find_database_risk(build_change(with_variables(old), with_variables(new), stored()))
+    assert (found.risk.kind, found.upgrade.old.label, found.upgrade.new.label) == (VERSION, *labels)
+    assert "--upgrade-data" in found.risk.remedy
+
+
+@pytest.mark.parametrize(
+    ("new", "is_reported"),
+    [(TRIXIE, True), ([*BOOKWORM, "PG_VERSION=16.10-1.pgdg12+1"], False), (["PG_MAJOR=16", f"PGDATA={DATA}"], False)],
+)
+def test_another_debian_release_gets_only_advice(new, is_reported):
+    change = build_change(with_variables(BOOKWORM), with_variables(new), stored())
+    assert find_database_risk(change) is None
+    assert ("from release 12 to 13" in (note := describe_system_change(change)) and "REINDEX" in note) == is_reported
+
+
+@pytest.mark.parametrize(
+    ("image", "variables", "path"),
+    [
+        ("timescale/timescaledb-ha:latest", ["PATH=/usr/lib/postgresql/{}/bin:/bin", "PGDATA=/pg/data"], "/pg/data"),
+        ("supabase/postgres:{}.6.1.054", [f"PGDATA={DATA}"], DATA),
+        ("bitnami/postgresql", ["BITNAMI_APP_NAME=postgresql", "APP_VERSION={}.5.0"], "/bitnami/postgresql/data"),
+    ],
+)
+def test_an_image_without_pg_major_is_converted(image, variables, path):
+    before, after = (
+        with_variables([variable.format(major) for variable in variables], image.format(major), path)
+        for major in (16, 17)
+    )
+    upgrade = find_database_risk(build_change(before, after, stored())).upgrade
+    assert (upgrade.old.major, upgrade.new.major) == ("16", "17")
+
+
+@pytest.mark.parametrize(
+    ("after", "fields", "is_compared"),
+    [
+        (with_variables([f"PGDATA={DATA}"]), {}, False),
+        (with_variables([f"PGDATA={DATA}"]), {"has_new_image": False}, True),
+        (with_variables([], "backup-tool"), {"shared": [stored().location.storage]}, True),
+        (postgres(17, mount(), args=("postgres", "-D", DATA)), {}, False),
+        (postgres(16, mount(), args=("postgres", "-D", DATA)), {}, True),
+        (postgres(17, mount(), args=("pg_dump",)), {}, True),
+        (postgres(17, mount()), {}, True),
+    ],
+)
+def test_an_unknown_version_is_not_mistaken_for_a_matching_one(after, fields, is_compared):
+    assert can_compare_versions(build_change(postgres(16, mount()), after, stored(), **fields)) == is_compared
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "opens_data", "text"),
+    [
+        ("MYSQL_VERSION=8.0.43-1.el9", "MYSQL_VERSION=9.7.1-1.el9", False, "upgrade to MySQL 8.4 first"),
+        ("MYSQL_VERSION=8.0.43-1.el9", "MYSQL_VERSION=8.4.6-1.el9", True, "`cloudless backup run shop/data --wait`"),
+        ("MYSQL_VERSION=8.4.6-1.el9", "MYSQL_VERSION=8.0.43-1.el9", False, "restore a backup"),
+        ("MYSQL_VERSION=8.4.6-1.el9", "MARIADB_VERSION=1:11.4.8+maria~ubu2404", False, "dump the data"),
+        ("MARIADB_VERSION=1:10.6.2+maria", "MARIADB_VERSION=1:11.8.3+maria", True, "MARIADB_AUTO_UPGRADE"),
+        ("MARIADB_VERSION=1:10.11.2+maria", "MARIADB_VERSION=1:10.6.2+maria", False, "does not support"),
+        ("MONGO_MAJOR=6.0", "MONGO_MAJOR=8.0", False, "upgrade to MongoDB 7.0 first"),
+        ("MONGO_MAJOR=7.0", "MONGO_MAJOR=8.0", True, "feature compatibility version 7.0"),
+        ("MONGO_MAJOR=8.0", "MONGO_MAJOR=7.0", True, "feature compatibility version 7.0"),
+        ("MONGO_MAJOR=8.0", "MONGO_MAJOR=6.0", False, "restore a backup"),
+    ],
+)
+def test_another_series_of_an_engine_gets_advice_but_no_conversion(old, new, opens_data, text):
+    database = stored("", kind="MongoDB" if "MONGO" in old else "MySQL")
+    found = find_database_risk(build_change(with_variables([old]), with_variables([new]), database))
+    assert (found.risk.kind, found.upgrade, found.opens_data) == (VERSION, None, opens_data)
+    assert text in str(found.risk)
+
+
+def test_a_patch_a_client_and_the_return_from_a_version_that_never_started_are_no_risk():
+    old, patched, new = (with_variables([f"MYSQL_VERSION={version}"]) for version in ("8.0.1", "8.0.43", "9.7.1"))
+    client, database = with_variables(["MYSQL_VERSION=9.7.1"], args=("mysqldump",)), stored("", kind="MySQL")
+    for before, after in ((old, patched), (old, client), (new, old)):
+        assert find_database_risk(build_change(before, after, database, writer=old)) is None
+
+
+def test_the_tag_of_an_unreadable_official_image_names_its_series():
+    before, after = (replace(service(image, mount()), image=None) for image in ("mysql:8.0", "mysql:9.7-oracle"))
+    assert find_database_risk(build_change(before, after, stored("", kind="MySQL"))).risk.kind == VERSION
