@@ -61,6 +61,9 @@ class Application(ABC):
         """Return the records that have everything that `write` has acknowledged. Background jobs may be unfinished."""
         return self.read()
 
+    def repair(self) -> None:  # noqa: B027
+        """Apply the manual's repair for a file that the power cut of the only host has damaged."""
+
     def add_record(self) -> str:
         """Write a new record, and wait until it can be read."""
         record = retry(self._write_next)

@@ -123,6 +123,8 @@ class Steps:
         self._victim.wait_until_booted()
         self._testbed.wait_for_nodes()
         assert "lost" not in self._victim.run(f"cat {_UNFLUSHED_FILE}", check=False), "an unflushed write survived"
+        if not self._survivors:
+            self._for_each(lambda application: application.repair())
 
     def random(self) -> None:
         self._for_each(lambda application: self._wait_for_replication(application.project))

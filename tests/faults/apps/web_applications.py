@@ -175,3 +175,19 @@ class Django(Application):
     def read_stored(self) -> set[str]:
         """Celery runs a job at most once by default, so a worker's failure can leave a note unprocessed."""
         return {note["text"] for note in self.project.request("GET", "/").json()["notes"]}
+
+    def repair(self) -> None:
+        if not retry(self._has_damaged_queue):
+            return
+        print("    django: repairing the append-only file of Redis", flush=True)
+        repair = "cp -a appendonlydir damaged && echo y | redis-check-aof --fix appendonlydir/appendonly.aof.manifest"
+        self.project.run("compose", "stop", "redis")
+        self.project.run("compose", "run", "--rm", "redis", "sh", "-c", repair)
+        self.project.run("compose", "start", "redis")
+
+    def _has_damaged_queue(self) -> bool:
+        """Raise an error until Redis has either rejected its file or loaded it."""
+        if "Bad file format" in self.project.run("compose", "logs", "redis"):
+            return True
+        assert "PONG" in self.project.run("compose", "exec", "-T", "redis", "redis-cli", "ping")
+        return False
