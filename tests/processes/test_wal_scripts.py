@@ -13,6 +13,7 @@ from cloudless.agent.api.wal import SOURCE_ADDRESS
 from cloudless.agent.backups.postgresql.programs import find_data_directory
 from cloudless.agent.backups.postgresql.spool import Spool
 from cloudless.agent.backups.presets import build_script_command
+from cloudless.client.operations.volumes.database_probe import PROBE_SCRIPT
 from tests import postgresql
 from tests.waiting import wait_until
 
@@ -171,6 +172,14 @@ def test_a_prepared_transaction_is_replayed_without_the_users_archive_command(se
     assert server.replay() == ["1"]
     assert server.query("SHOW max_prepared_transactions") == ["5"]
     assert not (server.root / "ran").exists()
+
+
+def test_the_probe_of_a_wait_succeeds_only_while_the_server_accepts_connections(server):
+    probe = ("/bin/sh", "-c", f'sh -c "$0" sh {server.data}; echo $?', PROBE_SCRIPT)
+    assert server.run(*probe) == "0\n"
+    server.run("pg_ctl", "stop", "-m", "fast")
+    assert server.run(*probe) == "75\n"
+    server.start()
 
 
 def test_configuring_again_writes_nothing_and_removing_leaves_nothing(server):

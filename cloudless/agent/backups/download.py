@@ -158,7 +158,7 @@ class SnapshotDownloader:
         async with abort_if_disk_fills(space), connection as access:
             try:
                 segments = await download_log(Repository(access, work_dir=space.path), wal, space.path)
-                await replay_log(self._commands.programs, wal.image, tree, segments, wal.until_ms)
+                await replay_log(self._commands.programs, wal.image, tree, segments, wal.until_ms, wal.excluded_us)
             except (TargetUnreachable, InsufficientDiskSpace):
                 raise
             except (BackupError, NotFound) as error:  # A more specific type would refer to the base backup.

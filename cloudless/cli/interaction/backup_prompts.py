@@ -14,7 +14,7 @@ from cloudless.client.operations.backups.volumes.backup_rows import list_backup_
 from cloudless.client.operations.volumes.volume_lookup import get_volume
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.text.backup_labels import describe_backup, format_backup_time
+from cloudless.core.text.backup_labels import describe_backup, format_backup_time, format_replay_time
 from cloudless.core.text.qualified_names import qualified
 from cloudless.errors import NotFound
 from cloudless.rpc.v1.volume_backup_pb2 import ListVolumeBackupsResponse
@@ -139,5 +139,7 @@ def _describe_source(volume: PersistentVolume) -> str:
     source, node_id = volume.restore.source, volume.restore.node_id
     backup = describe_backup(source.snapshot_id, source.captured_at_ms, source.size_bytes)
     if source.wal_stream_id:
-        backup = f"backup {source.snapshot_id[:8]} and its log up to {format_backup_time(source.captured_at_ms)}"
+        at_ms = source.captured_at_ms
+        end = format_replay_time(at_ms, source.excluded_us) if source.excluded_us else format_backup_time(at_ms)
+        backup = f"backup {source.snapshot_id[:8]} and its log up to {end}"
     return f"{backup} on node {node_id}" if node_id else backup

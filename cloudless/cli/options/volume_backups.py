@@ -6,11 +6,13 @@ import json
 import re
 import time
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import click
+
+from cloudless.core.text.backup_labels import to_microseconds
 
 _PIPE = re.compile(r"(?<!\|)\|(?!\|)")
 
@@ -47,20 +49,26 @@ def parse_at_ms(text: str | None) -> int:
 
 
 def parse_time_ms(text: str, now_ms: int) -> int:
-    """Parse a duration before now, or an ISO 8601 time that defaults to UTC.
+    """Return the last millisecond that `parse_time_us` includes completely."""
+    return max(1, (parse_time_us(text, now_ms) + 1) // 1000 - 1)
 
-    The result is the end of the given day, minute or second, so the time that `backup list` prints for a backup selects
-    that backup.
+
+def parse_time_us(text: str, now_ms: int) -> int:
+    """Parse a duration before now, or an ISO 8601 time that defaults to UTC, and return its last microsecond.
+
+    A time without a fraction means the end of the given day, minute or second, so the time that `backup list` prints
+    for a backup selects that backup.
     """
     with suppress(ValueError, OverflowError):
         if re.fullmatch(r"(\d+[smhd])+", text):
             units_s = {"s": 1, "m": 60, "h": 3600, "d": 86400}
-            return max(1, now_ms - sum(1000 * int(n) * units_s[unit] for n, unit in re.findall(r"(\d+)(\D)", text)))
-        if match := re.match(r"\d{4}-\d\d-\d\d(?:$|[T ](\d\d:\d\d)(:\d\d)?)", text):
+            age_s = sum(int(number) * units_s[unit] for number, unit in re.findall(r"(\d+)(\D)", text))
+            return max(1, now_ms - 1000 * age_s) * 1000 + 999
+        if match := re.match(r"\d{4}-\d\d-\d\d(?:$|[T ](\d\d:\d\d)(:\d\d)?([.,]\d)?)", text):
             moment = datetime.fromisoformat(text.removesuffix(" UTC"))
-            precision = timedelta(seconds=1 if match[2] else 60 if match[1] else 86400)
-            end = moment.replace(tzinfo=moment.tzinfo or UTC, microsecond=0) + precision
-            return max(1, int(end.timestamp()) * 1000 - 1)
+            start_us = to_microseconds(moment.replace(tzinfo=moment.tzinfo or UTC))
+            unit_s = 1 if match[2] else 60 if match[1] else 86400
+            return max(1999, start_us if match[3] else start_us + unit_s * 1_000_000 - 1)
     raise click.BadParameter(
         "expected a time such as 2026-03-01, '2026-03-01 14:30' or 2026-03-01T14:30+01:00, or an age such as 2h or 3d",
         param_hint="--at",

@@ -6,11 +6,12 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from cloudless.client.api.session import SessionBound
-from cloudless.client.api.timestamps import to_datetime, to_milliseconds
+from cloudless.client.api.timestamps import to_datetime
 from cloudless.client.api.volumes import Volume, to_volume
 from cloudless.client.operations.backups.volumes import backups, restores
 from cloudless.client.operations.backups.volumes.backup_rows import BackupRow, list_backup_rows
 from cloudless.client.progress import warn
+from cloudless.core.text.backup_labels import split_time, to_microseconds
 from cloudless.errors import FieldViolation, InvalidSpec
 
 
@@ -128,7 +129,7 @@ def _parse_selection(backup_id: str | None, at: datetime | None, new_name: str |
         problems.append(FieldViolation("at", "cannot be combined with backup_id"))
     if problems:
         raise InvalidSpec(problems)
-    return {"id": backup_id, "new_name": new_name, "at_ms": 0 if at is None else max(1, to_milliseconds(at))}
+    return {"id": backup_id, "new_name": new_name, **({} if at is None else split_time(to_microseconds(at)))}
 
 
 def _to_backup(row: BackupRow) -> Backup:

@@ -1,4 +1,4 @@
-"""Convert between the timestamps of API messages and `datetime` objects."""
+"""Convert the timestamps of API messages to `datetime` objects."""
 
 from __future__ import annotations
 
@@ -9,7 +9,3 @@ _EPOCH = datetime.fromtimestamp(0, UTC)
 
 def to_datetime(at_ms: int) -> datetime:
     return _EPOCH + timedelta(milliseconds=at_ms)
-
-
-def to_milliseconds(moment: datetime) -> int:
-    return (moment - _EPOCH) // timedelta(milliseconds=1)

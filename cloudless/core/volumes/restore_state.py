@@ -11,7 +11,7 @@ from dataclasses import replace
 from cloudless.core.model import RestorePhase, RestoreSource, VolumeRecord, VolumeRestore
 from cloudless.core.monitoring.problem_actions import ProblemAction, build_action
 from cloudless.core.state.cluster_view import View, list_records
-from cloudless.core.text.backup_labels import format_backup_time
+from cloudless.core.text.backup_labels import format_backup_time, format_replay_time
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.text.quantities import format_mb
 from cloudless.core.volumes.volume_lookup import find_volume, list_stale_nodes
@@ -45,8 +45,14 @@ def is_undone(record: VolumeRecord) -> bool:
 def describe_source(source: RestoreSource) -> str:
     origin = "the standby" if source.standby_of else f"backup {source.snapshot_id[:8]}"
     if source.wal_stream_id:
-        origin = f"the log up to {format_backup_time(source.captured_at_ms)} and {origin}"
+        origin = f"the log up to {_format_end(source)} and {origin}"
     return f"{origin} of volume {qualified(source.namespace, source.volume)}" if source.namespace else origin
+
+
+def _format_end(source: RestoreSource) -> str:
+    if source.replays_all:
+        return format_backup_time(source.captured_at_ms)
+    return format_replay_time(source.captured_at_ms, source.excluded_us)
 
 
 def list_active_sources(view: View, *, with_clones: bool = True) -> Iterator[tuple[RestoreSource, str]]:
@@ -84,7 +90,7 @@ def build_retry_action(record: VolumeRecord) -> ProblemAction:
     """Return the command that repeats a volume's failed restore."""
     assert record.restore is not None, "cannot repeat the restore: the volume has no restore request"
     source = record.restore.source
-    at_flag = f" --at '{format_backup_time(source.captured_at_ms)}'" if source.wal_stream_id else ""
+    at_flag = f" --at '{_format_end(source)}'" if source.wal_stream_id else ""
     if source.namespace:
         arguments = f"{qualified(source.namespace, source.volume)} {record.namespace}/{record.name}{at_flag}"
         return build_action("volume clone", record.namespace, record.name, arguments=arguments)

@@ -634,8 +634,11 @@ class ArchivedWal(_message.Message):
     SNAPSHOT_IDS_FIELD_NUMBER: _builtins.int
     IMAGE_FIELD_NUMBER: _builtins.int
     UNTIL_MS_FIELD_NUMBER: _builtins.int
+    EXCLUDED_US_FIELD_NUMBER: _builtins.int
     until_ms: _builtins.int
     """0 replays everything."""
+    excluded_us: _builtins.int
+    """The replay omits this many microseconds at the end of `until_ms`. Since 0.14."""
     @_builtins.property
     def repository(self) -> Global___RepositoryAccess: ...
     @_builtins.property
@@ -651,10 +654,11 @@ class ArchivedWal(_message.Message):
         snapshot_ids: _abc.Iterable[_builtins.str] | None = ...,
         image: Global___ImageAccess | None = ...,
         until_ms: _builtins.int = ...,
+        excluded_us: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "repository", b"repository"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "repository", b"repository", "snapshot_ids", b"snapshot_ids", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["excluded_us", b"excluded_us", "image", b"image", "repository", b"repository", "snapshot_ids", b"snapshot_ids", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -3031,6 +3031,7 @@ class RestoreSource(_message.Message):
     HOSTNAMES_FIELD_NUMBER: _builtins.int
     WAL_STREAM_ID_FIELD_NUMBER: _builtins.int
     REPLAYS_ALL_FIELD_NUMBER: _builtins.int
+    EXCLUDED_US_FIELD_NUMBER: _builtins.int
     repository_id: _builtins.str
     snapshot_id: _builtins.str
     volume: _builtins.str
@@ -3045,6 +3046,8 @@ class RestoreSource(_message.Message):
     """The log that is replayed onto the backup. `captured_at_ms` is then the time of the resulting data. Since 0.13."""
     replays_all: _builtins.bool
     """The replay continues after `captured_at_ms` if the target has more."""
+    excluded_us: _builtins.int
+    """The replay omits this many microseconds at the end of `captured_at_ms`. Since 0.14."""
     @_builtins.property
     def hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The `hostnames` that belong to the data. Since 0.13."""
@@ -3062,10 +3065,11 @@ class RestoreSource(_message.Message):
         hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         wal_stream_id: _builtins.str = ...,
         replays_all: _builtins.bool = ...,
+        excluded_us: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["captured_at_ms", b"captured_at_ms", "hostnames", b"hostnames", "namespace", b"namespace", "replays_all", b"replays_all", "repository_id", b"repository_id", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "standby_of", b"standby_of", "volume", b"volume", "wal_stream_id", b"wal_stream_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["captured_at_ms", b"captured_at_ms", "excluded_us", b"excluded_us", "hostnames", b"hostnames", "namespace", b"namespace", "replays_all", b"replays_all", "repository_id", b"repository_id", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "standby_of", b"standby_of", "volume", b"volume", "wal_stream_id", b"wal_stream_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

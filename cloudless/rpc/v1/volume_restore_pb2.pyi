@@ -34,6 +34,7 @@ class RestoreVolumeBackupRequest(_message.Message):
     ONLY_FIELD_NUMBER: _builtins.int
     AGAIN_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
+    EXCLUDED_US_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     """The name of the volume that was backed up. The volume does not have to exist any longer."""
@@ -51,6 +52,8 @@ class RestoreVolumeBackupRequest(_message.Message):
     """Restore the backup even if the volume was last restored from the same backup."""
     dry_run: _builtins.bool
     """Return the response without starting the restore."""
+    excluded_us: _builtins.int
+    """A replay of the log omits the commits in this many microseconds at the end of `at_ms`, up to 999. Since 0.14."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     def __init__(
@@ -66,10 +69,11 @@ class RestoreVolumeBackupRequest(_message.Message):
         only: _builtins.bool = ...,
         again: _builtins.bool = ...,
         dry_run: _builtins.bool = ...,
+        excluded_us: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["again", b"again", "at_ms", b"at_ms", "dry_run", b"dry_run", "id", b"id", "name", b"name", "namespace", b"namespace", "new_name", b"new_name", "node_id", b"node_id", "only", b"only", "options", b"options"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["again", b"again", "at_ms", b"at_ms", "dry_run", b"dry_run", "excluded_us", b"excluded_us", "id", b"id", "name", b"name", "namespace", b"namespace", "new_name", b"new_name", "node_id", b"node_id", "only", b"only", "options", b"options"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -84,6 +88,7 @@ class RestoreVolumeBackupResponse(_message.Message):
     ORDER_FIELD_NUMBER: _builtins.int
     UNCHANGED_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    MISMATCHES_FIELD_NUMBER: _builtins.int
     order: _builtins.str
     """Identifies this restore in `PersistentVolume.restore.order`."""
     unchanged: _builtins.bool
@@ -96,6 +101,10 @@ class RestoreVolumeBackupResponse(_message.Message):
 
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def mismatches(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The `warnings` about later changes to the services, which the data does not match. Since 0.14."""
+
     def __init__(
         self,
         *,
@@ -104,10 +113,11 @@ class RestoreVolumeBackupResponse(_message.Message):
         order: _builtins.str = ...,
         unchanged: _builtins.bool = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        mismatches: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "order", b"order", "unchanged", b"unchanged", "volumes", b"volumes", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "mismatches", b"mismatches", "order", b"order", "unchanged", b"unchanged", "volumes", b"volumes", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -91,10 +91,25 @@ def test_invalid_arguments_send_no_request(coordinator, run, line):
         ("1970-01-01 01:01+01:00", 119_999),
         ("1970-01-01", 86_399_999),
         ("1m30s", 10_000),
+        ("1970-01-01T00:00:05.053121Z", 5_052),
     ],
 )
 def test_a_time_includes_its_last_unit(text, expected_ms):
     assert parse_time_ms(text, now_ms=100_000) == expected_ms
+
+
+@pytest.mark.parametrize(("fraction", "expected"), [("", (5_999, 0)), (".053121", (5_053, 878)), (".0", (5_000, 999))])
+def test_a_restore_ends_at_the_given_fraction_and_repeats_its_mismatches(coordinator, run, fraction, expected):
+    volumes = [
+        {"namespace": "default", "name": "data", "state": "FREE", "restore": {"phase": "RESTORE_PHASE_COMPLETED"}}
+    ]
+    answer(
+        coordinator, rpc.RESTORE_VOLUME_BACKUP, volumes=volumes, warnings=["old password"], mismatches=["old password"]
+    )
+    answer(coordinator, rpc.LIST_WORKLOADS)
+    result = run(f"backup restore data --at '1970-01-01 01:00:05{fraction}+01' -y --wait")
+    (request,) = sent(coordinator, rpc.RESTORE_VOLUME_BACKUP)
+    assert (request.at_ms, request.excluded_us, result.stderr.count("old password")) == (*expected, 2)
 
 
 @pytest.mark.parametrize("error", ["", "the target is full"])

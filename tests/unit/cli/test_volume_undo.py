@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from cloudless.client.operations.volumes import workload_readiness
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.rpc.v1 import node_pb2, objects_pb2, volume_pb2, workload_pb2
 from cloudless.rpc.v1 import volume_undo_pb2 as pb
@@ -67,10 +68,32 @@ def test_a_revert_waits_for_the_workloads_that_mount_the_volume(coordinator, fin
     coordinator.answer(rpc.LIST_VOLUMES, listed)
     coordinator.answer(rpc.LIST_WORKLOADS, list_workloads)
     coordinator.answer(rpc.GET_WORKLOAD, get_workload)
+    coordinator.answer(rpc.LIST_TASKS, workload_pb2.ListTasksResponse())
     result = run(coordinator, "volume", "revert", "shop/db", "3", "-y", "--wait")
     assert (result.exit_code, summaries, network_waits) == (0, [], [True])
     assert ("workload explain shop/postgres" in result.stderr) == warns
     assert ("shop/postgres is ready" in result.stderr) != warns
+
+
+def test_a_wait_ends_when_the_database_accepts_connections_and_its_clients_are_ready(coordinator, monkeypatch):
+    probes, web_counts = [False, False, True], [1, 0, 1]
+    database = {"name": "db", "spec": {"volumes": [{"persistent": True, "claim": "db", "mount_path": "/pg"}]}}
+    web = {"name": "web", "spec": {"after": [{"workload": "db"}]}}
+
+    def list_workloads(request):
+        counts = (database, 1), (web, web_counts.pop())
+        workloads = [{"record": record, "summary": {"desired": 1, "ready": ready}} for record, ready in counts]
+        return workload_pb2.ListWorkloadsResponse(workloads=workloads)
+
+    monkeypatch.setattr(workload_readiness, "is_database_starting", lambda client, task_id, paths: probes.pop())
+    coordinator.answer(rpc.REVERT_VOLUME, pb.RevertVolumeResponse(snapshot=SNAPSHOT, order="o"))
+    coordinator.answer(rpc.LIST_VOLUMES, list_volume(switch={"order": "o", "phase": "SWITCH_PHASE_COMPLETED"}))
+    coordinator.answer(rpc.LIST_WORKLOADS, list_workloads)
+    coordinator.answer(rpc.GET_WORKLOAD, workload_pb2.GetWorkloadResponse())
+    coordinator.answer(rpc.LIST_TASKS, workload_pb2.ListTasksResponse(tasks=[{"observed": {"ready": True}}]))
+    result = run(coordinator, "volume", "revert", "shop/db", "3", "-y", "--wait")
+    assert (result.exit_code, probes, web_counts) == (0, [], [])
+    assert "shop/web is ready" in result.stderr
 
 
 def test_a_drain_waits_for_a_protected_volume_whose_task_has_stopped(coordinator):

@@ -25,10 +25,12 @@ SCAN_TIMEOUT_S = 300.0
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-async def replay_log(programs: ProgramRunner, image: ImageAccess, top: Path, segments: Path, until_ms: int = 0) -> int:
+async def replay_log(
+    programs: ProgramRunner, image: ImageAccess, top: Path, segments: Path, until_ms: int = 0, excluded_us: int = 0
+) -> int:
     """Return the time of the last replayed commit, or 0. After an error, the data in `top` is unusable."""
     directory = await asyncio.to_thread(find_data_directory, top, segments)
-    last_moment = _EPOCH + timedelta(milliseconds=until_ms, microseconds=999)
+    last_moment = _EPOCH + timedelta(milliseconds=until_ms, microseconds=999 - excluded_us)
     limit = f"{last_moment:%Y-%m-%dT%H:%M:%S.%f}" if until_ms else "end"
     program = Program(
         title="replay of the write-ahead log",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any
 
 import click
@@ -10,7 +11,7 @@ from cloudless.cli.commands.backup.selection import parse_selection, selection_o
 from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NODE, VOLUME
-from cloudless.cli.options.volume_backups import wait_options
+from cloudless.cli.options.volume_backups import parse_time_us, wait_options
 from cloudless.cli.options.volume_names import resolve_if_attended
 from cloudless.cli.options.write_options import plan_only_option, request_id_option
 
@@ -36,7 +37,8 @@ def restore(
     The backup is restored next to the current data while the tasks keep running. The tasks then restart with the
     restored data. The previous data is kept as a copy until you delete it, and --undo returns to it.
 
-    If the write-ahead log of PostgreSQL is streamed, --at restores that exact second.
+    If the write-ahead log of PostgreSQL is streamed, --at restores the last commit up to that time. A time without
+    a fraction includes its whole second.
 
     You can also restore a volume that was deleted, or whose node is lost.
     """
@@ -66,7 +68,7 @@ def restore(
             source = response.volumes[0].restore.source
             # A newer backup may finish during the prompt. A retry must send the same request.
             if not request_id and not source.wal_stream_id:
-                selection |= {"id": source.snapshot_id, "at_ms": 0}
+                selection |= {"id": source.snapshot_id, "at_ms": 0, "excluded_us": 0}
             if not response.unchanged:
                 response = restores.start_restore(client, namespace, name, selection, request_id=request_id)
         name, volumes = selection["new_name"] or name, list(response.volumes)
@@ -77,9 +79,22 @@ def restore(
         show_restore(client, options, volumes, is_repeated=is_repeated)
         if wait:
             wait_for_workloads(client, volumes, wait_timeout)
+        if wait or not yes:
+            _repeat_mismatches(response.mismatches)
+
+
+def _repeat_mismatches(mismatches: Iterable[str]) -> None:
+    """The progress and the prompt have separated the first warning from the result, which the user must act on."""
+    from cloudless.client.progress import warn
+
+    for mismatch in mismatches:
+        warn(mismatch)
 
 
 def _parse_selection(namespace: str, flags: dict[str, Any], request_id: str) -> dict[str, Any]:
+    from cloudless.cli.output.object_views import now_ms
+    from cloudless.core.text.backup_labels import split_time
+
     at, new_name = flags.pop("at"), flags["new_name"]
     if new_name in ("", f"{namespace}/"):
         raise click.UsageError("--as must not be empty")
@@ -92,7 +107,8 @@ def _parse_selection(namespace: str, flags: dict[str, Any], request_id: str) -> 
             "`cloudless volume clone`. Otherwise, restore it under a new name, and then transfer that volume with "
             "`cloudless volume export` and `cloudless volume import`"
         )
-    return flags | parse_selection(at, flags["id"]) | {"new_name": new_name}
+    selection = flags | parse_selection(at, flags["id"]) | {"new_name": new_name}
+    return selection | split_time(parse_time_us(at, now_ms())) if at else selection
 
 
 def _undo(
@@ -122,6 +138,8 @@ def _undo(
         show_undo(client, options, volumes, is_repeated=is_repeated)
         if wait_timeout_s is not None:
             wait_for_workloads(client, volumes, wait_timeout_s)
+        if wait_timeout_s is not None or not yes:
+            _repeat_mismatches(response.mismatches)
 
 
 def _cancel(namespace: str, name: str, flags: dict[str, Any], request_id: str) -> None:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from cloudless.client.operations.polling import wait_for, wait_for_network
+from cloudless.client.operations.tasks.queries import list_tasks
+from cloudless.client.operations.volumes.database_probe import is_database_starting
 from cloudless.client.operations.workloads.queries import list_workloads
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.sync_client import Client
@@ -17,7 +19,7 @@ TIMEOUT_S_MAX = 120.0
 
 
 def wait_for_workloads(client: Client, volumes: Sequence[PersistentVolume], timeout_s: float) -> None:
-    """Wait until the workloads that mount the volumes are ready, or have failed.
+    """Wait until the workloads that mount the volumes, and those that depend on them, are ready or have failed.
 
     A workload that is not ready causes only a warning. The data is in place, and an error would suggest a retry.
     """
@@ -25,14 +27,16 @@ def wait_for_workloads(client: Client, volumes: Sequence[PersistentVolume], time
         return
     namespace = volumes[0].namespace
     workloads: list[Workload] = []
+    recovering: set[str] = set()
 
     def poll() -> tuple[bool, None, dict[str, str]]:
-        workloads[:] = (
-            workload
-            for workload in list_workloads(client, namespace)
-            if any(mounts_volume(workload, volume.name) for volume in volumes)
-        )
+        listed = list_workloads(client, namespace)
+        users = [workload for workload in listed if any(mounts_volume(workload, volume.name) for volume in volumes)]
+        workloads[:] = _add_dependents(users, listed)
         starting = {workload.record.name: "starting" for workload in workloads if _is_starting(workload)}
+        recovering.clear()
+        recovering.update(_list_recovering(client, [user for user in users if user.summary.ready]))
+        starting |= dict.fromkeys(recovering, "the database is starting")
         return not starting, None, starting
 
     try:
@@ -44,8 +48,30 @@ def wait_for_workloads(client: Client, volumes: Sequence[PersistentVolume], time
         name = f"{namespace}/{workload.record.name}"
         if not _is_ready(workload):
             warn(f"workload {name} is not ready; run `cloudless workload explain {name}` to see why")
+        elif workload.record.name in recovering:
+            warn(f"the database of workload {name} accepts no connections yet; run `cloudless logs {name}` to see why")
         elif workload.summary.ready:
             report(f"workload {name} is ready")
+
+
+def _add_dependents(selected: Sequence[Workload], listed: Sequence[Workload]) -> list[Workload]:
+    """They can crash or fail their health checks while a database is stopped."""
+    result = list(selected)
+    for workload in result:
+        for other in listed:
+            if other not in result and any(entry.workload == workload.record.name for entry in other.record.spec.after):
+                result.append(other)
+    return result
+
+
+def _list_recovering(client: Client, users: Sequence[Workload]) -> Iterator[str]:
+    for workload in users:
+        record = workload.record
+        paths = [mount.mount_path for mount in record.spec.volumes if mount.persistent and not mount.read_only]
+        tasks = list_tasks(client, record.namespace, record.name)
+        running = (task for task in tasks if task.observed.ready)
+        if any(is_database_starting(client, task.desired.id, paths) for task in running):
+            yield record.name
 
 
 def _is_ready(workload: Workload) -> bool:

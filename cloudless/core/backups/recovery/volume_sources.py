@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
 from itertools import combinations
 
 from cloudless.core.backups.restores.backup_selection import Backup, explain_skipped
@@ -41,6 +42,29 @@ def list_source_repositories(view: View, volume: VolumeRecord) -> list[BackupRep
         return []
     repositories = catalog.list_repositories(view, volume.namespace, volume.name)
     return [record for record in repositories if record.volume_id == volume.id and not catalog.is_lost(view, record)]
+
+
+def list_fallback_repositories(view: View, volume: VolumeRecord, at_ms: int = 0) -> list[BackupRepository]:
+    """Return the repositories from before a data upgrade, unless the converted data has ever been backed up."""
+    other = volume.other_version
+    own = (snapshot for record in list_source_repositories(view, volume) for snapshot in record.snapshots)
+    if other is None or not volume.node_id or any(not 0 < at_ms < snapshot.captured_at_ms for snapshot in own):
+        return []
+    if find_restored_backup(view, volume) is not None:
+        return []
+    return list_source_repositories(view, replace(volume, id=other.directory_id))
+
+
+def list_recovery_repositories(view: View, volume: VolumeRecord) -> list[BackupRepository]:
+    return [*list_source_repositories(view, volume), *list_fallback_repositories(view, volume)]
+
+
+def select_recovery_backup(view: View, volume: VolumeRecord, excluded_ids: Collection[str], at_ms: int = 0) -> Backup:
+    """Like `select_backup`, but return to the previous version if an upgrade has no backup yet."""
+    fallbacks = list_fallback_repositories(view, volume, at_ms)
+    if any(catalog.list_restorable(view, repository) for repository in fallbacks):
+        volume = replace(volume, id=fallbacks[0].volume_id, other_version=None)
+    return select_backup(view, volume, excluded_ids, at_ms)
 
 
 def select_backup(view: View, volume: VolumeRecord, excluded_ids: Collection[str] = (), at_ms: int = 0) -> Backup:
@@ -113,7 +137,7 @@ def map_backup_times(view: View) -> dict[str, int]:
     for volume in list_recovery_volumes(view):
         name = qualified(volume.namespace, volume.name)
         try:
-            repository, snapshot = select_backup(view, volume, on_nodes)
+            repository, snapshot = select_recovery_backup(view, volume, on_nodes)
             times_ms[name] = 0 if repository.id in on_nodes else snapshot.captured_at_ms
         except Conflict:
             times_ms[name] = 0
@@ -124,7 +148,7 @@ def map_repository_paths(view: View, target_name: str) -> dict[str, list[str]]:
     """Return the paths of the repositories of each volume whose backups are all in this target."""
     paths = {}
     for volume in list_recovery_volumes(view):
-        repositories = list_source_repositories(view, volume)
+        repositories = list_recovery_repositories(view, volume)
         external = [record for record in repositories if record.snapshots and not catalog.find_storage_node(record)]
         if {record.target for record in external} == {target_name}:
             paths[qualified(volume.namespace, volume.name)] = list(map(catalog.format_repository_path, external))
@@ -153,7 +177,8 @@ def plan_volume_recovery(
     stored = find_volume(view, namespace, name)
     if stored is None or not needs_restore(stored.record):
         return None
-    source = build_recovery_source(stored.record, select_backup(view, stored.record, excluded_ids, at_ms), at_ms)
+    backup = select_recovery_backup(view, stored.record, excluded_ids, at_ms)
+    source = build_recovery_source(stored.record, backup, at_ms)
     return plan_restore(view, namespace, {name: source}, order_id, now_ms)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from cloudless.core.backups.volumes.catalog import find_repository
+from cloudless.core.backups.volumes.presets import is_dump
 from cloudless.core.compose_labels import SERVICE_ANNOTATION
 from cloudless.core.model import RestoreSource, VolumeRecord
 from cloudless.core.state.cluster_view import View
@@ -13,9 +14,22 @@ from cloudless.errors import Conflict
 
 
 def find_origin_id(view: View, volume: VolumeRecord, source: RestoreSource) -> str:
-    """Return the directory from which a backup was taken, or ""."""
-    repository = find_repository(view, volume.namespace, source.repository_id)
-    return repository.volume_id if repository is not None else ""
+    """Return a directory with the version that the restored data will have, or "".
+
+    That is the directory from which the backup was taken, unless the deployed image loads the backup from a dump.
+    """
+    repository, other = find_repository(view, volume.namespace, source.repository_id), volume.other_version
+    if other is None or not is_loaded_from_dump(view, volume.namespace, source):
+        return repository.volume_id if repository is not None else ""
+    workload = view.workloads.get((volume.namespace, other.workload))
+    has_other_image = workload is not None and is_other_version(volume, other.workload, workload.record.spec)
+    return other.directory_id if has_other_image else volume.id
+
+
+def is_loaded_from_dump(view: View, namespace: str, source: RestoreSource) -> bool:
+    repository = find_repository(view, namespace, source.repository_id)
+    snapshots = repository.snapshots if repository is not None else ()
+    return any(snapshot.id == source.snapshot_id and is_dump(snapshot.method) for snapshot in snapshots)
 
 
 def check_major(view: View, volume: VolumeRecord, origin_id: str) -> list[str]:

@@ -16,8 +16,13 @@ from cloudless.core.backups.restores.backup_selection import (
 )
 from cloudless.core.backups.restores.destination import choose_destination, list_related_volumes
 from cloudless.core.backups.restores.disk_space import UNMEASURED
-from cloudless.core.backups.restores.major_versions import check_major
-from cloudless.core.backups.restores.point_in_time import RestorePoint, extend_with_log, select_point
+from cloudless.core.backups.restores.major_versions import check_major, find_origin_id
+from cloudless.core.backups.restores.point_in_time import (
+    RestorePoint,
+    exclude_microseconds,
+    extend_with_log,
+    select_point,
+)
 from cloudless.core.backups.restores.requests import plan_restore
 from cloudless.core.backups.volumes.catalog import find_source_volume, resolve_policy
 from cloudless.core.backups.volumes.commands import get_command_workload
@@ -43,6 +48,7 @@ class RestoreOptions:
     name: str
     new_name: str
     at_ms: int = 0
+    excluded_us: int = 0
     backup_id: str = ""
     node_id: str = ""
     only: bool = False
@@ -89,7 +95,7 @@ def decide_restore(
     for volume_name, selected in backups.items():
         warnings += _check_backup(view, volume_name, selected)
         if (replaced := _find_record(view, namespace, volume_name)) is not None:
-            warnings += check_major(view, replaced, selected.repository.volume_id)
+            warnings += check_major(view, replaced, find_origin_id(view, replaced, sources[volume_name]))
     node = choose_destination(view, namespace, sources, free_bytes, options.node_id)
     _require_restartable(view, namespace, backups, node.id)
     change = plan_restore(view, namespace, sources, order_id, now_ms, node)
@@ -113,7 +119,8 @@ def _select_point(view: View, options: RestoreOptions, now_ms: int) -> RestorePo
         backup = select_by_id(view, namespace, name, options.backup_id)
         return RestorePoint(backup, backup.source)
     if options.at_ms:
-        return select_point(view, namespace, name, options.at_ms, now_ms)
+        point = select_point(view, namespace, name, options.at_ms, now_ms)
+        return point._replace(source=exclude_microseconds(view, point.source, options.at_ms, options.excluded_us))
     backup, warnings = select_newest(view, namespace, name)
     volume = find_source_volume(view, backup.repository)
     # The end of the log would only reproduce data that is still available, including the user's mistake.
@@ -127,7 +134,8 @@ def _is_default(options: RestoreOptions) -> bool:
 
 def _is_same_data(first: RestoreSource, second: RestoreSource) -> bool:
     if first.wal_stream_id or second.wal_stream_id:
-        return (first.wal_stream_id, first.captured_at_ms) == (second.wal_stream_id, second.captured_at_ms)
+        is_same_time = (first.captured_at_ms, first.excluded_us) == (second.captured_at_ms, second.excluded_us)
+        return is_same_time and first.wal_stream_id == second.wal_stream_id
     return first.snapshot_id == second.snapshot_id
 
 

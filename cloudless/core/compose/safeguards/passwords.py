@@ -6,7 +6,7 @@ A database reads its password variable only when it initializes its data, so the
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from cloudless.core.compose.plan.manifests import Manifest
 from cloudless.core.compose.project import ProjectInputs
@@ -48,6 +48,18 @@ def find_changed_passwords(
         )
 
 
+def list_replaced_passwords(old: Mapping[str, str], new: Mapping[str, str], words: Collection[str]) -> list[str]:
+    """Return the variables that now have another password, and whose name or URL has one of the `words`."""
+    names = []
+    for name in sorted(old.keys() & new.keys()):
+        url = _URL.match(new[name])
+        subjects = {url["scheme"]} if url else _split_name(name)[0]
+        passwords = _find_password(name, old[name]), _find_password(name, new[name])
+        if all(passwords) and passwords[0] != passwords[1] and not subjects.isdisjoint(words):
+            names.append(name)
+    return names
+
+
 def _read_new_password(name: str, old: str, manifest: Manifest) -> str | None:
     """Return "" if the password is removed, and None if it may have moved to a secret or another variable."""
     env = manifest["spec"].get("env") or {}
@@ -64,6 +76,11 @@ def _find_password(name: str, value: str) -> str | None:
     url = _URL.match(value)
     if url and url["scheme"] in _DATABASE_WORDS:
         return url["password"]
-    prefix, has_suffix = _PASSWORD_SUFFIX.subn("", name.lower())
-    words = set(re.split(r"[_.]", prefix))
+    words, has_suffix = _split_name(name)
     return value if has_suffix and words & _DATABASE_WORDS and not words & _SWITCH_WORDS else None
+
+
+def _split_name(name: str) -> tuple[set[str], bool]:
+    """Return the other words of a variable's name, and whether it ends like the name of a password."""
+    prefix, count = _PASSWORD_SUFFIX.subn("", name.lower())
+    return set(re.split(r"[_.]", prefix)), bool(count)

@@ -120,7 +120,8 @@ class RestoreSource(Evolving):
     Only a clone sets `namespace`. With `standby_of`, it reads the standby of that directory instead of a repository.
 
     With `wal_stream_id`, that log is replayed onto the backup, and `captured_at_ms` is the time of the resulting data.
-    With `replays_all`, the replay continues after that time if the target has more.
+    With `replays_all`, the replay continues after that time if the target has more. Otherwise, it includes that
+    millisecond except for its last `excluded_us` microseconds.
     """
 
     repository_id: str
@@ -133,6 +134,7 @@ class RestoreSource(Evolving):
     hostnames: Mapping[str, str] = field(default_factory=dict)
     wal_stream_id: str = ""
     replays_all: bool = False
+    excluded_us: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -12,6 +12,7 @@ from dataclasses import asdict, replace
 from functools import partial
 
 from cloudless.coordinator.api.backups.recovery.artifact_recovery import ArtifactRecovery
+from cloudless.coordinator.api.backups.recovery.project_recovery import list_later_changes, match_releases_to_data
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision
 from cloudless.coordinator.backups.volumes.secrets import decrypt_credentials, encrypt_recovery_key, with_credentials
@@ -62,6 +63,8 @@ class ClusterRecovery:
         target = await self._update_target(source.target, source.credentials)
         artifact_errors = await self._restore_artifacts(target)
         volume_errors = await self._restore_volumes()
+        if self._cluster.recovering:
+            self._warnings += await match_releases_to_data(self._access)
         await self._start_workloads()
         view = self._access.view
         results = (
@@ -71,6 +74,7 @@ class ClusterRecovery:
         )
         self._warnings += volume_sources.list_backup_warnings(view, catalog.list_volumes_with_data(view))
         self._warnings += outcomes.list_pre_deploy_warnings(view)
+        self._warnings += list_later_changes(view)
         self._warnings += outcomes.list_host_path_warnings(view)
         if self._at_ms:
             self._warnings.append(REVOKED_CREDENTIALS_WARNING)
@@ -181,7 +185,7 @@ class ClusterRecovery:
         """Record the volume's backups that are newer than the state, and return the IDs of unreadable repositories."""
         view = self._access.view
         errors: dict[str, BackupError] = {}
-        sources = volume_sources.list_source_repositories(view, volume)
+        sources = volume_sources.list_recovery_repositories(view, volume)
         generation = max((record.generation for record in sources if record.snapshots), default=0)
         for record in sources:
             try:
@@ -194,7 +198,7 @@ class ClusterRecovery:
                     f"the backups of volume {qualified(volume.namespace, volume.name)} in target {record.target} "
                     f"were ignored and may be newer: {error.message}"
                 )
-        repositories = volume_sources.list_source_repositories(view, volume)
+        repositories = volume_sources.list_recovery_repositories(view, volume)
         candidates = [record.id for record in repositories if catalog.list_restorable(view, record)]
         if errors and all(candidate in errors for candidate in candidates):
             raise next(iter(errors.values()))  # "no backup" would advise the user to start with an empty volume

@@ -68,6 +68,7 @@ class RestoreDownloads:
                     repository, stream, restore.node_id, snapshot.captured_at_ms, until_ms
                 )
                 source.wal.CopyFrom(await stack.enter_async_context(wal))
+                source.wal.excluded_us = origin.excluded_us
             allows_dump = record.name != origin.volume and not origin.namespace
             volume = to_message(directory, objects_pb2.HeldVolume)
             request = RestoreSnapshotRequest(source=source, volume=volume, allow_dump_file=allows_dump)

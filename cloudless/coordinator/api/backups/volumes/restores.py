@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any
 
 from cloudless.coordinator.api.backups.volumes.free_space import measure_free_space
+from cloudless.coordinator.api.backups.volumes.mismatches import find_mismatches
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request, with_puts
 from cloudless.coordinator.api.volumes.volumes import check_volume_revision, parse_volume_ref, to_volume_message
@@ -27,13 +28,13 @@ from cloudless.core.volumes.status import VolumeStatus, describe_volume, list_vo
 from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import volume_restore_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
-from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 
 
 class RestoreHandlers:
     """Handle the RPCs of VolumeRestoreService that start, cancel and undo restores."""
 
     def __init__(self, context: HandlerContext) -> None:
+        self._context = context
         self._access = context.access
         self._dialer = context.dialer
 
@@ -83,8 +84,12 @@ class RestoreHandlers:
             written = await self._access.write(request.options, prefix + serialize_request(request), decide, context)
             header, answer = self._access.header(written.revision), written.answer
             volumes = list_volumes(self._access.view)
-        messages = _select_volumes(volumes, namespace, name, answer["order"])
-        return pb.RestoreVolumeBackupResponse(header=header, volumes=messages, **answer)
+        selected = _select_volumes(volumes, namespace, name, answer["order"])
+        response = pb.RestoreVolumeBackupResponse(header=header, volumes=map(to_volume_message, selected), **answer)
+        restores = [(namespace, volume.name, volume.restore) for volume in selected if volume.restore is not None]
+        response.mismatches.extend(await find_mismatches(self._context, restores))
+        response.warnings.extend(response.mismatches)
+        return response
 
     async def CancelVolumeRestore(
         self, request: pb.CancelVolumeRestoreRequest, context: Any
@@ -113,6 +118,8 @@ def _parse_request(request: pb.RestoreVolumeBackupRequest) -> RestoreOptions:
         problems.append(FieldViolation("new_name", f"must be {expected}"))
     if request.at_ms < 0 or (request.at_ms and request.id):
         problems.append(FieldViolation("at_ms", "must not be negative, and cannot be combined with id"))
+    if not 0 <= request.excluded_us <= 999:
+        problems.append(FieldViolation("excluded_us", "must be between 0 and 999"))
     if problems:
         raise InvalidSpec(problems)
     return RestoreOptions(
@@ -120,6 +127,7 @@ def _parse_request(request: pb.RestoreVolumeBackupRequest) -> RestoreOptions:
         name=name,
         new_name=request.new_name or name,
         at_ms=request.at_ms,
+        excluded_us=request.excluded_us,
         backup_id=request.id,
         node_id=request.node_id,
         only=request.only,
@@ -133,10 +141,10 @@ def _dry_run(view: View, change: Change) -> list[VolumeStatus]:
     return [replace(describe_volume(view, replace(new, restore=None), 0), restore=new.restore) for new in records]
 
 
-def _select_volumes(volumes: Iterable[VolumeStatus], namespace: str, name: str, order: str) -> list[PersistentVolume]:
+def _select_volumes(volumes: Iterable[VolumeStatus], namespace: str, name: str, order: str) -> list[VolumeStatus]:
     selected = (
         volume
         for volume in volumes
         if volume.namespace == namespace and volume.restore is not None and volume.restore.order == order
     )
-    return [to_volume_message(volume) for volume in sorted(selected, key=lambda v: v.name != name)]
+    return sorted(selected, key=lambda volume: volume.name != name)

@@ -1,5 +1,6 @@
 """The data of a major upgrade switches only together with the image."""
 
+from contextlib import nullcontext
 from dataclasses import replace
 from unittest.mock import Mock
 
@@ -7,8 +8,9 @@ import pytest
 
 from cloudless.core import keys
 from cloudless.core.backups.recovery.outcomes import list_volume_outcomes
-from cloudless.core.backups.recovery.volume_sources import select_backup
+from cloudless.core.backups.recovery.volume_sources import select_backup, select_recovery_backup
 from cloudless.core.backups.restores import data_upgrades as upgrades
+from cloudless.core.backups.restores import user_requests
 from cloudless.core.backups.restores.undo_requests import decide_undo
 from cloudless.core.compose.releases.data_switches import (
     describe_rollback_switch,
@@ -187,6 +189,29 @@ def test_data_that_is_lost_before_its_first_backup_returns_to_the_old_version(st
     assert stage.volume(NAME).other_version.current_major == "15"
     (outcome,) = list_volume_outcomes(stage.view, {("default", NAME): refusal.value.message})
     assert (outcome.recovered, outcome.message.partition(" 19")[0]) == (True, "backup of")
+
+
+@pytest.mark.parametrize("damage", [None, "", "missing"])
+def test_a_recovery_uses_the_old_data_only_before_the_first_backup_of_the_new_data(stage, damage):
+    stage.convert()
+    stage.switch()
+    if damage is not None:
+        stage.set_backups(snapshot("new", 2_000, damage=damage))
+    with pytest.raises(Conflict, match="no backup") if damage else nullcontext():
+        backup = select_recovery_backup(stage.view, stage.volume(NAME), ())
+        assert backup.snapshot.id == ("first0" if damage is None else "new")
+
+
+def test_a_dump_of_the_old_version_becomes_data_of_the_deployed_version(stage, monkeypatch):
+    monkeypatch.setattr(user_requests, "get_command_workload", Mock())
+    stage.set_backups(snapshot("dump", method="postgresql"))
+    stage.convert()
+    stage.switch()
+    stage.deploy(NEW)
+    assert stage.request(backup_id="dump").warnings == ()
+    stage.finish()
+    volume = stage.volume(NAME)
+    assert (volume.restore.phase.value, volume.other_version.current_major) == ("completed", "18")
 
 
 def test_adopting_the_old_copy_records_its_version(upgraded):
