@@ -6,6 +6,7 @@
     /run/cloudless/KEY/container-secrets/TASK/NAME    only root can traverse the path; mounted into the container
     /run/cloudless/KEY/network/                       the agent's latest service map
     /run/cloudless/KEY/container-ids/TASK             the ID of the task's container
+    /run/cloudless/KEY/container-ids/TASK.gate        the container's start gate
 
 KEY identifies the agent's data directory. It is derived from more than the path, because agents in different containers
 use the same path. An agent that is not root uses /dev/shm instead of /run.

@@ -9,13 +9,14 @@ contact, so a task that is overdue after a pause of the whole host is killed imm
     last contact ──── stop_after_s ────► stop signal ──── grace_s ────► SIGKILL, repeated until the task exits
 
 A coordinator contact that occurs after `stop_after_s` has elapsed does not save a task. After the agent has exited, the
-watchdog exits once none of the tasks is running.
+watchdog exits once none of the tasks is running or can still start.
 
 For volume fences, a document instead contains the `deadlines` of all tasks, which replace the previous deadlines.
 
 Process tasks are stopped through their shims (see `adapters.process`). Containers are stopped through Docker.
 Each of the two has its own thread, because the disk or the engine may hang. After the grace period, a task is killed
-through its cgroup (`cgroup_kill`). The main thread does that, and never accesses a disk.
+through its cgroup (`cgroup_kill`), and a pending start of its container is blocked (`start_gates`). The main thread
+does that, and never accesses a disk.
 """
 
 from __future__ import annotations
@@ -33,10 +34,11 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING or __package__:
-    from cloudless.adapters.watchdog import cgroup_kill
+    from cloudless.adapters.watchdog import cgroup_kill, start_gates
 else:
     sys.path.append(os.path.dirname(__file__))
     import cgroup_kill
+    import start_gates
 
 TICK_S = 0.25
 UPDATE_DELAY_S = 0.5
@@ -60,6 +62,7 @@ class Watchdog:
 
     def __init__(self, tasks_dir: str, engine: str, agent_id: str, ids_dir: str = "", cgroup_scope: str = "") -> None:
         self.cgroups = cgroup_kill.Cgroups(ids_dir, cgroup_scope)
+        self.gates = start_gates.StartGates(ids_dir)
         self.shims = Shims(tasks_dir)
         self.containers = Containers(engine, agent_id)
         self.heard_s = 0.0
@@ -113,6 +116,7 @@ class Watchdog:
         """
         for task_id, kill_at_s in self.expired.items():
             if now_s() >= kill_at_s:
+                self.gates.close(task_id)
                 self.cgroups.kill(task_id)
         if not self.orphaned:
             self.busy_s = now_s()
@@ -128,6 +132,7 @@ class Watchdog:
         running = {
             task_id for task_id in known if task_id in self.containers.running or task_id not in self.shims.absent
         }
+        running |= set(filter(self.gates.is_open, known))
         running |= {task_id for task_id in known - running if self.cgroups.may_have_members(task_id)}
         self.expired = {id: at_s for id, at_s in self.expired.items() if id in running or id in self.tasks}
         self.tentatively_expired &= self.expired.keys()

@@ -155,3 +155,19 @@ def test_an_old_watchdog_still_kills_a_task_after_the_agent_has_exited(tmp_path,
         watchdog.mark_expired(clock.return_value)
         watchdog.stop_expired()
     watchdog.cgroups.kill.assert_called_once_with("db")
+
+
+def test_an_orphaned_watchdog_stays_until_a_pending_start_is_blocked(tmp_path, monkeypatch):
+    clock = Mock(return_value=100.0)
+    monkeypatch.setattr(program, "now_s", clock)
+    (tmp_path / "db.gate").mkdir()
+    watchdog = program.Watchdog(str(tmp_path / "tasks"), "", "agent", str(tmp_path))
+    watchdog.shims, watchdog.containers = Mock(absent={"db"}, is_data_deleted=False), Mock(running=())
+    watchdog.replace_deadlines([{"task_id": "db", "executor": "docker", "stop_at_s": 160, "kill_at_s": 165}])
+    watchdog.orphaned = True
+    while not watchdog.is_done(program.LINGER_S):
+        clock.return_value += 1
+        watchdog.mark_expired(clock.return_value)
+        watchdog.stop_expired()
+    assert 165 < clock.return_value <= 165 + program.LINGER_S + 1
+    assert (tmp_path / "db.gate").is_symlink()

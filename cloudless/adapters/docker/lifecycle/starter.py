@@ -33,6 +33,7 @@ from cloudless.adapters.docker.host_paths import HostPaths
 from cloudless.adapters.docker.injected_files import write_task_files
 from cloudless.adapters.docker.lifecycle.inventory import ACTIVE_STATES, ContainerInventory
 from cloudless.adapters.docker.lifecycle.monitor import ContainerMonitor
+from cloudless.adapters.docker.lifecycle.start_gates import StartGates
 from cloudless.adapters.docker.networks import join_networks
 from cloudless.adapters.docker.running_container.container_id_files import ContainerIdFiles
 from cloudless.adapters.docker.storage.mount_points import create_mount_points
@@ -70,6 +71,7 @@ class ContainerStarter:
         self._host_paths = HostPaths(containers.engine)
         self._disk_reserve_bytes = disk_reserve_bytes
         self._id_files = id_files
+        self._gates = StartGates(id_files, self._host_paths) if id_files and id_files.is_in_memory else None
         self._add_warning = add_warning
         self.unanswered_starts: set[str] = set()
         """The tasks with volumes whose container the engine may still start."""
@@ -97,9 +99,13 @@ class ContainerStarter:
         await create_mount_points(request, document)
         await self._features.adapt_to_host(request, document)
         await check_named_volumes(self._engine, request)
+        if self._gates is not None:
+            await self._gates.add_mount(request, document)
         if request.reuses_container:
             document["Labels"][LABEL_SETTINGS] = hash_settings(document, request.networks)
         self._require_wanted(request)
+        if self._gates is not None:
+            self._gates.open(request)
         self._containers.clear_abandoned(name)
         try:
             if existing is not None or not await self._restart_container(request, document):

@@ -23,6 +23,11 @@ class ContainerIdFiles:
         self._on_disk = data_dir.resolve() / DIRECTORY
         memory_dir = find_memory_dir(data_dir)
         self.directory = memory_dir / DIRECTORY if memory_dir else self._on_disk
+        self.is_in_memory = memory_dir is not None
+
+    def get_gate(self, task_id: str) -> Path:
+        """Return the path of a task's start gate (`lifecycle.start_gates`). The watchdog derives the same path."""
+        return self.directory / f"{task_id}.gate"
 
     def migrate(self) -> None:
         """Copy the files that releases before 0.13 wrote to the disk. Their watchdog may still read the originals."""
@@ -51,9 +56,11 @@ class ContainerIdFiles:
                 (self._on_disk / task_id).unlink()
 
     def delete(self, task_id: str) -> None:
-        for directory in (self.directory, self._on_disk):
+        with suppress(OSError):
+            self.get_gate(task_id).rmdir()
+        for path in (self.get_gate(task_id), self.directory / task_id, self._on_disk / task_id):
             with suppress(OSError):
-                (directory / task_id).unlink()
+                path.unlink()
 
     def _is_recorded(self, task_id: str, container_id: str) -> bool:
         with suppress(OSError):
@@ -61,7 +68,7 @@ class ContainerIdFiles:
         return False
 
     def _create_directory(self) -> None:
-        if self.directory == self._on_disk:
-            self.directory.mkdir(mode=0o700, exist_ok=True)
-        else:
+        if self.is_in_memory:
             create_parent_dirs(self.directory)
+        else:
+            self.directory.mkdir(mode=0o700, exist_ok=True)
