@@ -83,7 +83,7 @@ def _inspect(
         with os.scandir(directory) as listing:
             entries = sorted(islice(listing, ENTRIES_MAX), key=lambda entry: entry.name)
         subdirectories = [path / entry.name for entry in entries if entry.is_dir(follow_symlinks=False)]
-        if marker is not None:  # The data directory of a later version can be inside that of an earlier version.
+        if marker is not None:  # An upgrade can leave a later version in a subdirectory.
             others = [other for other in subdirectories if not _POSTGRESQL_DIRECTORY.fullmatch(other.name)]
             return [Database(POSTGRESQL, path, _read_version(directory, marker))], others
         files = [entry.name for entry in entries if with_sqlite and entry.is_file(follow_symlinks=False)]

@@ -125,9 +125,10 @@ def _advise_on_settings(settings: bytes) -> Iterator[None]:
     try:
         yield
     except BackupError as error:
-        if settings or "preload" not in error.message:
+        if settings:
             raise
-        raise BackupError(f"{error.message}; start the service, so that its configuration can be read") from error
+        advice = "if a library was not preloaded, start the service, so that its configuration can be read"
+        raise BackupError(f"{error.message}; {advice}") from error
 
 
 def _check_contents(top: Path, directory: Path, space: StagingSpace) -> None:

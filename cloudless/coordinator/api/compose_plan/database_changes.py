@@ -30,13 +30,13 @@ from cloudless.core.compose.safeguards.database_changes import (
 )
 from cloudless.core.compose.safeguards.database_facts import DatabaseRisk, ServiceChange
 from cloudless.core.compose.safeguards.database_images import describe_system_change
+from cloudless.core.compose.safeguards.engine_versions import ENGINES
 from cloudless.core.compose.safeguards.risk import Risk
 from cloudless.core.compose_labels import SERVICE_ANNOTATION
 from cloudless.core.manifest import WorkloadManifest
 from cloudless.core.model import ImagePullPolicy, WorkloadSpec
 from cloudless.core.registry_images.lookups import plan_lookups
 from cloudless.core.registry_images.selection import pin_pushed_images, pin_tags
-from cloudless.core.volumes.engine_versions import ENGINES
 from cloudless.errors import CloudlessError
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import database_check_pb2 as pb

@@ -10,6 +10,7 @@ from cloudless.core.backups.restores.destination import list_related_volumes
 from cloudless.core.backups.restores.requests import require_restorable
 from cloudless.core.backups.restores.steps import get_restore
 from cloudless.core.compose.releases.services import get_service_name
+from cloudless.core.compose.safeguards.engine_versions import check_transition, identify_engine
 from cloudless.core.compose.safeguards.service_history import find_working_version
 from cloudless.core.model import VolumeRecord, WorkloadRecord, WorkloadSpec
 from cloudless.core.model.storage.data_upgrade import OtherVersion
@@ -27,7 +28,6 @@ from cloudless.core.volumes.database_versions import (
     to_database_image,
 )
 from cloudless.core.volumes.directory_installs import Cause, Installation, install_directories
-from cloudless.core.volumes.engine_versions import check_transition, identify_engine
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_copies
 from cloudless.errors import Conflict
 

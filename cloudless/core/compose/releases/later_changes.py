@@ -18,6 +18,7 @@ from cloudless.core.compose.releases.services import (
     map_released,
 )
 from cloudless.core.compose.safeguards.data_locations import ServiceLayout, Storage, StorageKind
+from cloudless.core.compose.safeguards.engine_versions import MARIADB, MONGODB, MYSQL, check_transition, identify_engine
 from cloudless.core.compose.safeguards.passwords import list_replaced_passwords
 from cloudless.core.compose.safeguards.service_history import has_same_image
 from cloudless.core.model import SecretRecord, SecretUse, WorkloadRecord, WorkloadSpec
@@ -25,7 +26,6 @@ from cloudless.core.orchestration.runs.status import read_history
 from cloudless.core.state.cluster_view import View, find_record
 from cloudless.core.state.releases import find_project
 from cloudless.core.volumes.database_detection import POSTGRESQL, SQLITE
-from cloudless.core.volumes.engine_versions import MARIADB, MONGODB, MYSQL, check_transition, identify_engine
 
 _GENERIC_WORDS = ("db", "database", "datasource")
 _MYSQL_WORDS = ("mariadb", "mysql", "mysql2", *_GENERIC_WORDS)

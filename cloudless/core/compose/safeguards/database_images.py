@@ -8,13 +8,13 @@ from cloudless.core.artifacts.image_layout import GLIBC, MUSL
 from cloudless.core.compose.convert.local_paths import is_within
 from cloudless.core.compose.safeguards.data_locations import ServiceLayout, StorageKind
 from cloudless.core.compose.safeguards.database_facts import DatabaseRisk, ServiceChange, StoredDatabase
+from cloudless.core.compose.safeguards.engine_versions import ENGINES, check_transition, identify_engine
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.core.model.storage.data_upgrade import DatabaseVersion, DataUpgrade
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.database_detection import POSTGRESQL
 from cloudless.core.volumes.database_versions import to_database_image
-from cloudless.core.volumes.engine_versions import ENGINES, check_transition, identify_engine
 
 UPGRADE_GUIDE = "docs/guides/upgrade-postgresql.md"
 POSTGRESQL_HOME = "/var/lib/postgresql"
