@@ -39,8 +39,8 @@ def plan_base(view: View, entry: Assignment, profiles: Profiles, *, gets_standby
     )
 
 
-def explain_missing_base(view: View, entry: Assignment) -> str:
-    profiles = _get_stored_profiles(view, entry.volume.namespace)
+def explain_missing_base(view: View, entry: Assignment, measured: Profiles) -> str:
+    profiles = {**_get_stored_profiles(view, entry.volume.namespace), **measured}
     return f"{NEEDS_BASE}; {base_methods.advise_base_method(view, entry.volume, profiles)}"
 
 

@@ -52,7 +52,7 @@ def plan_databases(
         yield PlannedDatabase(
             volume=volume.name,
             is_streamed=bool(sources.get_window_s(view, namespace, volume.name)),
-            obstacle=_find_obstacle(view, entry) or base.obstacle,
+            obstacle=_find_obstacle(view, entry, profiles) or base.obstacle,
             backup_notes=base.notes,
             failover_note=describe_replay(view, volume) if volume.protection or volume.name in with_standby else "",
         )
@@ -141,7 +141,7 @@ def _explain_unprotected(view: View, entry: Assignment) -> str:
     if repository is None or not entry.policy.enabled or is_paused(view):
         return "its backups are disabled or paused"
     archive = get_archive(repository)
-    if reason := _find_obstacle(view, entry) or archive.upload_error or archive.receive_error:
+    if reason := _find_obstacle(view, entry, {}) or archive.upload_error or archive.receive_error:
         return reason
     if error := find_replay_error(view, volume):
         command = f"cloudless backup verify {qualified(volume.namespace, volume.name)}"
@@ -153,9 +153,9 @@ def _explain_unprotected(view: View, entry: Assignment) -> str:
     return "its base backup has failed" if repository.backup.error else _STARTING
 
 
-def _find_obstacle(view: View, entry: Assignment) -> str:
+def _find_obstacle(view: View, entry: Assignment, profiles: Mapping[str, VolumeProfile]) -> str:
     if is_captured_alone(entry.policy):
-        return explain_missing_base(view, entry)
+        return explain_missing_base(view, entry, profiles)
     if entry.repository is None:
         return sources.find_obstacle(view, entry.volume, "")
     return sources.find_obstacle(view, entry.volume, entry.repository.target) or get_archive(entry.repository).obstacle

@@ -114,7 +114,6 @@ async def test_the_plan_admits_that_a_huge_database_is_dumped(tmp_path):
 async def test_an_existing_dump_is_kept_and_the_advice_needs_no_restart(tmp_path, profile, options):
     async with method_rig(tmp_path, profile, "0.14") as rig:
         await rig.enable(method="postgresql", hourly=True)
-        await rig.settle()
         await rig.enable("", wal_volumes=["data"])
         assert (get_policy(rig).method, options in plan(rig).obstacle) == ("postgresql", True)
 
