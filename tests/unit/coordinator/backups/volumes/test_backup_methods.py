@@ -1,7 +1,7 @@
 """The selection of backup methods, their limits, and the cost of verifications."""
 
 import re
-from contextlib import asynccontextmanager, nullcontext
+from contextlib import nullcontext
 from dataclasses import replace
 from unittest.mock import patch
 
@@ -9,11 +9,10 @@ import pytest
 
 from cloudless.coordinator.backups.volumes.repositories import Repositories
 from cloudless.core import keys
-from cloudless.core.backups.volumes.catalog import repository_key, resolve_policy
-from cloudless.core.model import ClusterRecord, HeldVolume, SwitchKind, VolumeProfile
+from cloudless.core.backups.volumes.catalog import repository_key
+from cloudless.core.model import HeldVolume, SwitchKind, VolumeProfile
 from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
 from cloudless.core.volumes.standby_state import find_switch, mark_switch_failed
-from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import (
     BackupError,
     BackupVerificationFailed,
@@ -25,30 +24,16 @@ from cloudless.errors import (
 from cloudless.rpc.v1.agent_backup_pb2 import ArchivedWal
 from tests.harness.builders import build_node, build_running_task
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.backups.volumes.backup_rig import DAY_S, KEEP_ONE, backup_rig, claim
-from tests.unit.coordinator.identity.serving import CLUSTER_ID
-
-GB = 10**9
-FILES = VolumeProfile(method="freeze", disk_bytes=10 * GB, file_count=900, staging_bytes=99 * GB, pool_bytes=95 * GB)
-DATABASE = replace(FILES, database="PostgreSQL", database_bytes=10 * GB)
-NO_ROOM = {"staging_bytes": GB, "pool_bytes": 0}
-
-
-@asynccontextmanager
-async def method_rig(directory, profile, level="0.12"):
-    async with backup_rig(directory) as rig:
-        await rig.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level=level))
-        await rig.add_target()
-        rig.profiles = {"default-data": profile} if profile else {}
-        yield rig
-
-
-def get_policy(rig):
-    return resolve_policy(rig.view, "default", "data")
-
-
-def get_volume(rig, name="data"):
-    return find_volume(rig.view, "default", name).record
+from tests.unit.coordinator.backups.volumes.backup_rig import DAY_S, KEEP_ONE, claim
+from tests.unit.coordinator.backups.volumes.method_rig import (
+    DATABASE,
+    FILES,
+    GB,
+    NO_ROOM,
+    get_policy,
+    get_volume,
+    method_rig,
+)
 
 
 def list_commands(problem):

@@ -13,7 +13,7 @@ from cloudless.core.protection.databases import list_database_gaps, plan_databas
 from cloudless.errors import FreezeTimeout
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.backups.volumes.backup_rig import claim
-from tests.unit.coordinator.backups.volumes.test_backup_methods import (
+from tests.unit.coordinator.backups.volumes.method_rig import (
     DATABASE,
     FILES,
     GB,

@@ -6,7 +6,7 @@ import pytest
 
 from cloudless.errors import Conflict, FreezeTimeout
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.backups.volumes.test_backup_methods import DATABASE, FILES, get_policy, method_rig
+from tests.unit.coordinator.backups.volumes.method_rig import DATABASE, FILES, get_policy, method_rig
 
 MARIADB = replace(DATABASE, database="MariaDB")
 OBSTACLE = "cannot dump tables without transactions consistently: wiki.searchindex"
