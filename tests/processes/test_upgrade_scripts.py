@@ -69,7 +69,8 @@ class Database:
         self.run("pg_ctl", "stop", "-m", "immediate")
         self.run("cp", "-a", self.data, self.root / "copy")
         self.run("mkdir", self.root / "exchange")
-        (self.root / "exchange/settings").write_text(settings)
+        if settings:
+            (self.root / "exchange/settings").write_text(settings)
         options = self.build_options(PGDATA=self.root / "copy", PGUSER="")
         with subprocess.Popen(build_export_command("18"), **options) as server:
             try:
@@ -171,6 +172,14 @@ def test_only_a_library_that_the_old_image_selected_may_be_missing(database, is_
     else:
         with pytest.raises(AssertionError, match="the image lacks the library old_snapshot"):
             database.load(dump)
+
+
+def test_the_export_has_the_capacity_of_the_original_server(database):
+    database.restart("-c max_replication_slots=20 -c max_connections=600 -c max_locks_per_transaction=10")
+    database.query("SELECT pg_create_physical_replication_slot('s' || n) FROM generate_series(1, 11) n")
+    with database.export(database.read_settings()):
+        shown = database.run("psql", "-XAtc", "SHOW max_connections", "postgres", PGHOST=database.root / "exchange")
+    assert shown == "600\n"
 
 
 def test_a_missing_extension_is_reported_with_its_databases(database):

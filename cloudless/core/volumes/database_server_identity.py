@@ -8,7 +8,7 @@ Every other task is a sidecar.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import dropwhile, islice, takewhile
 
@@ -66,11 +66,16 @@ def identify_program(spec: TaskSpec, image_command: Sequence[str] = ()) -> Progr
     argv = tuple(filter(None, (*spec.command, *spec.args)))
     is_default = not spec.command and (not argv or argv[0].startswith("-"))
     return Program(
-        repository=spec.image.partition("@")[0].rpartition("/")[2].partition(":")[0],
+        repository=get_image_name(spec.image),
         image_digest=spec.image_digest,
         command=() if is_default else _strip_options(argv),
         servers=find_started_servers((*image_command, *argv) if is_default else argv),
     )
+
+
+def get_image_name(reference: str) -> str:
+    """Return the name of an image without its registry, path and tag."""
+    return reference.partition("@")[0].rpartition("/")[2].partition(":")[0]
 
 
 def is_same_server(first: Program, second: Program, kind: str) -> bool:
@@ -91,9 +96,16 @@ def is_same_server(first: Program, second: Program, kind: str) -> bool:
 def starts_database_server(image: str, argv: Sequence[str]) -> bool:
     """Return whether a command starts a database server. Without a command, the image's name is checked."""
     if not argv or argv[0].startswith("-"):
-        name = image.partition("@")[0].rpartition("/")[2].partition(":")[0]
+        name = get_image_name(image)
         argv = (_SERVER_IMAGES.get(name, name),)
     return bool(find_started_servers(argv))
+
+
+def may_start_server(command: Sequence[str], args: Sequence[str], kinds: Collection[str] = SERVER_EXECUTABLES) -> bool:
+    """Backup jobs and other clients use a server's image with another command."""
+    is_default = not command and (not args or args[0].startswith("-"))
+    started = find_started_servers((*command, *args)) | find_started_servers(tuple(args))
+    return is_default or not started.isdisjoint(kinds)
 
 
 def find_started_servers(argv: Sequence[str]) -> frozenset[str]:

@@ -25,15 +25,15 @@ class ServerSettings:
         self._runner = runner
         self._rehearsed: dict[str, bytes] = {}
 
-    async def read(self, volume_id: str, workload: str, *, is_rehearsal: bool) -> bytes:
-        """Return the lines of a configuration file, or nothing if the server cannot be queried."""
+    async def read(self, volume_id: str, workload: str, *, is_rehearsal: bool) -> bytes | None:
+        """Return the lines of a configuration file, or None if the server cannot be queried."""
         if is_rehearsal:
             self._rehearsed.pop(volume_id, None)
             try:
                 self._rehearsed[volume_id] = await self._query(volume_id, workload)
             except CloudlessError as error:
                 logger.info("the upgrade uses only the configuration files in the volume: {}", error.message)
-        return self._rehearsed.get(volume_id, b"")
+        return self._rehearsed.get(volume_id)
 
     async def _query(self, volume_id: str, workload: str) -> bytes:
         volume, output = self._volumes.get(volume_id), bytearray()

@@ -44,7 +44,7 @@ READY_POLL_S = 0.1
 async def convert_data(
     programs: ProgramRunner,
     request: pb.UpgradeDataRequest,
-    settings: bytes,
+    settings: bytes | None,
     copy: Path,
     space: StagingSpace,
     progress: Progress,
@@ -121,11 +121,11 @@ async def _serve(programs: ProgramRunner, server: Program, exchange: Path) -> As
 
 
 @contextmanager
-def _advise_on_settings(settings: bytes) -> Iterator[None]:
+def _advise_on_settings(settings: bytes | None) -> Iterator[None]:
     try:
         yield
     except BackupError as error:
-        if settings:
+        if settings is not None:
             raise
         advice = "if a library was not preloaded, start the service, so that its configuration can be read"
         raise BackupError(f"{error.message}; {advice}") from error
@@ -141,10 +141,11 @@ def _check_contents(top: Path, directory: Path, space: StagingSpace) -> None:
     space.require(SPACE_FACTOR * profile_contents(directory / "base", deadline_s).disk_bytes)
 
 
-def _create_exchange(exchange: Path, settings: bytes, owner: tuple[int, int]) -> None:
+def _create_exchange(exchange: Path, settings: bytes | None, owner: tuple[int, int]) -> None:
     exchange.mkdir(0o700)
-    (exchange / "settings").write_bytes(settings)
-    os.chown(exchange / "settings", *owner)
+    if settings is not None:
+        (exchange / "settings").write_bytes(settings)
+        os.chown(exchange / "settings", *owner)
     os.chown(exchange, *owner)
 
 

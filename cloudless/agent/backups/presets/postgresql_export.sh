@@ -1,5 +1,5 @@
 # Serve a copy of a data directory on a socket in $EXCHANGE until the container is stopped, for an upgrade to the
-# major version $1. The file `settings` has the result of list_settings, or is empty if the original server is stopped.
+# major version $1. The file `settings` has the result of list_settings, and is missing if the original server is stopped.
 # This script writes the header to the file `dump`, and then creates the file `superuser`.
 new_major=$1
 cd "$PGDATA"
@@ -21,7 +21,7 @@ guess_settings() {
 
 # No background worker may change the data.
 configure() {
-  if [ -s "$EXCHANGE/settings" ]; then cat "$EXCHANGE/settings"; else guess_settings; fi
+  if [ -e "$EXCHANGE/settings" ]; then cat "$EXCHANGE/settings"; else guess_settings; fi
   cat <<END
 data_directory = '$PGDATA'
 hba_file = '$work/hba.conf'
@@ -40,6 +40,8 @@ shared_buffers = 128MB
 synchronous_standby_names = ''
 lc_monetary = 'C'
 wal_level = $(read_control 'wal_level setting')
+max_connections = $(read_control 'max_connections setting')
+max_replication_slots = $(($(ls pg_replslot | wc -l) + 100))
 max_prepared_transactions = $(read_control 'max_prepared_xacts setting')
 max_locks_per_transaction = $(read_control 'max_locks_per_xact setting')
 END

@@ -11,6 +11,7 @@ from cloudless.client.operations.workloads.queries import list_workloads
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.project_workloads import mounts_volume
+from cloudless.core.volumes.database_server_identity import may_start_server
 from cloudless.errors import WaitTimeout
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.workload_pb2 import Workload
@@ -67,6 +68,8 @@ def _add_dependents(selected: Sequence[Workload], listed: Sequence[Workload]) ->
 def _list_recovering(client: Client, users: Sequence[Workload]) -> Iterator[str]:
     for workload in users:
         record = workload.record
+        if not may_start_server(record.spec.command, record.spec.args):
+            continue
         paths = [mount.mount_path for mount in record.spec.volumes if mount.persistent and not mount.read_only]
         tasks = list_tasks(client, record.namespace, record.name)
         running = (task for task in tasks if task.observed.ready)

@@ -121,7 +121,8 @@ class DatabaseCheck:
         for service in sorted(self._unchecked):
             warn(
                 f"cannot compare the image of service {service} with its PostgreSQL data, because the version of "
-                "the image or of the data could not be determined; make sure that their major versions match"
+                "an image or of the data could not be determined; make sure that the major version and the C "
+                "library stay the same"
             )
         for service in sorted(self._unsearched - self._unchecked):
             warn(f"cannot check whether service {service} can still use its data, because the query of its node failed")

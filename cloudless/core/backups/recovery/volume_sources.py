@@ -45,13 +45,16 @@ def list_source_repositories(view: View, volume: VolumeRecord) -> list[BackupRep
 
 
 def list_fallback_repositories(view: View, volume: VolumeRecord, at_ms: int = 0) -> list[BackupRepository]:
-    """Return the repositories from before a data upgrade, unless the converted data has ever been backed up."""
+    """Return the repositories from before a data upgrade, unless any data has been backed up since that upgrade."""
     other = volume.other_version
-    own = (snapshot for record in list_source_repositories(view, volume) for snapshot in record.snapshots)
-    if other is None or not volume.node_id or any(not 0 < at_ms < snapshot.captured_at_ms for snapshot in own):
+    if other is None or not volume.node_id or find_restored_backup(view, volume) is not None:
         return []
-    if find_restored_backup(view, volume) is not None:
-        return []
+    related = catalog.list_repositories(view, volume.namespace, volume.name)
+    for repository in (record for record in related if record.volume_id != other.directory_id):
+        since_ms = 0 if repository.volume_id == volume.id else other.switched_at_ms
+        times_ms = (snapshot.captured_at_ms for snapshot in repository.snapshots)
+        if any(since_ms <= time_ms and not 0 < at_ms < time_ms for time_ms in times_ms):
+            return []
     return list_source_repositories(view, replace(volume, id=other.directory_id))
 
 
@@ -110,7 +113,7 @@ def _explain_missing_backup(view: View, volume: VolumeRecord, at_ms: int) -> Con
     related = catalog.list_repositories(view, volume.namespace, volume.name)
     earlier = [repository for repository in related if catalog.list_restorable(view, repository)]
     other = volume.other_version
-    if other is not None and any(repository.volume_id == other.directory_id for repository in earlier):
+    if other is not None and {repository.volume_id for repository in earlier} == {other.directory_id}:
         time = format_backup_time(other.switched_at_ms)
         return Conflict(
             f"the volume has no backup{period} with its PostgreSQL {other.current_major} data, which dates from {time}",
@@ -125,7 +128,8 @@ def _explain_missing_backup(view: View, volume: VolumeRecord, at_ms: int) -> Con
 
 def build_recovery_source(volume: VolumeRecord, backup: Backup, at_ms: int = 0) -> RestoreSource:
     """A repeated restore stops at the same time as before, because the rest of that log may contain a mistake."""
-    if volume.restore is not None and not (volume.node_id and backup.repository.volume_id == volume.id):
+    is_own = volume.node_id and backup.repository.volume_id == volume.id
+    if volume.restore is not None and not is_own and volume.restore.source.snapshot_id == backup.snapshot.id:
         return volume.restore.source
     return extend_with_log(backup, at_ms)
 

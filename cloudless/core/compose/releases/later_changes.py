@@ -26,6 +26,7 @@ from cloudless.core.orchestration.runs.status import read_history
 from cloudless.core.state.cluster_view import View, find_record
 from cloudless.core.state.releases import find_project
 from cloudless.core.volumes.database_detection import POSTGRESQL, SQLITE
+from cloudless.core.volumes.database_versions import find_converted_volume
 
 _GENERIC_WORDS = ("db", "database", "datasource")
 _MYSQL_WORDS = ("mariadb", "mysql", "mysql2", *_GENERIC_WORDS)
@@ -53,6 +54,8 @@ class EarlierData:
     released: Services
     migrated: Services
     deployed: Services
+    can_roll_back: bool
+    """False if that release is from before a data upgrade, so that its rollback would replace the restored data."""
 
     def list_pairs(self, *, only_users: bool = False) -> Iterator[tuple[WorkloadRecord, WorkloadRecord]]:
         """Yield the released and the deployed version of each service, or of those that write to the volume."""
@@ -63,7 +66,8 @@ class EarlierData:
                 yield self.released[name], record
 
     def describe(self, problem: str, remedy: str) -> str:
-        return f"the data of volume {self.volume} {problem}; {remedy}, or run `cloudless rollback --to {self.number}`"
+        rollback = f", or run `cloudless rollback --to {self.number}`" if self.can_roll_back else ""
+        return f"the data of volume {self.volume} {problem}; {remedy}{rollback}"
 
 
 def find_earlier_data(view: View, namespace: str, volume: str, at_ms: int) -> EarlierData | None:
@@ -80,7 +84,14 @@ def find_earlier_data(view: View, namespace: str, volume: str, at_ms: int) -> Ea
         number = project.releases[-2:][0].number
         migrated = map_released(view, namespace, number)
     data = EarlierData(
-        volume=volume, kind=kind, at_ms=at_ms, number=number, released=released, migrated=migrated, deployed=deployed
+        volume=volume,
+        kind=kind,
+        at_ms=at_ms,
+        number=number,
+        released=released,
+        migrated=migrated,
+        deployed=deployed,
+        can_roll_back=not any(find_converted_volume(view, record, record.spec) for record in migrated.values()),
     )
     return data if any(data.list_pairs(only_users=True)) else None
 

@@ -12,7 +12,7 @@ from cloudless.core.artifacts.image_layout import ImageLayout
 from cloudless.core.model import Volume, WorkloadSpec
 from cloudless.core.tasks.image_volume_paths import find_enclosing_mount, is_mounted
 from cloudless.core.volumes.database_detection import POSTGRESQL
-from cloudless.core.volumes.database_server_identity import find_started_servers
+from cloudless.core.volumes.database_server_identity import may_start_server
 from cloudless.core.volumes.database_versions import read_tagged_major
 from cloudless.core.volumes.image_volumes import build_image_volume_name, build_subdirectory_name
 from cloudless.core.volumes.names import build_volume_name
@@ -89,10 +89,7 @@ class ServiceLayout:
         return self.locate(directory) if directory else None
 
     def may_start(self, server: str) -> bool:
-        """Backup jobs and other clients use the server's image with another command."""
-        command, args = self.spec.command, self.spec.args
-        is_default = not command and (not args or args[0].startswith("-"))
-        return is_default or server in find_started_servers((*command, *args)) | find_started_servers(args)
+        return may_start_server(self.spec.command, self.spec.args, [server])
 
     @property
     def pg_major(self) -> str:

@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 
-from cloudless.core.artifacts.image_layout import ImageLayout
+from cloudless.core.artifacts.image_layout import GLIBC, MUSL, ImageLayout
 from cloudless.core.compose.convert.local_paths import is_within
 from cloudless.core.compose.plan.volume_changes import VolumeInputs, find_stranded_data
 from cloudless.core.compose.safeguards.data_locations import ServiceLayout
@@ -14,8 +14,10 @@ from cloudless.core.compose.safeguards.database_facts import Contents, DatabaseR
 from cloudless.core.compose.safeguards.database_images import (
     POSTGRESQL_HOME,
     build_version_risk,
+    can_compare_libraries,
     check_c_library,
     check_engine,
+    is_tagged_alpine,
 )
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.core.text.control_characters import escape_controls
@@ -40,7 +42,7 @@ def can_compare_versions(change: ServiceChange) -> bool:
         return False
     if after.find_pg_data():
         target = after.locate_pg_data()
-        return target is None or target.storage in change.contents
+        return target is None or (target.storage in change.contents and can_compare_libraries(change, target))
     if not change.has_new_image or not after.may_start(POSTGRESQL):
         return True
     databases = [database for database, _ in change.list_mounted(after) if database.kind == POSTGRESQL]
@@ -66,7 +68,10 @@ def infer_image(before: ServiceLayout | None, image: str) -> ImageLayout | None:
     if not (old and new) or old["repository"] != new["repository"] or old["major"] != before.pg_major:
         return None
     directory = before.image.pg_data.replace(f"/{old['major']}/", f"/{new['major']}/")
-    return replace(before.image, pg_major=new["major"], pg_data=directory, c_library="", system_release="")
+    library = before.image.c_library
+    if library and is_tagged_alpine(image) != is_tagged_alpine(before.spec.image):
+        library = MUSL if is_tagged_alpine(image) else GLIBC
+    return replace(before.image, pg_major=new["major"], pg_data=directory, c_library=library, system_release="")
 
 
 def omit_stranded_data(found: Sequence[DatabaseRisk], inputs: VolumeInputs) -> list[Risk]:

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from cloudless.core.artifacts.image_layout import GLIBC, MUSL
 from cloudless.core.compose.convert.local_paths import is_within
-from cloudless.core.compose.safeguards.data_locations import ServiceLayout, StorageKind
+from cloudless.core.compose.safeguards.data_locations import Location, ServiceLayout, StorageKind
 from cloudless.core.compose.safeguards.database_facts import DatabaseRisk, ServiceChange, StoredDatabase
 from cloudless.core.compose.safeguards.engine_versions import ENGINES, check_transition, identify_engine
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
@@ -14,6 +14,7 @@ from cloudless.core.model.storage.data_upgrade import DatabaseVersion, DataUpgra
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.database_detection import POSTGRESQL
+from cloudless.core.volumes.database_server_identity import get_image_name
 from cloudless.core.volumes.database_versions import to_database_image
 
 UPGRADE_GUIDE = "docs/guides/upgrade-postgresql.md"
@@ -35,19 +36,35 @@ def build_version_risk(change: ServiceChange, database: StoredDatabase) -> Datab
 
 def check_c_library(change: ServiceChange, database: StoredDatabase) -> DatabaseRisk | None:
     """The server starts on such data, but its text indexes no longer find all rows or prevent duplicates."""
-    old, new = _get_c_library(change.writer), _get_c_library(change.after)
-    if {old, new} != {GLIBC, MUSL} or not _has_written(change, database):
+    writer = change.writer or change.before
+    old, new = _get_c_library(writer), _get_c_library(change.after)
+    if {old, new} != {GLIBC, MUSL} or not _has_written(replace(change, writer=writer), database):
         return None
     problem = (
         f"service {change.service} would change from {old} to {new} (image {change.after.spec.image}), which sorts "
         f"text differently and would corrupt the indexes of the {database}"
     )
-    upgrade, advice = _plan_upgrade(change, change.writer, database._replace(version=change.after.pg_major))
+    upgrade, advice = _plan_upgrade(change, writer, database._replace(version=change.after.pg_major))
     if upgrade is not None:
         upgrade = replace(upgrade, old=replace(upgrade.old, c_library=old), new=replace(upgrade.new, c_library=new))
     base = "Alpine" if old == MUSL else "Debian"
     remedy = f"use an image that is based on {base}, or {advice}; after a change without a conversion, {_REINDEX}"
     return DatabaseRisk(Risk(RiskKind.DATABASE_VERSION, problem, remedy), database.location.storage.name, upgrade)
+
+
+def can_compare_libraries(change: ServiceChange, location: Location) -> bool:
+    """If a C library is unknown, only another tag of the same variant of an image is assumed to keep it."""
+    old, new, database = change.writer or change.before, change.after, change.find_at(location)
+    if old is None or database is None or database.version not in ("", new.pg_major):
+        return True
+    if _get_c_library(old) and _get_c_library(new):
+        return True
+    repositories = {get_image_name(layout.spec.image) for layout in (old, new)}
+    return len(repositories) == 1 and is_tagged_alpine(old.spec.image) == is_tagged_alpine(new.spec.image)
+
+
+def is_tagged_alpine(reference: str) -> bool:
+    return "alpine" in reference.rpartition("/")[2]
 
 
 def describe_system_change(change: ServiceChange) -> str:

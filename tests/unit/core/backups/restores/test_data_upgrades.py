@@ -202,6 +202,13 @@ def test_a_recovery_uses_the_old_data_only_before_the_first_backup_of_the_new_da
         assert backup.snapshot.id == ("first0" if damage is None else "new")
 
 
+def test_a_recovery_does_not_return_to_the_old_version_if_the_new_version_has_a_backup(upgraded):
+    volume = upgraded.volume(NAME)
+    upgraded.set_backups(snapshot("new", volume.other_version.switched_at_ms + 1))
+    with pytest.raises(Conflict, match="no backup"):
+        select_recovery_backup(upgraded.view, replace(volume, id="reverted"), ())
+
+
 def test_a_dump_of_the_old_version_becomes_data_of_the_deployed_version(stage, monkeypatch):
     monkeypatch.setattr(user_requests, "get_command_workload", Mock())
     stage.set_backups(snapshot("dump", method="postgresql"))

@@ -278,3 +278,12 @@ def test_a_patch_a_client_and_the_return_from_a_version_that_never_started_are_n
 def test_the_tag_of_an_unreadable_official_image_names_its_series():
     before, after = (replace(service(image, mount()), image=None) for image in ("mysql:8.0", "mysql:9.7-oracle"))
     assert find_database_risk(build_change(before, after, stored("", kind="MySQL"))).risk.kind == VERSION
+
+
+def test_a_c_library_is_compared_by_its_tag_or_reported_as_unknown():
+    alpine, debian = with_variables(ALPINE, "postgres:16-alpine"), with_variables(TRIXIE, "postgres:16")
+    inferred = replace(debian, image=infer_image(alpine, "postgres:16"))
+    assert find_database_risk(build_change(alpine, inferred, stored())).upgrade is not None
+    assert find_database_risk(build_change(alpine, debian, stored(), writer=None)).upgrade is not None
+    assert not can_compare_versions(build_change(replace(alpine, image=None), debian, stored()))
+    assert can_compare_versions(build_change(replace(debian, image=None), debian, stored()))
