@@ -182,6 +182,18 @@ def test_the_export_has_the_capacity_of_the_original_server(database):
     assert shown == "600\n"
 
 
+def test_the_internal_column_option_of_a_newer_minor_release_is_omitted(database):
+    database.query(
+        """CREATE TABLE t (a int, b int, c int);
+        UPDATE pg_attribute SET attoptions = CASE attname
+          WHEN 'a' THEN '{pg_attver=1}' WHEN 'b' THEN '{pg_attver=1,n_distinct=2}' ELSE '{n_distinct=3,pg_attver=1}'
+        END::text[] WHERE attrelid = 't'::regclass AND attnum > 0"""
+    )
+    database.load(database.dump_for_upgrade())
+    options = "SELECT unnest(attoptions) FROM pg_attribute WHERE attrelid = 't'::regclass ORDER BY attnum"
+    assert [option for option in database.query(options) if "distinct" in option] == ["n_distinct=2", "n_distinct=3"]
+
+
 def test_a_missing_extension_is_reported_with_its_databases(database):
     database.query('CREATE DATABASE "My shop"')
     for name in ("My shop", "template1"):

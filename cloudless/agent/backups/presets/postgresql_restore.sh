@@ -111,6 +111,11 @@ list_edits() {
   if crosses_version 16; then
     printf '%s\n' '1,/^\\connect /s/^\(GRANT .*\) GRANTED BY .*;$/\1;/'
   fi
+  # Some minor releases, such as 15.20, add an internal option to each column. An earlier pg_dump does not omit it.
+  if [ -n "$(get_header dumped_with)" ]; then
+    printf '%s\n' '/^ALTER .* ALTER COLUMN .* SET (.*pg_attver=[0-9]*.*);$/{' \
+      's/ SET (pg_attver=[0-9]*);$/ RESET (n_distinct);/' 's/(pg_attver=[0-9]*, /(/' 's/, pg_attver=[0-9]*//' '}'
+  fi
   if get_header extension | grep -q '^earthdistance '; then
     write_earthdistance_fix
     printf '%s\n' '/^CREATE EXTENSION IF NOT EXISTS earthdistance WITH SCHEMA /{' 'r earthdistance.sql' b '}'
