@@ -6,7 +6,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from cloudless.core.backups.recovery import state_backups
-from cloudless.core.backups.recovery.volume_sources import build_recovery_source, select_backup
+from cloudless.core.backups.recovery.volume_sources import (
+    build_recovery_source,
+    list_fallback_repositories,
+    select_backup,
+)
 from cloudless.core.backups.restores.backup_selection import Backup, explain_skipped
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.commands import get_command_workload
@@ -116,7 +120,7 @@ def _add_volume(result: TargetRecovery, view: View, status: StateBackupStatus, v
         if is_dump(backup.snapshot.method):  # a dump is loaded with the image of its workload
             get_command_workload(view, catalog.resolve_policy(view, volume.namespace, backup.repository.volume))
     except (Conflict, Denied) as error:
-        result.notes.append(f"{subject} would not be restored: {error.message}")
+        result.notes.append(f"{subject} {_describe_fallback(view, volume) or 'would not be restored'}: {error.message}")
         return
     result.recovery_point_ms = min(result.recovery_point_ms, build_recovery_source(volume, backup).captured_at_ms)
     if (
@@ -151,6 +155,14 @@ def _find_repository_fault(backup: Backup) -> str:
     if ReasonCode.TARGET_DATA_MISSING.matches(archive.upload_error, archive.upload_reason_code):
         return "its archived log was not found in the target"
     return ""
+
+
+def _describe_fallback(view: View, volume: VolumeRecord) -> str:
+    other, repositories = volume.other_version, list_fallback_repositories(view, volume)
+    external = (repository for repository in repositories if not catalog.find_storage_node(repository))
+    if other is None or not any(catalog.list_restorable(view, repository) for repository in external):
+        return ""
+    return f"would return to PostgreSQL {other.major} and lose the writes since its upgrade"
 
 
 def _select_surviving_backup(view: View, status: StateBackupStatus, volume: VolumeRecord) -> Backup:
