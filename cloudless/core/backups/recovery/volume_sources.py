@@ -113,7 +113,7 @@ def _explain_missing_backup(view: View, volume: VolumeRecord, at_ms: int) -> Con
     related = catalog.list_repositories(view, volume.namespace, volume.name)
     earlier = [repository for repository in related if catalog.list_restorable(view, repository)]
     other = volume.other_version
-    if other is not None and {repository.volume_id for repository in earlier} == {other.directory_id}:
+    if other is not None and any(record in earlier for record in list_fallback_repositories(view, volume, at_ms)):
         time = format_backup_time(other.switched_at_ms)
         return Conflict(
             f"the volume has no backup{period} with its PostgreSQL {other.current_major} data, which dates from {time}",
@@ -123,6 +123,7 @@ def _explain_missing_backup(view: View, volume: VolumeRecord, at_ms: int) -> Con
     hint = f"run `cloudless volume release {name}` to start with an empty volume"
     if earlier:
         hint += f", or `cloudless backup restore {name}` to select another backup of a volume with this name"
+        period = period or " of its current data"
     return Conflict(f"the volume has no backup{period}", hint=hint)
 
 

@@ -7,6 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from cloudless.core import keys
+from cloudless.core.backups.recovery import readiness
 from cloudless.core.backups.recovery.outcomes import list_volume_outcomes
 from cloudless.core.backups.recovery.volume_sources import select_backup, select_recovery_backup
 from cloudless.core.backups.restores import data_upgrades as upgrades
@@ -17,7 +18,7 @@ from cloudless.core.compose.releases.data_switches import (
     plan_rollback_switch,
     plan_upgrade_switch,
 )
-from cloudless.core.model import ClusterRecord, UndoSnapshot
+from cloudless.core.model import ClusterRecord, StateBackupStatus, UndoSnapshot
 from cloudless.core.model.storage.data_upgrade import DatabaseVersion, DataUpgrade
 from cloudless.core.model.storage.wal_archive import DatabaseImage
 from cloudless.core.orchestration import rollout_operations
@@ -200,6 +201,14 @@ def test_a_recovery_uses_the_old_data_only_before_the_first_backup_of_the_new_da
     with pytest.raises(Conflict, match="no backup") if damage else nullcontext():
         backup = select_recovery_backup(stage.view, stage.volume(NAME), ())
         assert backup.snapshot.id == ("first0" if damage is None else "new")
+
+
+def test_the_readiness_of_a_recovery_names_the_return_to_the_old_version(stage):
+    stage.convert()
+    stage.switch()
+    result = readiness.TargetRecovery(target="offsite")
+    readiness._add_volume(result, stage.view, StateBackupStatus(target="offsite"), stage.volume(NAME))
+    assert "would return to PostgreSQL 15 and lose the writes since its upgrade" in result.notes[0]
 
 
 def test_a_recovery_does_not_return_to_the_old_version_if_the_new_version_has_a_backup(upgraded):
