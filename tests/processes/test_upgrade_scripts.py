@@ -234,3 +234,15 @@ def test_an_older_minor_version_loads_a_dump_with_the_restrict_command(database)
     older.chmod(0o755)
     database.load(dump, 14)
     assert database.query("SELECT length(text) FROM texts") == ["12"]
+
+
+def test_a_user_without_a_name_gets_the_nss_wrapper_that_the_image_names(database):
+    dump = database.dump_for_backup()
+    database.run("mkdir", database.root / "bin")
+    (database.root / "bin/initdb").write_text('#!/bin/sh\necho "preloaded: $LD_PRELOAD" >&2; exit 1')
+    for path in (database.root, database.root / "bin/initdb"):
+        path.chmod(0o777)
+    options = database.build_options(PGDATA=database.root / "new", NSS_WRAPPER_LIB="libm.so.6") | {"user": 54321}
+    command = build_restore_command(POSTGRESQL, 0, check=False)
+    result = subprocess.run(command, input=dump, capture_output=True, check=False, **options)
+    assert "preloaded: libm.so.6" in result.stderr

@@ -6,12 +6,14 @@ from cloudless.adapters.restic.repository import Repository
 from cloudless.agent.backups.command_runner import CommandRunner
 from cloudless.agent.backups.download import SnapshotDownloader
 from cloudless.agent.backups.operations import Progress
+from cloudless.agent.backups.postgresql.server_settings import ServerSettings
 from cloudless.agent.backups.upload import VolumeUploader
 from cloudless.agent.state.volumes import volume_path
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
 from tests.restic_repository import create_repository
+from tests.waiting import DEADLINE_S
 
 
 class BackupClient:
@@ -39,6 +41,17 @@ class BackupClient:
         request = pb.RestoreSnapshotRequest(source=source, volume=volume, allow_dump_file=True)
         await self._downloader.restore(request, Progress())
         return volume_path(self.node.data_dir, volume_id)
+
+    async def convert(self, version):
+        """Rehearse and run a conversion whose old and new images are the same."""
+        settings, image = ServerSettings(self.node.volumes, self.node.runner), {"image": version["image"]}
+        fields = {"source_id": "data", "upgrade": {"old": version, "new": version}, "freeze_timeout_s": DEADLINE_S}
+        fields |= {"volume": {"id": "converted", "namespace": "default", "name": "web.data"}}
+        for is_rehearsal in (True, False):
+            request = pb.UpgradeDataRequest(old_image=image, new_image=image, is_rehearsal=is_rehearsal, **fields)
+            await self._downloader.upgrade(request, self.node.capture, settings, Progress())
+            assert self.node.volumes.has("converted") != is_rehearsal
+        return volume_path(self.node.data_dir, "converted")
 
     def _build_source(self, snapshot_id, **fields):
         spec = codec.to_message(self.spec, objects_pb2.TaskSpec)
