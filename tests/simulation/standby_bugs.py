@@ -49,8 +49,8 @@ STANDBY_BUGS = (
         Patch(f"{_STANDBYS}.snapshot_cleanup:_is_superseded", "snapshot.id < standby.snapshot_id", "False"),
         Patch(
             f"{_LEADER}.switch_runner:SwitchRunner._call_agent",
-            "switch.snapshot_id, directory)",
-            "min(snapshot.id for snapshot in await storage.list_snapshots(disk)), directory)",
+            "switch.snapshot_id, directory)\n            return",
+            "min(snapshot.id for snapshot in await storage.list_snapshots(disk)), directory)\n            return",
         ),
     ),
     _bug(
