@@ -156,6 +156,7 @@ class RestoreReleaseResponse(_message.Message):
     FOLDER_CHANGES_FIELD_NUMBER: _builtins.int
     NOTES_FIELD_NUMBER: _builtins.int
     FIELDS_FIELD_NUMBER: _builtins.int
+    RISKS_FIELD_NUMBER: _builtins.int
     restored_number: _builtins.int
     """The release that is restored."""
     replaced_number: _builtins.int
@@ -184,6 +185,10 @@ class RestoreReleaseResponse(_message.Message):
     def fields(self) -> _containers.RepeatedCompositeFieldContainer[Global___RestoredField]:
         """Set in a dry run. The values that would change in the deployed services. Since 0.11."""
 
+    @_builtins.property
+    def risks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Set in a dry run. The `notes` about databases whose restored images may not open their data. Since 0.14."""
+
     def __init__(
         self,
         *,
@@ -197,10 +202,11 @@ class RestoreReleaseResponse(_message.Message):
         folder_changes: _abc.Iterable[Global___FolderChange] | None = ...,
         notes: _abc.Iterable[_builtins.str] | None = ...,
         fields: _abc.Iterable[Global___RestoredField] | None = ...,
+        risks: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "fields", b"fields", "folder_changes", b"folder_changes", "header", b"header", "notes", b"notes", "number", b"number", "replaced_number", b"replaced_number", "restored_number", b"restored_number", "volume_changes", b"volume_changes", "workloads", b"workloads"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "fields", b"fields", "folder_changes", b"folder_changes", "header", b"header", "notes", b"notes", "number", b"number", "replaced_number", b"replaced_number", "restored_number", b"restored_number", "risks", b"risks", "volume_changes", b"volume_changes", "workloads", b"workloads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -78,6 +78,7 @@ def test_a_revert_waits_for_the_workloads_that_mount_the_volume(coordinator, fin
 def test_a_wait_ends_when_the_database_accepts_connections_and_its_clients_are_ready(coordinator, monkeypatch):
     probes, web_counts = [False, False, True], [1, 0, 1]
     database = {"name": "db", "spec": {"volumes": [{"persistent": True, "claim": "db", "mount_path": "/pg"}]}}
+    tasks = [{"state": state, "observed": {"ready": True}} for state in ("UNKNOWN", "RUNNING")]
     web = {"name": "web", "spec": {"after": [{"workload": "db"}]}}
 
     def list_workloads(request):
@@ -90,7 +91,7 @@ def test_a_wait_ends_when_the_database_accepts_connections_and_its_clients_are_r
     coordinator.answer(rpc.LIST_VOLUMES, list_volume(switch={"order": "o", "phase": "SWITCH_PHASE_COMPLETED"}))
     coordinator.answer(rpc.LIST_WORKLOADS, list_workloads)
     coordinator.answer(rpc.GET_WORKLOAD, workload_pb2.GetWorkloadResponse())
-    coordinator.answer(rpc.LIST_TASKS, workload_pb2.ListTasksResponse(tasks=[{"observed": {"ready": True}}]))
+    coordinator.answer(rpc.LIST_TASKS, workload_pb2.ListTasksResponse(tasks=tasks))
     result = run(coordinator, "volume", "revert", "shop/db", "3", "-y", "--wait")
     assert (result.exit_code, probes, web_counts) == (0, [], [])
     assert "shop/web is ready" in result.stderr

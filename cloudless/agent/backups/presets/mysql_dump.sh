@@ -1,6 +1,6 @@
 # Dump the MySQL or MariaDB server that runs on the volume. The arguments are the volume's mount paths.
-client=$(find_program mariadb mysql)
-dumper=$(find_program mariadb-dump mysqldump)
+client=$(find_program mariadb mysql 2>&1) || reject "$client"
+dumper=$(find_program mariadb-dump mysqldump 2>&1) || reject "$dumper"
 system_schemas="'mysql', 'sys', 'information_schema', 'performance_schema'"
 
 # The clients read the socket from the configuration files, but the server's command line overrides it.

@@ -130,6 +130,7 @@ def failover(name: str, yes: bool, wait: bool, wait_timeout: float, **write: Any
     from cloudless.cli.interaction.volume_prompts import confirm_failover
     from cloudless.cli.output.standby_views import describe_loss, show_outcome
     from cloudless.client.operations.volumes.volume_protection import plan_failover, start_failover, wait_failed_over
+    from cloudless.client.operations.volumes.workload_readiness import wait_for_workloads
 
     options = current()
     namespace, name = resolve_if_attended(name, yes=yes)
@@ -139,8 +140,11 @@ def failover(name: str, yes: bool, wait: bool, wait_timeout: float, **write: Any
         for line in describe_loss(response) if yes else ():
             click.echo(line, err=True)
         volumes = wait_failed_over(client, namespace, name, response.order, wait_timeout) if wait else response.volumes
-    action = "failed over" if all(volume.node_id == response.to_node_id for volume in volumes) else "is failing over"
-    show_outcome(options, response, volumes, f"{action} to node {response.to_node_id}")
+        is_done = all(volume.node_id == response.to_node_id for volume in volumes)
+        action = "failed over" if is_done else "is failing over"
+        show_outcome(options, response, volumes, f"{action} to node {response.to_node_id}")
+        if wait:
+            wait_for_workloads(client, volumes, wait_timeout)
 
 
 @click.command(cls=Command)

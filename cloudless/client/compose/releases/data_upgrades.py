@@ -33,7 +33,10 @@ def upgrade_data(deployment: Deployment, *, assume_yes: bool) -> Iterator[None]:
     """The `with` block must promptly apply the manifests. If it does not, the old versions restart."""
     orders = deployment.data_upgrades.orders = _start(deployment)
     if not orders:
-        report("note: no PostgreSQL database needs a conversion")
+        report(
+            "note: no PostgreSQL database needs a conversion for this deployment; if an earlier one has switched "
+            "between Alpine and Debian without a conversion, run `REINDEX DATABASE`"
+        )
         yield
         return
     try:

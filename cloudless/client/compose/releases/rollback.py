@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from cloudless.client.compose.deployed_project import list_workloads
 from cloudless.client.compose.hooks import Confirmation, Hooks
+from cloudless.client.compose.identity.project_metadata import read_record
 from cloudless.client.compose.releases.history import describe_change, list_releases, require_release_support
 from cloudless.client.compose.releases.release_wait import wait_for_project
 from cloudless.client.compose.service_lifecycle import wait_until_removed
@@ -23,7 +24,7 @@ from cloudless.core.artifacts.index_encoding import decode_index
 from cloudless.core.compose.plan.project_workloads import get_service_name
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.volumes.folder_safeguards import predict_deletions
-from cloudless.errors import CloudlessError, RolloutFailed, UserError
+from cloudless.errors import CloudlessError, Conflict, RolloutFailed, UserError
 from cloudless.rpc.v1.artifact_pb2 import InspectArtifactRequest
 from cloudless.rpc.v1.objects_pb2 import AUTO_ROLLBACK_STATE_SKIPPED
 from cloudless.rpc.v1.release_pb2 import FolderChange, RestoreReleaseRequest, RestoreReleaseResponse
@@ -75,6 +76,8 @@ def roll_back_project(client: Client, namespace: str, options: RollbackOptions, 
         return preview
     if problems and not options.assume_yes:
         hooks.confirm(client, _build_confirmation(namespace, problems))
+    if preview.risks and not options.assume_yes:
+        _confirm_risks(client, namespace, preview.risks, hooks)
     request.dry_run = False
     request.accepted_volume_changes.extend(preview.volume_changes)
     result = client.call(RESTORE_RELEASE, request)
@@ -152,9 +155,19 @@ def _report_plan(plan: RestoreReleaseResponse, problems: Sequence[str], *, dry_r
     for change in plan.changes:
         report(describe_change(change))
     for note in plan.notes:
-        report(f"note: {note}")
-    for problem in problems:
+        if note not in plan.risks:
+            report(f"note: {note}")
+    for problem in (*plan.risks, *problems):
         warn(problem)
+
+
+def _confirm_risks(client: Client, namespace: str, risks: Sequence[str], hooks: Hooks) -> None:
+    """As in `up`, a command without a terminal stops only in a project with `confirmRisks`."""
+    problem = "\n".join(risks)
+    if hooks.is_interactive():
+        hooks.confirm(client, Confirmation(namespace=namespace, problem=problem, question="Roll back anyway?"))
+    elif read_record(client, namespace).confirm_risks:
+        raise Conflict(problem, hint="follow this advice, or add --yes to roll back anyway")
 
 
 def _build_confirmation(namespace: str, problems: Sequence[str]) -> Confirmation:

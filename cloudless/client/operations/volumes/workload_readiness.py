@@ -50,7 +50,7 @@ def wait_for_workloads(client: Client, volumes: Sequence[PersistentVolume], time
         if not _is_ready(workload):
             warn(f"workload {name} is not ready; run `cloudless workload explain {name}` to see why")
         elif workload.record.name in recovering:
-            warn(f"the database of workload {name} accepts no connections yet; run `cloudless logs {name}` to see why")
+            warn(f"the database of workload {name} accepts no connections yet; its log shows why")
         elif workload.summary.ready:
             report(f"workload {name} is ready")
 
@@ -72,7 +72,7 @@ def _list_recovering(client: Client, users: Sequence[Workload]) -> Iterator[str]
             continue
         paths = [mount.mount_path for mount in record.spec.volumes if mount.persistent and not mount.read_only]
         tasks = list_tasks(client, record.namespace, record.name)
-        running = (task for task in tasks if task.observed.ready)
+        running = (task for task in tasks if task.state == "RUNNING" and task.observed.ready)
         if any(is_database_starting(client, task.desired.id, paths) for task in running):
             yield record.name
 

@@ -105,6 +105,7 @@ class ReleaseHandlers:
             )
         response = _build_response(project, plan)
         if request.dry_run:  # The response to a write is stored, so it must not contain the values of variables.
+            response["risks"] = plan.risks
             response["fields"] = _list_restored_fields(view, namespace, plan)
         return WriteDecision(change if change.keys() else None, response)
 
@@ -156,5 +157,5 @@ def _build_response(project: ComposeProjectRecord, plan: RollbackPlan) -> dict[s
         ],
         "volume_changes": plan.volume_changes,
         "folder_changes": [asdict(change) for change in plan.folder_changes],
-        "notes": plan.notes,
+        "notes": (*plan.notes, *plan.risks),
     }

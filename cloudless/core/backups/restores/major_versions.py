@@ -6,7 +6,9 @@ from cloudless.core.backups.volumes.catalog import find_repository
 from cloudless.core.backups.volumes.presets import is_dump
 from cloudless.core.compose_labels import SERVICE_ANNOTATION
 from cloudless.core.model import RestoreSource, VolumeRecord
+from cloudless.core.model.storage.data_upgrade import OtherVersion
 from cloudless.core.state.cluster_view import View
+from cloudless.core.state.releases import find_project, find_release
 from cloudless.core.volumes.database_versions import get_major, is_other_version
 from cloudless.core.volumes.restore_state import is_data_available
 from cloudless.core.volumes.volume_lookup import find_copies
@@ -47,6 +49,8 @@ def check_major(view: View, volume: VolumeRecord, origin_id: str) -> list[str]:
     service = workload.record.annotations.get(SERVICE_ANNOTATION, other.workload)
     problem = f"volume {volume.name} would get PostgreSQL {major} data, but service {service} has PostgreSQL {deployed}"
     rollback = f"`cloudless rollback --to RELEASE` with a release that has PostgreSQL {major}"
+    if number := _find_release_number(view, volume, other, major):
+        rollback = f"`cloudless rollback --to {number}`"
     if not spec.replicas or not is_data_available(view, volume):
         return [f"{problem}; afterward, run {rollback}"]
     has_copy = any(copy.held.id == other.directory_id for copy in find_copies(view, volume.namespace, volume.name))
@@ -54,3 +58,13 @@ def check_major(view: View, volume: VolumeRecord, origin_id: str) -> list[str]:
         raise Conflict(problem, hint=f"first run {rollback}, which switches the image and the data together")
     hint = f"run `cloudless compose stop {service}`, repeat this command, and then run {rollback}"
     raise Conflict(problem, hint=hint)
+
+
+def _find_release_number(view: View, volume: VolumeRecord, other: OtherVersion, major: str) -> int:
+    """Return the newest successful release that is known to have this version, or 0."""
+    project = find_project(view, volume.namespace) if major == other.major else None
+    for summary in reversed(project.releases if project is not None else ()):
+        release = find_release(view, volume.namespace, summary.number) if summary.has_succeeded else None
+        if release and any(is_other_version(volume, record.name, record.spec) for record in release.services):
+            return summary.number
+    return 0

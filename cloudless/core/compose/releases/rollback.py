@@ -78,7 +78,8 @@ class RollbackOptions:
 class RollbackPlan:
     """The changes of a rollback. `history` is None if the project is already in the requested state.
 
-    `volume_changes` must be confirmed by the user. `notes` lists what is not restored, and why.
+    `volume_changes` must be confirmed by the user. `notes` lists what is not restored, and why. `risks` lists the
+    databases whose restored images may not open their data.
     """
 
     target: ReleaseSummary
@@ -90,6 +91,7 @@ class RollbackPlan:
     folder_changes: tuple[FolderChange, ...]
     notes: tuple[str, ...]
     data_switches: tuple[Change, ...]
+    risks: tuple[str, ...]
 
 
 def plan_rollback(
@@ -145,8 +147,8 @@ def plan_rollback(
             *(() if is_current else _warn_about_failure(target)),
             *_list_notes(deployed, updates, skipped_jobs, selector),
             *describe_unrestored_images(deployed, restored),
-            *(note for record in restored.values() for note in describe_engine_rollback(view, record)),
         ),
+        risks=tuple(risk for record in restored.values() for risk in describe_engine_rollback(view, record)),
     )
 
 

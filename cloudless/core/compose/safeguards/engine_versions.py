@@ -75,7 +75,8 @@ def _describe_downgrade(old: EngineVersion, new: EngineVersion) -> Transition:
     if new.engine == MONGODB and not _find_step_between(new, old):
         effect = f"needs the feature compatibility version {new.series} to open"
         return Transition(effect, f"check `featureCompatibilityVersion` in {old} first", opens_data=True)
-    return Transition("does not support", f"use an image of {old}, or restore a backup that {new} has written")
+    steps = f"stop the service, restore a backup of the files that {new} has written, and then repeat this command"
+    return Transition("does not support", f"use an image of {old}, or {steps}")
 
 
 def _find_step_between(lower: EngineVersion, higher: EngineVersion) -> str:

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from cloudless.core.backups.restores.major_versions import is_loaded_from_dump
 from cloudless.core.compose.safeguards.data_locations import ServiceLayout, Storage
 from cloudless.core.manifest import WorkloadManifest
-from cloudless.core.model import ReleaseStatus, ReleaseSummary, TaskState, WorkloadRecord, WorkloadSpec
+from cloudless.core.model import ReleaseStatus, ReleaseSummary, RestorePhase, TaskState, WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration.revisions import is_rollout_complete
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import find_project, find_release
 from cloudless.core.volumes.database_detection import POSTGRESQL
+from cloudless.core.volumes.volume_lookup import find_volume
 
 
 def find_previous_version(view: View, manifest: WorkloadManifest) -> WorkloadRecord | None:
@@ -21,12 +23,28 @@ def find_previous_version(view: View, manifest: WorkloadManifest) -> WorkloadRec
 
 
 def find_working_version(view: View, namespace: str, name: str) -> WorkloadRecord | None:
-    """Return the newest version of a service that has started successfully. A later one has not changed the data."""
+    """Return the version of a service that has written its data, which is the last one that started successfully."""
     deployed = view.workloads.get((namespace, name))
     if deployed is not None and is_running(view, deployed.record):
         return deployed.record
-    released = _list_released(view, namespace, name)
-    return next((record for summary, record in released if summary.status is ReleaseStatus.HEALTHY), None)
+    data_at_ms = _find_restored_time_ms(view, deployed.record) if deployed is not None else 0
+    for summary, record in _list_released(view, namespace, name):
+        if summary.status is ReleaseStatus.HEALTHY and not 0 < data_at_ms < summary.created_at_ms:
+            return record
+    return None
+
+
+def _find_restored_time_ms(view: View, record: WorkloadRecord) -> int:
+    """Return the time of the files that a stopped service's volume has received since the stop, or 0."""
+    for storage in ServiceLayout(record.name, record.spec).list_storages() if not record.spec.replicas else ():
+        stored = find_volume(view, record.namespace, storage.name)
+        restore = stored.record.restore if stored is not None else None
+        if restore is None or restore.phase is not RestorePhase.COMPLETED:
+            continue
+        is_dump = is_loaded_from_dump(view, record.namespace, restore.source)
+        if restore.ordered_at_ms > record.updated_at_ms and not is_dump:
+            return restore.source.captured_at_ms
+    return 0
 
 
 def _list_released(view: View, namespace: str, name: str) -> Iterator[tuple[ReleaseSummary, WorkloadRecord]]:

@@ -6,10 +6,12 @@ import pytest
 import yaml
 
 from cloudless.client.compose import up
+from cloudless.client.compose.releases import rollback
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.artifacts.file_index import Entry, EntryKind
 from cloudless.core.artifacts.index_encoding import encode_index
 from cloudless.core.compose.names import STOPPED_ANNOTATION
+from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
 from cloudless.errors import RolloutFailed
 from cloudless.rpc.v1 import artifact_pb2, release_pb2, workload_pb2
@@ -45,6 +47,15 @@ def test_a_volume_change_requires_a_confirmation(coordinator, compose):
     assert "--yes" in compose("-p", "shop", "rollback", code=5).stderr
     compose("-p", "shop", "rollback", "--yes")
     assert list(list_committed(coordinator)[0].accepted_volume_changes) == ["service db would use volume old"]
+
+
+@pytest.mark.parametrize(("confirm_risks", "code"), [(False, 0), (True, 5)])
+def test_a_database_downgrade_stops_only_with_confirm_risks(coordinator, compose, monkeypatch, confirm_risks, code):
+    monkeypatch.setattr(rollback, "read_record", lambda client, namespace: ProjectRecord(confirm_risks=confirm_risks))
+    answer_rollback(coordinator, notes=["db would run MySQL 8.0"], risks=["db would run MySQL 8.0"])
+    assert "warning: db would run MySQL 8.0" in compose("-p", "shop", "rollback", code=code).stderr
+    assert bool(list_committed(coordinator)) != confirm_risks
+    compose("-p", "shop", "rollback", "--yes")
 
 
 @pytest.mark.parametrize(("current", "synced"), [(["a"], ["site"]), (["a", "added"], [])])

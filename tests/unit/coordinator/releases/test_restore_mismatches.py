@@ -11,12 +11,14 @@ from cloudless.coordinator.api.backups.volumes import mismatches
 from cloudless.coordinator.api.backups.volumes.restores import RestoreHandlers
 from cloudless.core import keys
 from cloudless.core.artifacts.image_layout import ImageLayout
+from cloudless.core.backups.restores.major_versions import check_major
 from cloudless.core.backups.volumes.catalog import repository_key
-from cloudless.core.model import VolumeProfile
+from cloudless.core.model import RestorePhase, RestoreSource, VolumeProfile, VolumeRestore
 from cloudless.core.model.storage.data_upgrade import OtherVersion
 from cloudless.core.tasks.node_features import FEATURE_DESCRIPTIONS
 from cloudless.core.volumes.database_versions import to_database_image
 from cloudless.core.volumes.volume_lookup import find_volume
+from cloudless.errors import Conflict
 from cloudless.rpc.v1.volume_restore_pb2 import RestoreVolumeBackupRequest
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.identity.serving import context
@@ -113,3 +115,30 @@ async def test_a_recovery_rolls_back_to_the_image_of_its_restored_data(tmp_path)
         assert "rolled back to release 1" in warning
         assert [shop.get_record(name).spec.image for name in ("db", "web")] == ["postgres:16", "app:1"]
         assert await match_releases_to_data(shop.access) == []
+
+
+@virtually
+async def test_a_rollback_of_mysql_is_a_risk_until_the_stopped_service_has_its_earlier_files(tmp_path):
+    async with run_shop(tmp_path, "0.14") as shop:
+        await deploy(shop, db={"image": "mysql:8.0"})
+        source = RestoreSource(repository_id="r", snapshot_id="a1", volume="data", captured_at_ms=CLOCK.wall_ms() - 1)
+        await deploy(shop, db={"image": "mysql:8.4"})
+        await shop.scale("db", 0)
+        (risk,) = (await shop.roll_back(dry_run=True)).risks
+        assert "MySQL 8.0, which does not support its MySQL 8.4 data" in risk
+        phase, volume = RestorePhase.COMPLETED, find_volume(shop.view, "shop", "data").record
+        restore = VolumeRestore(order="o", id=volume.id, source=source, phase=phase, ordered_at_ms=CLOCK.wall_ms())
+        await shop.put(keys.volume("shop", "data"), replace(volume, restore=restore))
+        assert not (await shop.roll_back(dry_run=True)).risks
+
+
+@virtually
+async def test_the_refusal_of_an_older_version_names_its_release(tmp_path):
+    async with run_shop(tmp_path, "0.14") as shop:
+        await deploy(shop)
+        images = (to_database_image(shop.get_record("db").spec),)
+        await deploy(shop, db={"image": "postgres:17"})
+        other = OtherVersion(workload="db", directory_id="old", major="16", current_major="17", images=images)
+        with pytest.raises(Conflict) as refusal:
+            check_major(shop.view, replace(find_volume(shop.view, "shop", "data").record, other_version=other), "old")
+        assert "`cloudless rollback --to 1`" in refusal.value.hint
