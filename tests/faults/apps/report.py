@@ -54,8 +54,8 @@ A Celery job that a fault interrupts need not run again. |
 `shop` is the quick start's Compose file with PostgreSQL 15. Its image for version 16 differs only in `PG_MAJOR`.
 
 A file that an application has not flushed can be empty after the power cut. Synapse never completes the download of
-such an upload, so the client skips that record. On one host, `django` fails this step if the cut damages the
-append-only file of Redis, which then needs a [repair](../guides/recovery.md#redis-does-not-start-after-a-power-cut).
+such an upload, so the client skips that record. On one host, the cut can damage the append-only file of Redis in
+`django`, and the step then applies the [repair](../guides/recovery.md#redis-does-not-start-after-a-power-cut).
 
 The row `upgrade` deploys RabbitMQ without `hostname` on cloudless 0.12. The upgrade and the next `up` must not restart
 it, and its queue must then survive `protect` and `power-cut`. `lost-key` also starts on 0.12, and `old-backups`
