@@ -25,8 +25,8 @@ from typing import Any
 from cloudless.core.compose.bind_mounts import BindMounts
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, Folder, PathKind
-from cloudless.core.compose.names import to_hashed_name
 from cloudless.core.compose.project import Project
+from cloudless.core.text.folder_names import build_folder_name
 
 _SYSTEM_TREES = (
     "/boot /dev /etc/ca-certificates /etc/group /etc/hostname /etc/hosts /etc/localtime /etc/machine-id "
@@ -41,8 +41,6 @@ _FILE_EXTENSIONS = (
     "rb sh sock sql sqlite sqlite3 template tmpl toml txt xml yaml yml"
 ).split()
 _FILE_NAMES = ("Caddyfile", "Corefile", ".env", ".htaccess", ".htpasswd")
-_FILE_PREFIX = "file-"
-_DIRECTORY_PREFIX = "dir-"
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,8 +115,8 @@ class LocalPaths:
         kind = self._facts.paths.get(root)
         if kind is None and root != path and path in self._facts.paths:
             kind = PathKind.DIRECTORY
-        file_folder_name = to_hashed_name(_FILE_PREFIX + label)
-        directory_name = to_hashed_name(_DIRECTORY_PREFIX + label)
+        file_folder_name = build_folder_name(label, is_file=True)
+        directory_name = build_folder_name(label, is_file=False)
         was_file = file_folder_name in self._facts.pushed_folders or (
             has_volume and directory_name not in self._facts.volumes
         )
@@ -160,7 +158,7 @@ class LocalPaths:
         return None
 
     def _has_volume(self, label: str) -> bool:
-        return any(to_hashed_name(kind + label) in self._facts.volumes for kind in (_DIRECTORY_PREFIX, _FILE_PREFIX))
+        return any(build_folder_name(label, is_file=is_file) in self._facts.volumes for is_file in (False, True))
 
     def _build_label(self, path: str, mounted: str) -> str:
         """Return the relative path from which the volume name of a bind mount is derived. This relative path is called
