@@ -171,6 +171,7 @@ class ComposeProjectRecord(Record):
     """The Compose project in a namespace and its retained releases, oldest first. There is at least one release.
 
     `safe_releases` is the default for `safeReleases`. It depends on the feature level of the first deployment.
+    `kept_releases` is the number of releases that keep their images, or 0 for all.
     """
 
     namespace: str
@@ -178,6 +179,7 @@ class ComposeProjectRecord(Record):
     releases: tuple[ReleaseSummary, ...] = ()
     safe_releases: bool = False
     pulled_tags: tuple[PulledTag, ...] = ()
+    kept_releases: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

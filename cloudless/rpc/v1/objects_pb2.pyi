@@ -4954,10 +4954,13 @@ class ComposeProjectRecord(_message.Message):
     RELEASES_FIELD_NUMBER: _builtins.int
     SAFE_RELEASES_FIELD_NUMBER: _builtins.int
     PULLED_TAGS_FIELD_NUMBER: _builtins.int
+    KEPT_RELEASES_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     safe_releases: _builtins.bool
     """The default for `safeReleases`. Since 0.12."""
+    kept_releases: _builtins.int
+    """The number of releases that keep their images, or 0 for all. Since 0.14."""
     @_builtins.property
     def releases(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReleaseSummary]: ...
     @_builtins.property
@@ -4972,10 +4975,11 @@ class ComposeProjectRecord(_message.Message):
         releases: _abc.Iterable[Global___ReleaseSummary] | None = ...,
         safe_releases: _builtins.bool = ...,
         pulled_tags: _abc.Iterable[Global___PulledTag] | None = ...,
+        kept_releases: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "namespace", b"namespace", "pulled_tags", b"pulled_tags", "releases", b"releases", "safe_releases", b"safe_releases"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kept_releases", b"kept_releases", "name", b"name", "namespace", b"namespace", "pulled_tags", b"pulled_tags", "releases", b"releases", "safe_releases", b"safe_releases"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
