@@ -69,6 +69,8 @@ class NodeSpec(Record):
 
     `deleted_volumes` lists the IDs of persistent volumes that the agent must delete or has already deleted.
     `trashed_volumes` lists the IDs of deleted volumes that the agent must retain in its trash (`core.volumes.trash`).
+    `dismissed_copies` lists the IDs of the copies that the node stored when a user deleted their volume. They keep
+    their data, but do not prevent a new volume with the same name.
     """
 
     cordoned: bool = False
@@ -80,6 +82,7 @@ class NodeSpec(Record):
     deleted_volumes: tuple[str, ...] = ()
     trashed_volumes: tuple[str, ...] = ()
     trashed_hostnames: tuple[TrashedHostnames, ...] = ()
+    dismissed_copies: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1308,6 +1308,7 @@ class NodeSpec(_message.Message):
     TRASHED_VOLUMES_FIELD_NUMBER: _builtins.int
     DRAIN_SINCE_MS_FIELD_NUMBER: _builtins.int
     TRASHED_HOSTNAMES_FIELD_NUMBER: _builtins.int
+    DISMISSED_COPIES_FIELD_NUMBER: _builtins.int
     cordoned: _builtins.bool
     draining: _builtins.bool
     drain_until_ms: _builtins.int
@@ -1330,6 +1331,10 @@ class NodeSpec(_message.Message):
     def trashed_hostnames(self) -> _containers.RepeatedCompositeFieldContainer[Global___TrashedHostnames]:
         """The host names that belong to the volumes in the trash. Since 0.13."""
 
+    @_builtins.property
+    def dismissed_copies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The IDs of the copies that the node stored when a user deleted their volume. Since 0.14."""
+
     def __init__(
         self,
         *,
@@ -1342,10 +1347,11 @@ class NodeSpec(_message.Message):
         trashed_volumes: _abc.Iterable[_builtins.str] | None = ...,
         drain_since_ms: _builtins.int = ...,
         trashed_hostnames: _abc.Iterable[Global___TrashedHostnames] | None = ...,
+        dismissed_copies: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cordoned", b"cordoned", "deleted_volumes", b"deleted_volumes", "drain_since_ms", b"drain_since_ms", "drain_until_ms", b"drain_until_ms", "draining", b"draining", "labels", b"labels", "taints", b"taints", "trashed_hostnames", b"trashed_hostnames", "trashed_volumes", b"trashed_volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cordoned", b"cordoned", "deleted_volumes", b"deleted_volumes", "dismissed_copies", b"dismissed_copies", "drain_since_ms", b"drain_since_ms", "drain_until_ms", b"drain_until_ms", "draining", b"draining", "labels", b"labels", "taints", b"taints", "trashed_hostnames", b"trashed_hostnames", "trashed_volumes", b"trashed_volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
