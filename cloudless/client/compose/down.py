@@ -28,6 +28,7 @@ from cloudless.core.compose.plan.metadata import record_removal
 from cloudless.core.compose.plan.project_workloads import get_service_name, strip_slot
 from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
+from cloudless.core.text.folder_names import describe_volume_name, is_folder_name
 from cloudless.errors import NoSpace
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.workload_pb2 import Workload
@@ -83,7 +84,7 @@ def remove_project(client: Client, choice: ProjectOptions, options: DownOptions,
         report(f"deleted the project's history of {count} release{'' if count == 1 else 's'}")
     _report_leftovers(namespace, plan, options)
     if options.volumes:
-        _report_copies(client, namespace, volumes.keys() - set(plan.deletions))
+        _report_copies(client, namespace, volumes.keys() - set(plan.deletions), plan.deletions)
     return _list_removed(plan)
 
 
@@ -132,7 +133,9 @@ def _report_leftovers(namespace: str, plan: DownPlan[Workload], selection: DownS
         is_partial = selection.services or selection.keeps_named_volumes
         action = f"run `cloudless volume delete -n {namespace} NAME`" if is_partial else "repeat this command with -v"
         report(f"kept volume{plural} {kept} and {owner} data; to delete {target}, {action}")
-    if protected := ", ".join(plan.protected_volumes):
+    if folders := ", ".join(describe_volume_name(name) for name in plan.protected_volumes if is_folder_name(name)):
+        report(f"kept the data in {folders}: as in Docker Compose, `down` never deletes the data of a mounted folder")
+    if protected := ", ".join(name for name in plan.protected_volumes if not is_folder_name(name)):
         report(
             f"kept volume {protected}: `down -v` does not delete these volumes; to delete one, run `cloudless volume "
             f"delete -n {namespace} NAME`"
@@ -141,11 +144,16 @@ def _report_leftovers(namespace: str, plan: DownPlan[Workload], selection: DownS
         warn(f"service {skipped} was not removed; enable its profile or add --remove-orphans")
 
 
-def _report_copies(client: Client, namespace: str, remaining_volumes: set[str]) -> None:
-    """Report the copies that a failover, restore or revert has left of volumes that are now deleted."""
+def _report_copies(client: Client, namespace: str, remaining_volumes: set[str], deletions: Sequence[str]) -> None:
+    """Report the copies that a failover, restore or revert has left of volumes that are now deleted.
+
+    If this command has not deleted the volume, its record may have been lost, and the copy may be its only data.
+    """
     for copy in list_volume_copies(client, namespace):
-        if copy.name not in remaining_volumes:
-            report(
-                f"kept a copy of volume {copy.name} on node {copy.node_id}; to delete it, run "
-                f"`cloudless volume delete {namespace}/{copy.name} --id {copy.id}`"
-            )
+        if copy.name in remaining_volumes:
+            continue
+        selection = f"{namespace}/{copy.name} --id {copy.id}"
+        advice = f"to use it, run `cloudless volume adopt {selection}`"
+        if copy.name in deletions:
+            advice += f"; if you no longer need it, run `cloudless volume delete {selection}`"
+        report(f"kept a copy of volume {describe_volume_name(copy.name)} on node {copy.node_id}; {advice}")

@@ -1,4 +1,4 @@
-"""Schedule volume directories for deletion on their nodes.
+"""Schedule volume directories for deletion on their nodes, and dismiss the copies that remain.
 
 Agents never delete a volume directory that is not on these lists.
 """
@@ -8,11 +8,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
-from cloudless.core import keys
-from cloudless.core.model import VolumeRecord
+from cloudless.core import feature_gates, keys
+from cloudless.core.model import NodeSpec, VolumeRecord
 from cloudless.core.model.storage.volume import TrashedHostnames
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.core.versions import has_reached
+from cloudless.core.volumes.volume_lookup import find_copies
 
 
 def schedule_deletion(
@@ -47,6 +49,29 @@ def schedule_deletion(
         puts.append(PutRecord(key, spec))
         preconditions.append(Precondition(key, node.spec_revision))
     return replace(change, puts=tuple(puts), preconditions=tuple(preconditions))
+
+
+def dismiss_copies(view: View, namespace: str, name: str, change: Change) -> Change:
+    """Extend the transaction that deletes a volume's record, so that its current copies do not block a new volume.
+
+    The copies are listed by ID. A directory that is created later therefore still blocks the volume if its record is
+    lost, as in a restore of the cluster state. IDs that a node no longer reports are dropped.
+    """
+    if not has_reached(feature_level_of(view), feature_gates.DISMISSED_COPIES):
+        return change
+    copies = find_copies(view, namespace, name)
+    puts, preconditions = {put.key: put for put in change.puts}, [*change.preconditions]
+    for node_id in sorted({copy.node_id for copy in copies}):
+        node, key = view.nodes[node_id], keys.node_spec(node_id)
+        spec = puts[key].record if key in puts else node.spec
+        assert isinstance(spec, NodeSpec)
+        dismissed = {*spec.dismissed_copies, *(copy.held.id for copy in copies)}
+        dismissed -= {*spec.deleted_volumes, *spec.trashed_volumes}
+        reported = node.info.volumes if node.info is not None else ()
+        remaining = tuple(directory.id for directory in reported if directory.id in dismissed)
+        puts[key] = PutRecord(key, replace(spec, dismissed_copies=remaining))
+        preconditions.append(Precondition(key, node.spec_revision))
+    return replace(change, puts=tuple(puts.values()), preconditions=tuple(dict.fromkeys(preconditions)))
 
 
 def _list_hostnames(view: View, volume_ids: Collection[str]) -> Iterator[TrashedHostnames]:

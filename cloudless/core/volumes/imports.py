@@ -18,7 +18,13 @@ from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.claims import find_group, list_claimed_nodes, list_placed_volumes
 from cloudless.core.volumes.names import is_claim
 from cloudless.core.volumes.operations import VolumeRequest, require_allowed
-from cloudless.core.volumes.volume_lookup import find_copies, find_volume, list_stale_nodes, monotonic_timestamp_ms
+from cloudless.core.volumes.volume_lookup import (
+    find_copies,
+    find_undismissed_copies,
+    find_volume,
+    list_stale_nodes,
+    monotonic_timestamp_ms,
+)
 from cloudless.errors import AlreadyExists, Conflict, NotFound
 
 
@@ -64,9 +70,12 @@ def require_new(view: View, directory: HeldVolume) -> None:
         directory.namespace, directory.name
     ) in view.quarantined:
         raise AlreadyExists(f"volume {full_name} already exists", hint=replace_hint)
-    for copy in find_copies(view, directory.namespace, directory.name):
+    for copy in find_undismissed_copies(view, directory.namespace, directory.name):
         if copy.held.id != directory.id and (stored is None or copy.held.created_at_ms > stored.record.released_at_ms):
-            hint = f"to reuse the copy, run `cloudless volume adopt {full_name}`; {replace_hint}"
+            hint = (
+                f"to reuse the copy, run `cloudless volume adopt {full_name}`; to keep it as a copy, scale the "
+                f"workloads that use the volume to 0, run `cloudless volume release {full_name}`, and repeat the import"
+            )
             raise AlreadyExists(f"node {copy.node_id} has a leftover copy of volume {full_name}", hint=hint)
     if stale_nodes := list_stale_nodes(view):
         raise Conflict(

@@ -17,11 +17,12 @@ from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes import network_drive_volumes, trash
 from cloudless.core.volumes.data_directory_selection import COPY, DELETED, build_ambiguity_error, select_data
 from cloudless.core.volumes.database_versions import follow_data
-from cloudless.core.volumes.deletions import schedule_deletion
+from cloudless.core.volumes.deletions import dismiss_copies, schedule_deletion
 from cloudless.core.volumes.directory_installs import Cause, Installation, install_directories
 from cloudless.core.volumes.operations import VolumeRequest, require_allowed
 from cloudless.core.volumes.restore_state import has_unfinished_restore
 from cloudless.core.volumes.status import VolumeStatus, find_tasks_using, list_volumes
+from cloudless.core.volumes.task_binding import describe_newer_copy
 from cloudless.core.volumes.volume_lookup import (
     StoredVolume,
     VolumeCopy,
@@ -49,14 +50,16 @@ def release(view: View, namespace: str, name: str, now_ms: int) -> Change | None
     """Return the etcd transaction that unbinds a volume from its node without deleting any data. Return None if the
     volume is already unbound (released).
 
+    If only copies exist, the transaction writes a released record, so the next task starts with an empty volume.
     Raises NotFound or Conflict.
     """
     if (drive := network_drive_volumes.find_drive_volume(view, namespace, name)) is not None:
         return network_drive_volumes.release(view, drive, now_ms)
-    stored = _require_volume(view, namespace, name)
+    stored = find_volume(view, namespace, name) or _build_record_for_copies(view, namespace, name)
     record = stored.record
     require_allowed(record, VolumeRequest.RELEASE)
-    if not record.node_id and not has_unfinished_restore(record):
+    is_released = stored.mod_revision and not record.node_id and not has_unfinished_restore(record)
+    if is_released and not describe_newer_copy(view, record):
         return None
     _require_unused_if_reachable(view, record, "released")
     since_ms = monotonic_timestamp_ms(view, namespace, name, stored, now_ms)
@@ -109,8 +112,8 @@ def delete(
     affected nodes.
 
     The node retains the data if it can, unless `purge` is set. `purge` also applies to volumes that are already
-    deleted. If the name refers to several sets of data, the node or the ID must select exactly one. Raises NotFound or
-    Conflict.
+    deleted. If the name refers to several sets of data, the node or the ID must select exactly one. The copies of a
+    deleted volume remain, and do not block a new volume. Raises NotFound or Conflict.
     """
     stored = find_volume(view, namespace, name)
     if stored is not None:
@@ -132,7 +135,7 @@ def delete(
             name, node_id, volume_id
         )
     if not selected:
-        return Deletion(replace(change, reason=f"delete volume {name}"), ())
+        return Deletion(dismiss_copies(view, namespace, name, replace(change, reason=f"delete volume {name}")), ())
     (data,) = selected
     # A removed node never reports that its tasks have stopped.
     if data.node_id in view.nodes or any(task.wanted for task in find_tasks_using(view, data.id, data.node_id)):
@@ -144,6 +147,8 @@ def delete(
     change = schedule_deletion(
         view, {data.id: data.node_id}, change, retain=not purge and trash.has_trash(view, data.node_id)
     )
+    if change.deletes:
+        change = dismiss_copies(view, namespace, name, change)
     undoable = not purge and trash.is_undoable(view, data)
     subject = {COPY: "the copy of volume", DELETED: "the deleted volume"}.get(data.state, "volume")
     reason = f"delete {subject} {name} on {data.node_id}{'' if undoable else ' permanently'}"
@@ -163,18 +168,13 @@ def _filter_copies(copies: Iterable[VolumeCopy], node_id: str, volume_id: str) -
     return [copy for copy in copies if node_id in ("", copy.node_id) and volume_id in ("", copy.held.id)]
 
 
-def _require_volume(view: View, namespace: str, name: str) -> StoredVolume:
-    stored = find_volume(view, namespace, name)
-    if stored is None:
-        if copies := find_copies(view, namespace, name):
-            node_ids = ", ".join(sorted({copy.node_id for copy in copies}))
-            hint = (
-                "run `cloudless volume adopt` to use a copy as the volume, or `cloudless volume delete` to "
-                "delete the copy"
-            )
-            raise NotFound(f"volume {name} does not exist, but there are copies of it on {node_ids}", hint=hint)
+def _build_record_for_copies(view: View, namespace: str, name: str) -> StoredVolume:
+    copies = find_copies(view, namespace, name)
+    if not copies:
         raise _build_not_found_error(name)
-    return stored
+    for copy in copies:
+        _require_unused(view, name, copy.held.id, copy.node_id, "released")
+    return StoredVolume(VolumeRecord(namespace=namespace, name=name), 0)
 
 
 def _build_no_match_error(name: str, node_id: str, volume_id: str) -> NotFound:

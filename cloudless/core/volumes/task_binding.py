@@ -12,7 +12,8 @@ The binding determines where the task may run and which volume records are writt
                               and all nodes have reported
     missing                   none, and all nodes have       runs on any node and creates the volume
                               reported
-    missing                   one or more                    waits until a user adopts one copy or deletes them all
+    missing                   one or more                    waits until a user adopts a copy or releases the volume
+    deleted by a user         only those from before then    as if there were no copies (`deletions`)
     released or missing       a node has not reported since  waits, because that node may have a copy
                               the state was restored
     moving to another node    any                            waits until the move completes or is aborted (`moves`)
@@ -71,6 +72,7 @@ from cloudless.core.volumes.volume_lookup import (
     find_blocking_move,
     find_copies,
     find_move,
+    find_undismissed_copies,
     find_volume,
     list_stale_nodes,
     monotonic_timestamp_ms,
@@ -344,11 +346,11 @@ def _check_unrecorded_copies(view: View, namespace: str, name: str) -> str:
 
     A leftover copy belongs to a volume that has no record.
     """
-    if copies := find_copies(view, namespace, name):
+    if copies := find_undismissed_copies(view, namespace, name):
         node_ids, full_name = ", ".join(dict.fromkeys(copy.node_id for copy in copies)), qualified(namespace, name)
         return (
             f"node {node_ids} has a leftover copy of volume {full_name}; run `cloudless volume adopt {full_name}` to "
-            f"reuse it, or `cloudless volume delete {full_name}` to delete it and start with an empty volume"
+            f"reuse it, or `cloudless volume release {full_name}` to start with an empty volume and keep the copy"
         )
     return ""
 
@@ -402,10 +404,14 @@ def describe_newer_copy(view: View, record: VolumeRecord) -> str:
         return ""
     full_name = qualified(record.namespace, record.name)
     original = f"the volume on node {record.node_id}" if record.node_id else "the released volume"
+    alternative = (
+        f"To discard the newer data, run `cloudless volume delete {full_name} --id {newer.held.id}`"
+        if record.node_id
+        else f"To start with an empty volume and keep the copy, run `cloudless volume release {full_name}`"
+    )
     return (
         f"a copy of volume {record.name} on node {newer.node_id} is newer than {original}. To use the copy, run "
-        f"`cloudless volume adopt {full_name} --id {newer.held.id}`. To delete the copy, run `cloudless volume "
-        f"delete {full_name} --id {newer.held.id}`"
+        f"`cloudless volume adopt {full_name} --id {newer.held.id}`. {alternative}"
     )
 
 

@@ -74,6 +74,12 @@ def find_copies(view: View, namespace: str, name: str) -> tuple[VolumeCopy, ...]
     return tuple(copy for copy in list_copies(view) if (copy.held.namespace, copy.held.name) == (namespace, name))
 
 
+def find_undismissed_copies(view: View, namespace: str, name: str) -> tuple[VolumeCopy, ...]:
+    """Return the copies of a volume, except those that existed when a user deleted the volume."""
+    copies = find_copies(view, namespace, name)
+    return tuple(copy for copy in copies if copy.held.id not in view.nodes[copy.node_id].spec.dismissed_copies)
+
+
 def matches_record(copy: VolumeCopy, record: VolumeRecord) -> bool:
     """Return whether `copy` is the directory that the volume currently uses, according to the volume's record in etcd.
 

@@ -4,6 +4,7 @@ import pytest
 
 from cloudless.cli.options import confirmation
 from cloudless.client.transport import rpc_catalog
+from cloudless.core.text.folder_names import build_folder_name
 from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import asked, has_written, hold, service, write
 
@@ -48,7 +49,7 @@ def test_with_a_file_only_its_own_services_and_volumes_go_also_if_it_has_refused
     held = hold(coordinator, service("db", volumes=MOUNTS), service("old"), volumes=VOLUMES)
     done = run(coordinator, "compose", "down", "-v")
     assert (list(held), deleted(coordinator, rpc_catalog.DELETE_VOLUME)) == (["old"], ["data", "db.b.0"])
-    assert f"kept volume {FOLDER}, renamed:" in done.stderr
+    assert (f"kept the data in {FOLDER}:" in done.stderr, "kept volume renamed:" in done.stderr) == (True, True)
     assert "old was not removed" in done.stderr
 
 
@@ -88,8 +89,8 @@ def test_down_v_is_advised_only_for_volumes_that_it_deletes(coordinator):
             one for one in run(coordinator, "compose", *name, "down").stderr.splitlines() if "kept" in one
         )
         assert advised == "kept volume data and its data; to delete it, repeat this command with -v"
-        assert lasting.startswith(f"kept volume {FOLDER}:")
-        assert "`cloudless volume delete -n shop NAME`" in lasting
+        assert lasting.startswith(f"kept the data in {FOLDER}:")
+        assert "volume delete" not in lasting
 
 
 def test_removing_one_service_does_not_advise_to_delete_the_project(coordinator):
@@ -129,3 +130,21 @@ def test_down_v_names_the_copies_of_deleted_volumes(coordinator):
     coordinator.answer(rpc_catalog.LIST_VOLUMES, rpc_catalog.LIST_VOLUMES.response(volumes=volumes))
     text = run(coordinator, "compose", "-p", "shop", "down", "-v").stderr
     assert (text.count("kept a copy"), "`cloudless volume delete shop/data --id copy`" in text) == (1, True)
+
+
+def test_down_v_does_not_advise_deleting_a_copy_whose_record_was_lost(coordinator):
+    hold(coordinator, service("db", volumes=MOUNTS))
+    copy = {"namespace": "shop", "name": "data", "id": "only", "node_id": "n1", "state": "COPY"}
+    coordinator.answer(rpc_catalog.LIST_VOLUMES, rpc_catalog.LIST_VOLUMES.response(volumes=[copy]))
+    text = run(coordinator, "compose", "-p", "shop", "down", "-v").stderr
+    assert ("`cloudless volume adopt shop/data --id only`" in text, "volume delete" in text) == (True, False)
+
+
+@pytest.mark.parametrize("flags", [("-v",), ("-v", "--purge")])
+def test_down_v_keeps_a_folder_and_names_its_path(coordinator, flags):
+    name = build_folder_name("data", is_file=False)
+    mount = {"name": "c", "persistent": True, "claim": name, "folder": name}
+    hold(coordinator, service("db", volumes=[mount]), volumes=[name])
+    for _ in range(2):
+        assert f"kept the data in {name} (./data):" in run(coordinator, "compose", "-p", "shop", "down", *flags).stderr
+    assert deleted(coordinator, rpc_catalog.DELETE_VOLUME) == []

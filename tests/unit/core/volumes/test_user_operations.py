@@ -73,8 +73,6 @@ def test_a_user_chooses_among_several_copies():
         stage.hold(f"n{number}", HeldVolume(id=f"c{number}", namespace="default", name=NAME))
     with pytest.raises(Conflict, match="it has 2 copies"):
         adopt(view, *PLACE, 1)
-    with pytest.raises(NotFound, match=f"volume {NAME} does not exist, but there are copies of it on n1, n2"):
-        release(view, *PLACE, 1)
     carry_out(stage, delete(view, *PLACE, 1, volume_id="c2").change)
     carry_out(stage, adopt(view, *PLACE, 1))
     assert (stage.volume().id, adopt(view, *PLACE, 1, volume_id="c1")) == ("c1", None)

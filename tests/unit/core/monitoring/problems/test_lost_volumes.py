@@ -119,7 +119,8 @@ def test_a_failed_import_names_the_volume_and_advises_scaling_down_before_the_de
     for message in ("volume shop/db-data already exists", "node h2 has a leftover copy of volume shop/db-data"):
         with pytest.raises(AlreadyExists, match=message) as raised:
             require_new(shop.view, build_import_directory(shop.view, *DATA, "r1", shop.now_ms))
-        assert raised.value.hint.index("scale") < raised.value.hint.index("volume delete shop/db-data")
+        command = "delete" if "exists" in message else "release"
+        assert raised.value.hint.index("scale") < raised.value.hint.index(f"volume {command} shop/db-data")
         if "exists" in message:
             leave_copy(shop)
 
