@@ -26,6 +26,7 @@ from dataclasses import dataclass
 from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import RestartCondition, RestartPolicy, TaskState
 from cloudless.core.state.cluster_view import Task
+from cloudless.core.tasks.crash_history import FailureReason
 
 BACKOFF_MAX_S = 60.0
 STABLE_MS = 60_000
@@ -101,6 +102,17 @@ def _remaining_s(last: Task, delay_s: float, now_ms: int) -> float:
     ended_ms = finished_ms if created_ms <= finished_ms <= now_ms else created_ms
     remaining_s = delay_s - (now_ms - ended_ms) / 1000
     return remaining_s if 0 < remaining_s <= 2 * delay_s else 0.0
+
+
+def has_failed_to_start(task: Task) -> bool:
+    """Return whether a task's last failure happened before its program ran, as with a missing image or mount."""
+    observed = task.observed
+    if observed is None or observed.started_at_ms:
+        return False
+    if observed.crash_history and (task.crashes or observed.state is TaskState.FAILED):
+        return observed.crash_history.reason == FailureReason.START_FAILED
+    has_failed = bool(task.crashes) or observed.state is TaskState.FAILED
+    return has_failed and observed.exit_code < 0 and not observed.signal
 
 
 def describe_exit(task: Task) -> str:

@@ -261,10 +261,11 @@ def _fence_expired(task: LocalTask, event: FenceExpired, now: Moment) -> Outcome
 def _suspend(task: LocalTask) -> Outcome:
     """Let an interrupted task wait for the next boot, for a lease or, if it is a sidecar, for its owner.
 
-    The interruption caused the exit, so the exit status is discarded. A task that is never restarted fails only after
-    the wait, because the leader would not replace a task that has already finished.
+    The interruption caused the exit, so the exit status and the count of crashes are discarded. A task that is never
+    restarted fails only after the wait, because the leader would not replace a task that has already finished.
     """
-    waiting = replace(task, state=_S.BACKOFF, backoff_until_s=0.0, exit_code=-1, signal=0, unready="", note="")
+    task = replace(task, exit_code=-1, signal=0, retries=0)
+    waiting = replace(task, state=_S.BACKOFF, backoff_until_s=0.0, unready="", note="")
     return _update_message(waiting), (ScheduleAt(0.0, task.attempt),)
 
 
@@ -423,6 +424,9 @@ def _ended(task: LocalTask, instance: Instance, now: Moment) -> Outcome:
         )
     if condition is RestartCondition.NEVER or (condition is RestartCondition.ON_FAILURE and succeeded):
         return replace(task, state=_S.COMPLETED if succeeded else _S.FAILED, message=message), ()
+    if instance.interrupted:  # The host has failed, so this is no crash and uses up no retry.
+        wait_s = backoff_s(task, 0)
+        return _wait(replace(task, retries=0), wait_s, f"{message}; the task restarts in {wait_s:g} s", now)
     return _retry(task, 0 if instance.ran_s >= STABLE_S else task.retries, message, now)
 
 

@@ -344,7 +344,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} workloads are crashing repeatedly"
+          summary: "{{ $value }} workloads keep crashing or failing to start"
           description: "Tasks of {{ $value }} workloads have crashed three times in a row or within an hour. Run `cloudless status` to see the cause."
           runbook_url: docs/runbooks/CloudlessCrashLoop.md
 

@@ -41,7 +41,7 @@ from cloudless.core.orchestration.prefetch.prefetch_status import describe_prefe
 from cloudless.core.orchestration.runs.status import find_current_step, needs_pre_deploy, read_history
 from cloudless.core.orchestration.slot_selection import choose_slots, vacant_slots
 from cloudless.core.orchestration.task_inventory import Occupant, Slot, build_task_inventory, tasks_of
-from cloudless.core.orchestration.task_statistics import RESTARTS_MIN, is_crash_looping
+from cloudless.core.orchestration.task_statistics import RESTARTS_MIN, STABLE_MS, is_crash_looping
 from cloudless.core.orchestration.volumes.database_conflicts import find_second_server
 from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.orchestration.workload_planner import WorkloadPlan
@@ -227,7 +227,8 @@ class WorkloadAnalysis:
         starts_ms = [history.loop_since_ms for task in crashing if (history := find_history(task))]
         count = sum(task.crashes for task in crashing if find_history(task))
         for slot in self._unready:
-            if slot.outcome.last is not None and (exits := slot.outcome.consecutive_exits) >= RESTARTS_MIN:
+            exits = slot.outcome.consecutive_exits
+            if slot.outcome.last is not None and exits >= RESTARTS_MIN and self._is_still_failing(slot):
                 crashing.append(slot.outcome.last)
                 starts_ms.append(get_last_change_ms(slot.ended[-exits]))
         if not crashing:
@@ -237,26 +238,44 @@ class WorkloadAnalysis:
         reason, cause = describe_crash(crashing[0])
         serving = (o.task for slot in self._slots for o in slot.occupants if o.available_in_s is not None)
         crashing_ids = {task.id for task in crashing}
+        summary, actions = "keeps failing", [self._logs, self._explain]
+        fix = f"{suggest_remedy(crashing[0], reason)}Run {self._explain} to see the last output of the failing task."
+        if reason == FailureReason.START_FAILED:
+            summary, actions = "cannot start a task", [self._explain]
+            fix = f"Fix the cause, or deploy a corrected version. Run {self._explain} to see the whole error."
         return self._report(
             "workload-crash-looping",
-            f"{self._name} keeps failing: {cause}" + (f" ({count} failures)" if count else ""),
-            f"{suggest_remedy(crashing[0], reason)}Run {self._explain} to see the last output of the failing task.",
+            f"{self._name} {summary}: {cause}" + (f" ({count} failures)" if count else ""),
+            fix,
             min(starts_ms, default=0),
             tasks=crashing,
             reason=reason,
-            actions=[self._logs, self._explain],
+            actions=actions,
             severity=CRITICAL if all(task.id in crashing_ids for task in serving) else ERROR,
         )
+
+    def _is_still_failing(self, slot: Slot) -> bool:
+        """Return whether a slot's earlier exits are the reason why it is not ready.
+
+        They are not if a later task has served or run stably, or if the node has stopped the task for lack of contact.
+        """
+        if slot.outcome.last is not None and slot.outcome.last.state is TaskState.STOPPED:
+            return False
+        reports = [o.task.observed for o in slot.occupants if o.task.observed and not o.outdated]
+        starts_ms = [report.started_at_ms for report in reports if report.state is TaskState.RUNNING]
+        is_stable = any(self._now_ms - start_ms >= STABLE_MS for start_ms in starts_ms)
+        return not (is_stable or any(report.down_since_ms for report in reports))
 
     def _find_repeated_crashes(self) -> ClusterProblem | None:
         """The severity does not change during a restart. `_find_unready` reports a restart that takes too long."""
         if all(slot.outcome.done is not None for slot in self._slots) or (series := self._crash_series) is None:
             return None
         reason, cause = describe_crash(series.tasks[0])
+        verb = "failed" if reason == FailureReason.START_FAILED else "crashed"
         period = format_duration((series.last_at_ms - series.first_at_ms) / 1000)
         return self._report(
             "workload-restarting",
-            f"{self._name} has crashed {series.count} times in {period}: {cause}",
+            f"{self._name} has {verb} {series.count} times in {period}: {cause}",
             f"{suggest_remedy(series.tasks[0], reason)}Run {self._explain} for details. If you have fixed the cause "
             f"without a deployment, run {self._restart} to reset the count.",
             series.first_at_ms,

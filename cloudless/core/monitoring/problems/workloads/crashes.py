@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 
 from cloudless.core.model.task import CrashHistory
-from cloudless.core.orchestration.restart_backoff import describe_exit
+from cloudless.core.orchestration.restart_backoff import describe_exit, has_failed_to_start
 from cloudless.core.state.cluster_view import Task
 from cloudless.core.tasks.crash_history import WINDOW_MS, FailureReason, classify_exit, merge_incidents
 
 INCIDENTS_MIN = 3
+RECOVERY_MIN_MS = 600_000
+"""A series ends after this time without a crash, or after twice the longest gap between its last incidents."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +40,9 @@ def find_repeated_crashes(tasks: Sequence[Task], now_ms: int) -> CrashSeries | N
             since_ms = min(since_ms, history.first_at_ms)
     times_ms = merge_incidents([time_ms for _, history in series for time_ms in history.incidents_ms])
     if all(last - first > WINDOW_MS for first, last in zip(times_ms, times_ms[INCIDENTS_MIN - 1 :], strict=False)):
+        return None
+    longest_gap_ms = max(later - earlier for earlier, later in pairwise(times_ms[-INCIDENTS_MIN:]))
+    if now_ms - series[0][1].last_at_ms >= max(RECOVERY_MIN_MS, 2 * longest_gap_ms):
         return None
     count = sum(history.count for _, history in series)
     return CrashSeries(tuple(task for task, _ in series), count, since_ms, series[0][1].last_at_ms)
@@ -68,4 +74,6 @@ def suggest_remedy(task: Task, reason: str) -> str:
 
 def _describe_report(task: Task) -> tuple[str, str]:
     message = describe_exit(task)
+    if has_failed_to_start(task):
+        return FailureReason.START_FAILED, message
     return classify_exit(message, task.observed.reason_code if task.observed else ""), message

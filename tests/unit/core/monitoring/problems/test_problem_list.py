@@ -191,7 +191,7 @@ def test_tasks_that_the_leader_keeps_replacing_are_a_crash_loop(shop):
         shop.now_ms += 10_000
         shop.schedule()
     (problem,) = shop.problems().values()
-    assert (problem.message, problem.since_ms) == ("shop/web keeps failing: no such image", NOW_MS)
+    assert (problem.message, problem.since_ms) == ("shop/web cannot start a task: no such image", NOW_MS)
 
 
 def test_a_job_that_has_failed_is_a_problem(shop):

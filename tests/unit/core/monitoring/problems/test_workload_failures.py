@@ -17,6 +17,7 @@ from cloudless.core.model import (
     StartAfter,
 )
 from cloudless.core.monitoring.problems.workloads.causes import link_workload_causes
+from cloudless.core.orchestration import explain_workload
 from cloudless.core.orchestration.task_reaper import plan_reap
 from cloudless.core.tasks import state_machine_types as events
 from cloudless.core.tasks.state_machine import accept, observe, step
@@ -94,7 +95,7 @@ class Site(Shop):
         return next((problem for problem in problems if problem.subject == "shop/web"), None)
 
 
-def test_a_memory_leak_is_one_problem_during_and_between_restarts_until_an_hour_has_passed():
+def test_a_memory_leak_is_one_problem_during_and_between_restarts_until_it_has_run_stably():
     site = Site()
     first_ms = site.now_ms + 80_000
     site.crash(2, 80, **OOM)
@@ -105,9 +106,87 @@ def test_a_memory_leak_is_one_problem_during_and_between_restarts_until_an_hour_
     assert problem.message == f"shop/web has crashed 3 times in 2m40s: {OOM['message']}"
     assert (problem.severity, problem.reason, problem.since_ms) == ("error", "out-of-memory", first_ms)
     site.start()
-    site.wait(3_599)
+    site.wait(599)
     assert site.problem == problem
     site.wait(1)
+    assert site.problem is None
+
+
+@pytest.mark.parametrize(("every_s", "recovery_s"), [(120, 600), (900, 1_800), (1_800, 3_600)])
+def test_a_series_of_crashes_ends_after_a_stable_run_that_depends_on_their_interval(every_s, recovery_s):
+    site = Site()
+    site.crash(3, every_s, exit_code=3)
+    site.wait(recovery_s - 1)
+    assert site.problem.kind == "workload-restarting"
+    site.wait(1)
+    assert site.problem is None
+
+
+@pytest.mark.parametrize("every_s", [5, 120])
+def test_exits_that_the_host_has_caused_are_no_crashes_and_use_up_no_retries(every_s):
+    site = Site(restart_policy=RestartPolicy(condition=RestartCondition.ON_FAILURE, max_retries=2))
+    for _ in range(6):
+        site.wait(every_s)
+        site.exit(interrupted=True, message="interrupted by a stop or restart of Docker (signal 15)")
+        assert (site.problem, site.task("web").crashes) == (None, 0)
+        site.start()
+        assert site.problem is None
+
+
+@pytest.mark.parametrize("is_fenced", [False, True])
+def test_an_interruption_does_not_bring_back_a_crash_loop_that_ended_long_ago(is_fenced):
+    site = Site()
+    site.crash(4, 1, exit_code=1)
+    assert site.problem.kind == "workload-crash-looping"
+    site.wait(1_140)
+    site.send(events.FenceExpired(site.local.attempt) if is_fenced else events.Interrupted())
+    site.exit(signal=15)
+    assert site.problem is None
+    site.start()
+    assert site.problem is None
+
+
+def test_a_task_that_loses_its_readiness_is_not_crashing_because_of_old_crashes():
+    site = Site(readiness_probe=CHECK)
+    site.crash(6, 1, exit_code=1)
+    site.check(True)
+    site.wait(1_140)
+    site.check(False, "timeout")
+    explanation = explain_workload(site.view, "shop", "web", site.now_ms)
+    assert (explanation.crashing, explanation.crashes) == ("", 0)
+
+
+@pytest.mark.parametrize("fault", [events.StartFault.TEMPORARY, events.StartFault.PERMANENT])
+def test_a_task_that_never_started_is_not_called_crashing(fault):
+    site = Site()
+    site.replace_task()
+    for attempt in range(5):
+        if attempt and fault is events.StartFault.PERMANENT:
+            site.wait(60)
+            site.schedule()
+            site.assign()
+        site.send(events.BackoffOver(site.local.attempt))
+        site.send(events.StartFailed(site.local.attempt, fault, "cannot mount /srv/a"))
+    problem, explanation = site.problem, explain_workload(site.view, "shop", "web", site.now_ms)
+    assert (problem.kind, problem.reason) == ("workload-crash-looping", "start-failed")
+    assert problem.message.startswith("shop/web cannot start a task: cannot mount /srv/a")
+    assert "output" not in problem.fix
+    assert explanation.start_failed
+    assert explanation.crashing.startswith("failed to start 5 times, cannot mount /srv/a")
+
+
+def test_failed_starts_no_longer_count_once_a_later_task_has_served():
+    site = Site(readiness_probe=CHECK)
+    site.replace_task()
+    for _ in range(3):
+        site.send(events.StartFailed(site.local.attempt, events.StartFault.PERMANENT, "no such image"))
+        site.wait(60)
+        site.schedule()
+        site.assign()
+    site.start()
+    site.check(True)
+    site.wait(1_140)
+    site.exit(interrupted=True)
     assert site.problem is None
 
 
