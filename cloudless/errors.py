@@ -171,9 +171,16 @@ class StoreTimeout(Unavailable):
 
 
 class WaitTimeout(StoreTimeout):
-    """The client stopped waiting for a condition, such as a finished rollout. The operation itself continues."""
+    """The client stopped waiting for a condition, such as a finished rollout. The operation itself continues.
+
+    If the client stopped before its timeout because only a user can end the wait, `reason_code` is from `core.waits`.
+    """
 
     code = "wait-timeout"
+
+    @property
+    def needs_user(self) -> bool:
+        return bool(self.reason_code)
 
 
 class AgentUnreachable(Unavailable):

@@ -29,6 +29,7 @@ def build_outcome(response: GetRolloutResponse, workload: str, generation: int) 
         available=response.available if response.HasField("available") else None,
         surplus=response.surplus if response.HasField("surplus") else max(0, summary.active - summary.desired),
         crashing=response.crashing,
+        start_failed=response.start_failed,
         rollback_in_s=response.rollback_in_s if response.HasField("rollback_in_s") else None,
         blocked_by=response.blocked_by,
         second_server=response.second_server,

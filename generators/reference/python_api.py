@@ -54,7 +54,8 @@ EXCEPTIONS: dict[type[errors.CloudlessError], str] = {
     errors.Unavailable: "No coordinator could serve the request within the timeout. You can try again later.",
     errors.CommitUncertain: "A change received no response, so it may or may not have taken effect.",
     errors.NoSpace: "The cluster store is full, and rejects changes until space is freed.",
-    errors.WaitTimeout: "A method stopped waiting after its `timeout`. The change itself continues in the cluster.",
+    errors.WaitTimeout: "A method stopped waiting after its `timeout`, or because only you can end the wait. The "
+    "change itself continues in the cluster.",
     errors.PermanentError: "A task terminated instead of restarting.",
     errors.RolloutFailed: "A rollout or a run failed, or a rollout was rolled back or superseded by another change.",
     errors.BackupError: "The backup or the restore of a volume failed.",

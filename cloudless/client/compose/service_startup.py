@@ -2,7 +2,8 @@
 
 The cluster enforces the start order for the new tasks of a rollout, but not when a workload is scaled up. This module
 therefore starts a stopped service only when its dependencies are ready, unless the leader has a pending start for the
-service. A failed service is reported immediately, and the wait continues for the other services.
+service. A failed service is reported immediately, and the wait continues for the other services. If a service needs a
+user, the wait stops as soon as this module has no other service to start.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from cloudless.client.operations.workloads.rollouts import (
     poll_rollout,
     warn_about_stopping,
 )
+from cloudless.client.operations.workloads.wait_causes import WaitCauses, build_blocked_error
 from cloudless.client.progress import report
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.compose_terms import to_compose_terms
@@ -43,6 +45,7 @@ from cloudless.rpc.v1.workload_pb2 import GetRolloutResponse, Workload
 _SECOND_SERVER_HINT = (
     "run only one database server per volume, for example with `cloudless compose up -d --scale SERVICE=1`"
 )
+_START_HINT = "fix the cause, and run `cloudless compose up -d` again"
 _IMAGE_HINT = "check the image name, or run `cloudless registry login`; then run `cloudless compose up -d` again"
 
 
@@ -107,6 +110,10 @@ def run_services(
             interval_min_s,
         )
     except WaitTimeout as error:
+        if error.needs_user:
+            if tracker.failed:
+                raise _build_error(tracker, tracker.failed, error.message) from error
+            raise
         tracker.accept_stopping()
         if pending := tracker.list_pending():
             for name in pending:
@@ -144,6 +151,7 @@ class _StartupTracker:
         self._goals: dict[str, RolloutTarget] = {}
         self._crashing_s: dict[str, float] = {}
         self._crash_watch = CrashWatch()
+        self._causes = WaitCauses(timeout_s)
         self._responses: dict[str, GetRolloutResponse] = {}
         self._waiting: set[str] = set()
         self._stopping: set[str] = set()
@@ -164,7 +172,23 @@ class _StartupTracker:
         missing = {name: self._advance(name) for name in self.list_pending()}
         self._fail_crashing_services()
         pending = self.list_pending()
+        self._stop_if_blocked(pending)
+        for name in set(pending) - self._waiting:
+            missing[name] = self._causes.add_cause(missing[name], self._responses[name])
         return not pending, None, {self.service_of[name]: to_compose_terms(missing[name]) for name in pending}
+
+    def _stop_if_blocked(self, pending: Sequence[str]) -> None:
+        """Raise WaitTimeout if a service needs a user, unless this command can still start another service."""
+        blocked = [n for n in pending if n not in self._waiting and self._causes.needs_user(self._responses[n])]
+        stuck = set(blocked)
+        for _ in pending:
+            stuck |= {name for name in self._waiting if not stuck.isdisjoint(self._list_dependencies(name))}
+        others = (self._seen[name] for name in pending if name not in stuck)
+        if blocked and not any(is_stopped(workload) and not has_pending_start(workload) for workload in others):
+            raise build_blocked_error(self._responses[name] for name in blocked)
+
+    def _list_dependencies(self, name: str) -> list[str]:
+        return [dependency.workload for dependency in self._seen[name].record.spec.after]
 
     def accept_stopping(self) -> None:
         """Stop waiting for the services that are ready and only have old tasks that are still stopping."""
@@ -204,6 +228,7 @@ class _StartupTracker:
         workload, is_first_poll = response.workload, name not in self._seen
         self._seen[name] = workload
         self._responses[name] = response
+        self._causes.observe(response)
         self._report_interruption(name, response)
         self.crashing.pop(name, None)
         self._waiting.discard(name)
@@ -221,6 +246,8 @@ class _StartupTracker:
             report(f"{self.service_of[name]} failed")
             if response.second_server or response.prefetch_error:  # The new task has never run, so it has no output.
                 self.start_failure_hints[name] = _SECOND_SERVER_HINT if response.second_server else _IMAGE_HINT
+            elif response.start_failed:
+                self.start_failure_hints[name] = _START_HINT
             else:
                 self._report_output(name)
             if self._has_failed_step(workload):  # `compose logs` would show the output of the old tasks.
@@ -309,6 +336,11 @@ class _StartupTracker:
         return any(other not in self._responses or not self._responses[other].readiness_failure for other in others)
 
     def _record_crashes(self, name: str, last_crash: str) -> str:
+        if self._responses[name].start_failed:
+            self.crashing[name] = f"the tasks of workload {self.namespace}/{name} cannot start ({last_crash})"
+            self.start_failure_hints[name] = _START_HINT
+            return f"cannot start ({last_crash})"
+        self.start_failure_hints.pop(name, None)
         if name not in self._output_reported:
             report(f"{self.service_of[name]} is crashing ({last_crash})")
             self._report_output(name)

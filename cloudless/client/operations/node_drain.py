@@ -12,6 +12,8 @@ from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.operations.volumes.move_progress import describe_move
 from cloudless.client.operations.volumes.volume_lookup import list_volumes_on_node
+from cloudless.client.operations.workloads.rollouts import get_rollout
+from cloudless.client.operations.workloads.wait_causes import WaitCauses, build_blocked_error
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import EXPLAIN_WORKLOAD, LIST_TASKS
 from cloudless.client.transport.sync_client import Client
@@ -79,13 +81,22 @@ def _describe_pending_moves(client: Client, node: Node) -> str:
 
 
 def wait_drained(client: Client, node_id: str, timeout_s: float) -> None:
-    """Wait until a node has no tasks or protected volumes. Raises WaitTimeout with what remains and why."""
+    """Wait until a node has no tasks or protected volumes. Raises WaitTimeout with what remains and why.
+
+    Without a deadline, the wait stops as soon as all remaining tasks need a user.
+    """
     reported: set[str] = set()
+    causes = WaitCauses(timeout_s)
     due_s = 0.0
 
     def poll() -> tuple[bool, None, str]:
         nonlocal due_s
         node = get_node(client, node_id)
+        is_due = bool(node.tasks_live) and time.monotonic() >= due_s
+        if is_due:
+            due_s = time.monotonic() + EXPLAIN_PERIOD_S
+            if node.spec.draining and not node.spec.drain_until_ms:
+                _stop_if_blocked(client, node_id, causes)
         if moves := _describe_pending_moves(client, node):
             _report_new_reasons([moves], reported)
             return False, None, f"{node_id} still has {moves}"
@@ -96,20 +107,43 @@ def wait_drained(client: Client, node_id: str, timeout_s: float) -> None:
                 "They are out of service and will be stopped when Docker is available again."
             )
             return True, None, ""
-        if live and time.monotonic() >= due_s:
+        if is_due:
             _report_new_reasons(_fetch_blocking_reasons(client, node_id), reported)
-            due_s = time.monotonic() + EXPLAIN_PERIOD_S
         return not live, None, f"{node_id} still has {_describe_tasks(client, node_id, live)}" if live else ""
 
     try:
         wait_for(poll, timeout_s, f"drained: {node_id}")
     except WaitTimeout as timeout:
+        if timeout.needs_user:
+            raise
         reasons = _fetch_blocking_reasons(client, node_id)
         raise WaitTimeout(
             "; ".join([timeout.message, *reasons]),
             hint=f"the drain continues in the background; run `cloudless node drain {node_id} --deadline "
             "DURATION` to stop any tasks that remain after that time",
         ) from None
+
+
+def _stop_if_blocked(client: Client, node_id: str, causes: WaitCauses) -> None:
+    """Raise WaitTimeout if no task can leave a node unless a user acts."""
+    tasks = [task for task in _list_tasks(client, node_id) if task.state not in TERMINAL_STATES]
+    responses = []
+    for namespace, name in dict.fromkeys((task.desired.namespace, task.desired.workload) for task in tasks):
+        try:
+            responses.append(get_rollout(client, namespace, name))
+        except UserError:  # The workload was deleted, or the caller cannot read it.
+            return
+        causes.observe(responses[-1])
+        if not responses[-1].wait.needs_user:
+            return
+    if responses and all(map(causes.needs_user, responses)):
+        error = build_blocked_error(responses[:SHOWN_MAX])
+        raise WaitTimeout(
+            f"the remaining tasks cannot leave node {node_id}:\n{error.message}",
+            hint="the drain continues once another node fits and has the tasks' volumes (`cloudless volume move`); to "
+            f"stop the tasks instead, run `cloudless node drain {node_id} --deadline DURATION`; to cancel the drain, "
+            f"run `cloudless node uncordon {node_id}`",
+        ).with_reason(error.reason_code)
 
 
 def _only_docker_is_awaited(client: Client, node: Node) -> bool:

@@ -25,8 +25,8 @@ _POLL_INTERVAL_FRACTION = 0.1
 """The poll interval as a fraction of the elapsed time, so short waits end promptly and long waits poll rarely."""
 _PROXY_START_S = 30.0
 REPEAT_PERIOD_S = 30.0
-"""The time after which a pending reason is reported again if it has returned, or if its transferred amount changed."""
-_AMOUNT = re.compile(r":? [\d.]+(?: ?[kKMGT]?i?B)? of [\d.]+ ?[kKMGT]?i?B\b")
+"""The time after which a pending reason is reported again if it has returned, or if only its progress has changed."""
+_AMOUNT = re.compile(r":? [\d.]+(?: ?[kKMGT]?i?B)? of [\d.]+ ?[kKMGT]?i?B\b| (?:in|waiting) \d+ s\b")
 
 
 def wait_for(
@@ -50,6 +50,8 @@ def wait_for(
         try:
             done, value, missing = poll()
         except (Unavailable, CommitUncertain) as error:
+            if isinstance(error, WaitTimeout) and error.needs_user:
+                raise
             done, missing = False, error.message
             reporter.unmute()  # The next reason shows that the cluster has recovered.
         if done:

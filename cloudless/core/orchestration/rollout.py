@@ -61,6 +61,7 @@ from cloudless.core.state.cluster_view import View, Workload, record_unchanged
 from cloudless.core.state.releases import is_rolled_back_with_release
 from cloudless.core.volumes.claims import has_move
 from cloudless.core.volumes.database_versions import find_converted_volume
+from cloudless.core.waits import Wait, WaitReason
 
 PROGRESS_WRITE_INTERVAL_MS = 2_000
 """The minimum interval between progress writes. Progress that is not written yet still prevents a timeout."""
@@ -70,6 +71,7 @@ BLOCKERS_LENGTH_MAX = 400
 """The maximum number of characters of the blocker description that are stored in the rollout status."""
 _NO_DEADLINE_IN = (RolloutPhase.PAUSED, RolloutPhase.AWAITING_PROMOTION, RolloutPhase.FAILED)
 _Phase = RolloutPhase
+_HELD_PHASES = {_Phase.PAUSED: WaitReason.PAUSED, _Phase.AWAITING_PROMOTION: WaitReason.AWAITING_PROMOTION}
 UNDONE_BY_USER = "undone by a user"
 """The stored cause of a manual rollback. It is compared later, so it must not be reworded."""
 _REPLACING = "tasks are being replaced"
@@ -89,7 +91,7 @@ class RolloutStep:
 
     change: Change | None = None
     limits: RolloutLimits = NO_LIMITS
-    waiting: tuple[str, ...] = ()
+    waiting: tuple[Wait, ...] = ()
     deadline_s: float | None = None
     overdue: bool = False
     awaits_baseline: bool = False
@@ -182,7 +184,8 @@ def plan_rollout(
         change = _write_status(view, workload, after, stamp, after.reason)
         already_reported = (after.phase, after.reason) == (status.phase, status.reason)
         return RolloutStep(replace(change, routine=already_reported))
-    waiting = (f"rollout: {status.reason}",) if status.phase is not _Phase.PROGRESSING and status.reason else ()
+    wait = _HELD_PHASES.get(status.phase, WaitReason.REMAINING_WORK).describe(f"rollout: {status.reason}")
+    waiting = (wait,) if status.phase is not _Phase.PROGRESSING and status.reason else ()
     stalled = stamp.now_ms - status.progress_at_ms >= STALL_TIMEOUT_S * 1000
     limits = replace(
         build_rollout_limits(record, status, replicas), stalled=stalled, failed=status.phase is _Phase.FAILED
@@ -204,7 +207,8 @@ def _await_baseline(
 
 
 def _hold_for_baseline(limits: RolloutLimits) -> RolloutStep:
-    return RolloutStep(None, limits, (_AWAITING_BASELINE,), BASELINE_POLL_S, awaits_baseline=True)
+    wait = WaitReason.TASKS_STARTING.describe(_AWAITING_BASELINE)
+    return RolloutStep(None, limits, (wait,), BASELINE_POLL_S, awaits_baseline=True)
 
 
 def _describe_wait(awaited: Sequence[UnmetDependency]) -> str:

@@ -69,6 +69,7 @@ class RolloutFacts:
     available: int | None = None
     surplus: int = 0
     crashing: str = ""
+    start_failed: bool = False
     rollback_in_s: int | None = None
     blocked_by: str = ""
     second_server: str = ""
@@ -150,10 +151,13 @@ def _describe_superseded(facts: RolloutFacts, generation: int) -> _Failure:
 
 
 def _describe_crashing(facts: RolloutFacts) -> _Failure:
-    """Describe a rollout whose new tasks are crashing. The tasks are still being restarted at this point."""
+    """Describe a rollout whose new tasks are crashing or cannot start. They are still being retried at this point."""
     name = facts.workload
     message = f"the tasks of workload {name} are crashing ({facts.crashing})"
     hint = f"run `cloudless workload logs {name} --previous` to see the tasks' output"
+    if facts.start_failed:
+        message = f"the tasks of workload {name} cannot start ({facts.crashing})"
+        hint = f"run `cloudless workload explain {name}`"
     if facts.rollback_in_s is not None:
         message += (
             f"; the workload will be rolled back automatically in {format_duration(facts.rollback_in_s)} "

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from cloudless.core.model import NodePhase, Resources, TaskState
+from cloudless.core.orchestration.current_wait import CurrentWait
 from cloudless.core.orchestration.node_downtime import node_downtime_s, runtime_key
 from cloudless.core.orchestration.per_node_planner import count_desired_tasks, count_surplus_tasks
 from cloudless.core.orchestration.prefetch.prefetch_status import list_prefetch_failures
@@ -31,6 +32,7 @@ from cloudless.core.orchestration.unhealthy_reasons import (
     describe_unhealthy,
     describe_unplaced,
     find_worst_crash,
+    is_start_failure,
 )
 from cloudless.core.orchestration.volumes.database_conflicts import find_second_server
 from cloudless.core.orchestration.workload_planner import plan_workload
@@ -126,12 +128,14 @@ class Explanation:
     - `available`: the number of replicas whose task uses the newest template and is available or has succeeded.
     - `crashing`: a description of a crash-looping task, or "" if there is none.
     - `crashes`, `last_crash`: see `find_worst_crash`.
+    - `start_failed`: see `is_start_failure`.
     - `surplus`: see `count_surplus_tasks`.
     - `rollback_in_s`: see `find_rollback_in_s`.
     - `blocked_by`: the name of a dependency that has failed permanently, or "" if there is none.
     - `second_server`: why a task is blocked as a second database server, or "" if no task is blocked.
     - `prefetch_error`: why a node cannot fetch the new image, or "" if no prefetch has failed.
     - `reason_codes`: the codes of some entries of `lines` and `hindrances`.
+    - `wait`: the most important reason why the workload is waiting.
     """
 
     summary: WorkloadSummary
@@ -144,12 +148,14 @@ class Explanation:
     crashing: str
     crashes: int
     last_crash: str
+    start_failed: bool
     surplus: int
     rollback_in_s: int | None
     blocked_by: str
     second_server: str
     prefetch_error: str
     reason_codes: Mapping[str, str]
+    wait: CurrentWait
 
 
 def task_display_state(view: View, task: Task) -> str:
@@ -261,12 +267,14 @@ def explain_workload(
         crashing=describe_crash_loop(inventory),
         crashes=crashes,
         last_crash=last_crash,
+        start_failed=is_start_failure(inventory),
         surplus=count_surplus_tasks(view, _get_workload(view, namespace, name).record, inventory),
         rollback_in_s=find_rollback_in_s(view, _get_workload(view, namespace, name).record, now_ms),
         blocked_by=failed.workload if failed is not None else "",
         second_server=find_second_server(view, _get_workload(view, namespace, name), inventory),
         reason_codes=awaited | dict.fromkeys(map(escape_controls, notices), ReasonCode.STOPS_FIRST.value),
         prefetch_error=escape_controls(next(iter(list_prefetch_failures(view, inventory)), "")),
+        wait=CurrentWait(),
     )
 
 

@@ -13,7 +13,7 @@ from itertools import takewhile
 
 from cloudless.core.model import TaskState
 from cloudless.core.orchestration.prefetch.prefetch_status import describe_prefetch
-from cloudless.core.orchestration.restart_backoff import describe_exit
+from cloudless.core.orchestration.restart_backoff import STABLE_MS, describe_exit, has_failed_to_start
 from cloudless.core.orchestration.task_inventory import Slot, TaskInventory
 from cloudless.core.scheduling import Diagnosis
 from cloudless.core.state.cluster_view import Task
@@ -81,10 +81,35 @@ def describe_crash_loop(inventory: TaskInventory) -> str:
 
 def find_worst_crash(inventory: TaskInventory) -> tuple[int, str]:
     """Return the highest crash count among the unavailable tasks of the newest template, and describe that task."""
+    worst = _find_most_restarted(inventory)
+    return (worst.crashes, _describe_restarts(worst)) if worst is not None else (0, "")
+
+
+def is_start_failure(inventory: TaskInventory) -> bool:
+    """Return whether the task that `describe_crash_loop` or `find_worst_crash` describes has failed to start."""
+    for slot in inventory.slots.values():
+        if slot.has_failed_update and slot.outcome.done is not None:
+            return has_failed_to_start(slot.outcome.done)
+        if _describe_start_failures(slot):
+            return True
+    worst = _find_most_restarted(inventory)
+    return worst is not None and has_failed_to_start(worst)
+
+
+def _find_most_restarted(inventory: TaskInventory) -> Task | None:
     new = (o for slot in inventory.slots.values() for o in slot.occupants if not o.outdated)
     crashed = (o.task for o in new if o.absent_s is None and not o.available and o.task.crashes)
-    worst = max(crashed, key=lambda task: task.crashes, default=None)
-    return (worst.crashes, _describe_restarts(worst)) if worst is not None else (0, "")
+    return max(
+        (task for task in crashed if not _has_outlived_crashes(task)), key=lambda task: task.crashes, default=None
+    )
+
+
+def _has_outlived_crashes(task: Task) -> bool:
+    """An agent resets the count only at the next exit, so a task that loses its readiness can have an old count."""
+    observed = task.observed
+    if observed is None or observed.state is not TaskState.RUNNING:
+        return False
+    return not observed.ready and observed.ready_since_ms - observed.started_at_ms >= STABLE_MS
 
 
 def _describe_start_failures(slot: Slot) -> str:
@@ -122,7 +147,8 @@ def _describe_task(task: Task) -> str:
 
 
 def _describe_restarts(task: Task) -> str:
-    return f"restarted {'once' if task.crashes == 1 else f'{task.crashes} times'}, {describe_exit(task)}"
+    times = "once" if task.crashes == 1 else f"{task.crashes} times"
+    return f"{'failed to start' if has_failed_to_start(task) else 'restarted'} {times}, {describe_exit(task)}"
 
 
 def _describe_last_exit(slot: Slot) -> list[str]:

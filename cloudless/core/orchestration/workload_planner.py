@@ -50,6 +50,7 @@ from cloudless.core.scheduling.pending_failovers import has_failed_over
 from cloudless.core.state.cluster_view import View, Workload, find_runtime_failure
 from cloudless.core.volumes.drive_fencing import find_wait_for_task
 from cloudless.core.volumes.recovery_state import describe_recovery_wait
+from cloudless.core.waits import Wait, WaitReason
 
 WAITING_LINES_MAX = 20
 
@@ -68,6 +69,7 @@ class WorkloadPlan:
     - `volume_conflict`: why a new task cannot use its volumes until a user acts, or "".
     - `unplaced_claims`: why no node fits the workloads that share a new claim with this workload, or "".
     - `has_pending_run`: a run is waiting to start, which any change in the cluster may allow.
+    - `run_waits`, `run_unplaced`: like `waiting` and `unplaced`, for that run.
     - `is_sidecar`: the plan depends on the tasks of another workload, even if it is not waiting for anything.
     """
 
@@ -75,7 +77,7 @@ class WorkloadPlan:
     name: str
     changes: tuple[Change, ...] = ()
     unplaced: tuple[tuple[int, Diagnosis], ...] = ()
-    waiting: tuple[str, ...] = ()
+    waiting: tuple[Wait, ...] = ()
     next_deadline_s: float | None = None
     preemptions: int = 0
     awaited: tuple[UnmetDependency, ...] = ()
@@ -84,6 +86,8 @@ class WorkloadPlan:
     unplaced_claims: str = ""
     is_sidecar: bool = False
     has_pending_run: bool = False
+    run_waits: tuple[Wait, ...] = ()
+    run_unplaced: tuple[tuple[int, Diagnosis], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,7 +175,7 @@ def plan_workload(
             f"the record of task {', '.join(unreadable)} cannot be read; the workload is left unchanged until "
             "the record is repaired"
         )
-        return WorkloadPlan(namespace, name, waiting=(waiting,))
+        return _plan_unreadable(namespace, name, waiting)
     workload = view.workloads.get((namespace, name))
     stamp = DecisionStamp(term, now_ms)
     capacity = capacity or FreeCapacity(view, unreachable_s)
@@ -182,13 +186,9 @@ def plan_workload(
     if reason := describe_recovery_wait(view, workload.record):
         return WorkloadPlan(namespace, name, waiting=(reason,))
     if keys.rollout(namespace, name) in view.quarantined:
-        return WorkloadPlan(
-            namespace, name, waiting=("the rollout record cannot be read, so the workload is left unchanged",)
-        )
+        return _plan_unreadable(namespace, name, "the rollout record cannot be read, so the workload is left unchanged")
     if keys.runs(namespace, name) in view.quarantined:
-        return WorkloadPlan(
-            namespace, name, waiting=("the run history cannot be read, so the workload is left unchanged",)
-        )
+        return _plan_unreadable(namespace, name, "the run history cannot be read, so the workload is left unchanged")
     if changes := plan_image_volume_records(view, workload.record, now_ms):
         return WorkloadPlan(namespace, name, changes)
     plan = _plan_active_workload(view, workload, stamp, unreachable_s, capacity)
@@ -196,6 +196,15 @@ def plan_workload(
     if not any(isinstance(put.record, TaskDesired) for change in changes for put in change.puts):
         changes = (*changes, *plan_page_checks(view, workload.record, term))
     return replace(plan, changes=changes)
+
+
+def _plan_unreadable(namespace: str, name: str, message: str) -> WorkloadPlan:
+    return WorkloadPlan(namespace, name, waiting=(WaitReason.RECORD_UNREADABLE.describe(message),))
+
+
+def _describe_awaited(awaited: Sequence[UnmetDependency]) -> tuple[Wait, ...]:
+    """The state of each dependency determines how its wait ends (see `current_wait`)."""
+    return tuple(WaitReason.REMAINING_WORK.describe(dependency.text) for dependency in awaited)
 
 
 def _plan_active_workload(
@@ -227,7 +236,7 @@ def _plan_active_workload(
         dependencies = (*dependencies, *map(UnmetDependency, step.waiting))
     runs = planner.plan(dependencies)
     if runs.holds_replicas:
-        waiting = tuple(dependency.text for dependency in awaited)
+        waiting = _describe_awaited(awaited)
         is_sidecar = bool(record.spec.container.sidecar_of.workload)
         plan = WorkloadPlan(record.namespace, record.name, waiting=waiting, awaited=awaited, is_sidecar=is_sidecar)
     else:
@@ -240,6 +249,8 @@ def _plan_active_workload(
         next_deadline_s=min(deadlines, default=None),
         preemptions=plan.preemptions + runs.preemptions,
         has_pending_run=runs.has_pending,
+        run_waits=tuple(runs.waiting),
+        run_unplaced=tuple(runs.unplaced),
     )
 
 
@@ -277,7 +288,7 @@ def _plan_replicas(
         reconciler = PerNodeReconciler(view, workload, inventory, stamp, capacity, step.limits, node_slots=node_slots)
     reconciler.reconcile()
     reconciler.plan_prefetches()
-    dependency_messages = tuple(dependency.text for dependency in awaited)
+    dependency_messages = _describe_awaited(awaited)
     if step.overdue:
         blockers = (
             *dependency_messages,
@@ -320,9 +331,7 @@ def _plan_orphaned_tasks(
     view: View, namespace: str, name: str, stamp: DecisionStamp, capacity: FreeCapacity
 ) -> WorkloadPlan:
     if keys.workload(namespace, name) in view.quarantined:
-        return WorkloadPlan(
-            namespace, name, waiting=("the workload record cannot be read, so its tasks are left unchanged",)
-        )
+        return _plan_unreadable(namespace, name, "the workload record cannot be read, so its tasks are left unchanged")
     active = [task for task in tasks_of(view, namespace, name) if task.active]
     for task in active:
         capacity.mark_stopping(task)
@@ -359,10 +368,12 @@ def _plan_deletion(
             )
     if not tasks:
         changes.append(delete_workload(workload, related_keys(view, record)))
-    return WorkloadPlan(record.namespace, record.name, tuple(changes), (), _truncate_lines(waiting))
+    waits = [WaitReason.TASKS_STOPPING.describe(message) for message in waiting]
+    return WorkloadPlan(record.namespace, record.name, tuple(changes), (), _truncate_lines(waits))
 
 
-def _truncate_lines(lines: Sequence[str]) -> tuple[str, ...]:
+def _truncate_lines(lines: Sequence[Wait]) -> tuple[Wait, ...]:
     if len(lines) <= WAITING_LINES_MAX:
         return tuple(lines)
-    return (*lines[: WAITING_LINES_MAX - 1], f"and {len(lines) - WAITING_LINES_MAX + 1} more")
+    shown, omitted = lines[: WAITING_LINES_MAX - 1], lines[WAITING_LINES_MAX - 1 :]
+    return (*shown, WaitReason.REMAINING_WORK.describe(f"and {len(omitted)} more"))

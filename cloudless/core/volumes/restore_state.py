@@ -15,6 +15,7 @@ from cloudless.core.text.backup_labels import format_backup_time, format_replay_
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.text.quantities import format_mb
 from cloudless.core.volumes.volume_lookup import find_volume, list_stale_nodes
+from cloudless.core.waits import NO_WAIT, Wait, WaitReason
 
 _ACTIVE_PHASES = (RestorePhase.DOWNLOADING, RestorePhase.SWITCHING, RestorePhase.UNDOING)
 _UNFINISHED_PHASES = (RestorePhase.DOWNLOADING, RestorePhase.SWITCHING, RestorePhase.FAILED)
@@ -106,34 +107,38 @@ def build_retry_action(record: VolumeRecord) -> ProblemAction:
     return build_action("backup restore", record.namespace, record.name, arguments=arguments)
 
 
-def describe_restore_wait(view: View, namespace: str, names: Iterable[str]) -> str:
+def describe_restore_wait(view: View, namespace: str, names: Iterable[str]) -> Wait:
     """Return why a restore prevents a task from starting with the named volumes, or "" if no restore does."""
     volumes = filter(None, (find_volume(view, namespace, name) for name in names))
-    return next(filter(None, (_describe_wait(view, stored.record) for stored in volumes)), "")
+    return next(filter(None, (_describe_wait(view, stored.record) for stored in volumes)), NO_WAIT)
 
 
-def _describe_wait(view: View, record: VolumeRecord) -> str:
+def _describe_wait(view: View, record: VolumeRecord) -> Wait:
     restore = record.restore
     if restore is None:
-        return ""
+        return NO_WAIT
     if restore.upgrade is not None:
-        return f"volume {record.name} is being {describe_restore_action(record)}" if is_switching(record) else ""
+        activity = f"volume {record.name} is being {describe_restore_action(record)}"
+        return WaitReason.VOLUME_BUSY.describe(activity) if is_switching(record) else NO_WAIT
     if is_undoing(record):
-        return f"the restore of volume {record.name} is being undone"
+        return WaitReason.VOLUME_BUSY.describe(f"the restore of volume {record.name} is being undone")
     if is_waiting_for_restore(view, record):
         progress = f"{format_mb(restore.restored_bytes >> 20)} of {format_mb(restore.source.size_bytes >> 20)}"
-        return f"volume {record.name} is being restored from a backup ({restore.message or progress})"
+        return WaitReason.VOLUME_BUSY.describe(
+            f"volume {record.name} is being restored from a backup ({restore.message or progress})"
+        )
     if restore.phase is not RestorePhase.FAILED:
-        return ""
+        return NO_WAIT
     if not is_data_available(view, record):
-        full_name = qualified(record.namespace, record.name)
-        return (
+        full_name, node = qualified(record.namespace, record.name), view.nodes.get(record.node_id)
+        reason = WaitReason.NODE_UNAVAILABLE if node is not None and not node.reachable else WaitReason.VOLUME_LOST
+        return reason.describe(
             f"volume {record.name} was not restored: {restore.message}. Run {build_retry_action(record)} "
             f"to try again, or `cloudless volume release {full_name}` to start with an empty volume"
         )
     if restore.node_id in list_stale_nodes(view):
-        return (
+        return WaitReason.NODE_UNAVAILABLE.describe(
             f"waiting for node {restore.node_id} to report its volumes: volume {record.name} may have been restored "
             "there after the cluster state was backed up. If the node is permanently lost, run `cloudless node remove`"
         )
-    return ""
+    return NO_WAIT

@@ -77,6 +77,7 @@ from cloudless.core.volumes.volume_lookup import (
     list_stale_nodes,
     monotonic_timestamp_ms,
 )
+from cloudless.core.waits import NO_WAIT, Wait, WaitReason
 
 GUARDS_MAX = 100
 """The maximum number of preconditions on other volumes when creating a claim. Transactions have a size limit."""
@@ -107,7 +108,7 @@ class Binding:
     volumes: tuple[tuple[str, str, StoredVolume | None], ...] = ()
     place: VolumeLocation | None = None
     new_volumes: tuple[str, ...] = ()
-    wait_reason: str = ""
+    wait_reason: Wait = NO_WAIT
     group: ClaimGroup | None = None
     guards: tuple[Precondition, ...] = ()
     conflict: str = ""
@@ -135,8 +136,8 @@ def find_binding(view: View, namespace: str, workload: str, volumes: Sequence[Vo
     if restore_wait := describe_restore_wait(view, namespace, names.values()):
         return Binding(namespace, lookups, places[0] if places else None, new_volumes, restore_wait)
     for _, name, stored in lookups:
-        wait_reason = wait_reason or (_describe_move(stored.record) if stored is not None else "")
-        wait_reason = wait_reason or (_describe_standby_wait(view, stored.record) if stored is not None else "")
+        wait_reason = wait_reason or (_describe_move(stored.record) if stored is not None else NO_WAIT)
+        wait_reason = wait_reason or (_describe_standby_wait(view, stored.record) if stored is not None else NO_WAIT)
         conflict = conflict or (
             _check_unrecorded_copies(view, namespace, name)
             if stored is None
@@ -147,7 +148,7 @@ def find_binding(view: View, namespace: str, workload: str, volumes: Sequence[Vo
             _check_stale_nodes(view, name) if name in new_volumes else _check_stale_move_target(view, stored)
         )
     if conflict and any(stored is not None and find_move(stored.record) for _, _, stored in lookups):
-        conflict = ""  # The move may resolve the conflict.
+        conflict, wait_reason = NO_WAIT, WaitReason.VOLUME_BUSY.describe(wait_reason)  # The move may resolve it.
     binding = Binding(namespace, lookups, places[0] if places else None, new_volumes, wait_reason, conflict=conflict)
     return (
         _join_group(view, binding, list_claims(persistent))
@@ -191,7 +192,7 @@ def _build_preconditions(view: View, namespace: str, names: Iterable[str]) -> tu
     )
 
 
-def describe_blocking_task(view: View, binding: Binding) -> str:
+def describe_blocking_task(view: View, binding: Binding) -> Wait:
     """Return a status message if a task must wait because a deleted workload's task is still using the same volume
     claim.
 
@@ -201,7 +202,11 @@ def describe_blocking_task(view: View, binding: Binding) -> str:
     """
     ids = [stored.record.id for _, name, stored in binding.volumes if stored is not None and is_claim(name)]
     task = find_leftover_task(view, binding.place.node_id, ids) if ids and binding.place is not None else None
-    return f"task {task.id} of a deleted workload still uses the volume and must exit first" if task is not None else ""
+    if task is None:
+        return NO_WAIT
+    return WaitReason.VOLUME_BUSY.describe(
+        f"task {task.id} of a deleted workload still uses the volume and must exit first"
+    )
 
 
 def bind(view: View, start: Change, binding: Binding, folder_times_ms: Mapping[str, int]) -> Change:
@@ -301,75 +306,76 @@ def find_stop_reason(view: View, task: Task) -> str:
     return ""
 
 
-def _describe_standby_wait(view: View, record: VolumeRecord) -> str:
+def _describe_standby_wait(view: View, record: VolumeRecord) -> Wait:
     """Return why a task must wait for a switch, or for a standby that may have been promoted since a state backup."""
     standby = find_standby(view, record)
     if standby is None or standby.node_id not in list_stale_nodes(view):
-        return describe_switch_stop(record)
-    return (
+        return WaitReason.VOLUME_BUSY.describe(describe_switch_stop(record))
+    return WaitReason.NODE_UNAVAILABLE.describe(
         f"waiting for node {standby.node_id} to report its volumes: volume {record.name} may have failed over to it "
         "after the cluster state was backed up. If the node is permanently lost, run `cloudless node remove`"
     )
 
 
-def _describe_move(record: VolumeRecord) -> str:
+def _describe_move(record: VolumeRecord) -> Wait:
     """Describe the progress of a volume move, or return "" if no move prevents its tasks from running."""
     move = find_blocking_move(record)
     if move is None:
-        return ""
+        return NO_WAIT
     copied, size = format_mb(move.copied_bytes >> 20), format_mb(move.size_bytes >> 20)
-    return (
+    return WaitReason.VOLUME_BUSY.describe(
         f"volume {record.name} is being moved to node {move.node_id} ({copied} of {size} copied); to keep it on its "
         f"current node, run `cloudless volume move {qualified(record.namespace, record.name)} --cancel`"
     )
 
 
-def _check_quarantined(view: View, namespace: str, names: Iterable[str]) -> str:
+def _check_quarantined(view: View, namespace: str, names: Iterable[str]) -> Wait:
     name = next((name for name in names if keys.volume(namespace, name) in view.quarantined), "")
-    return f"the record of volume {name} cannot be read; no task can start until the record is repaired" if name else ""
+    message = f"the record of volume {name} cannot be read; no task can start until the record is repaired"
+    return WaitReason.RECORD_UNREADABLE.describe(message) if name else NO_WAIT
 
 
-def _check_same_node(namespace: str, places: Sequence[VolumeLocation]) -> str:
+def _check_same_node(namespace: str, places: Sequence[VolumeLocation]) -> Wait:
     other = next((place for place in places if place.node_id != places[0].node_id), None)
     if other is None:
-        return ""
+        return NO_WAIT
     first, full_name = places[0], qualified(namespace, other.volume)
-    return (
+    return WaitReason.VOLUME_CONFLICT.describe(
         f"volume {first.volume} is on node {first.node_id} and volume {other.volume} is on node {other.node_id}, but "
         f"the task needs both; run `cloudless volume move {full_name} --to {first.node_id}` to put them on the same "
         "node, or `cloudless volume release` to abandon one of them"
     )
 
 
-def _check_unrecorded_copies(view: View, namespace: str, name: str) -> str:
+def _check_unrecorded_copies(view: View, namespace: str, name: str) -> Wait:
     """Check whether a leftover copy of a volume prevents a task from starting. Return the reason, or "".
 
     A leftover copy belongs to a volume that has no record.
     """
     if copies := find_undismissed_copies(view, namespace, name):
         node_ids, full_name = ", ".join(dict.fromkeys(copy.node_id for copy in copies)), qualified(namespace, name)
-        return (
+        return WaitReason.VOLUME_CONFLICT.describe(
             f"node {node_ids} has a leftover copy of volume {full_name}; run `cloudless volume adopt {full_name}` to "
             f"reuse it, or `cloudless volume release {full_name}` to start with an empty volume and keep the copy"
         )
-    return ""
+    return NO_WAIT
 
 
-def _check_stale_nodes(view: View, name: str) -> str:
+def _check_stale_nodes(view: View, name: str) -> Wait:
     """Return an error message if creating a volume must wait for nodes to report their volumes after a backup restore,
     or "" otherwise.
 
     A node that has not reported since the restore may already have the volume.
     """
     if stale_nodes := list_stale_nodes(view):
-        return (
+        return WaitReason.NODE_UNAVAILABLE.describe(
             f"cannot create volume {name}: waiting for node {', '.join(stale_nodes[:5])} to report its volumes after "
             "the cluster restore. If a node is permanently lost, run `cloudless node remove`"
         )
-    return ""
+    return NO_WAIT
 
 
-def _check_stale_move_target(view: View, stored: StoredVolume | None) -> str:
+def _check_stale_move_target(view: View, stored: StoredVolume | None) -> Wait:
     """Check whether a task must wait after a backup restore, because its volume may have moved to a node that has not
     reported yet. Return the reason for the delay.
 
@@ -379,16 +385,16 @@ def _check_stale_move_target(view: View, stored: StoredVolume | None) -> str:
     """
     move = stored.record.move if stored is not None else None
     if stored is None or move is None or move.node_id not in list_stale_nodes(view):
-        return ""
+        return NO_WAIT
     if move.ordered_at_ms <= stored.record.created_at_ms:  # The move had already ended.
-        return ""
-    return (
+        return NO_WAIT
+    return WaitReason.NODE_UNAVAILABLE.describe(
         f"waiting for node {move.node_id} to report its volumes: volume {stored.record.name} was being moved there "
         "when the backup was taken. If the node is permanently lost, run `cloudless node remove`"
     )
 
 
-def describe_newer_copy(view: View, record: VolumeRecord) -> str:
+def describe_newer_copy(view: View, record: VolumeRecord) -> Wait:
     """Return an error message if a node stores a copy of the volume that is newer than the volume's record, or ""
     otherwise.
 
@@ -401,7 +407,7 @@ def describe_newer_copy(view: View, record: VolumeRecord) -> str:
         copies = tuple(copy for copy in copies if copy.held.id != switch.id)
     newer = next((copy for copy in copies if copy.held.id not in own_ids and copy.held.created_at_ms > since_ms), None)
     if newer is None:
-        return ""
+        return NO_WAIT
     full_name = qualified(record.namespace, record.name)
     original = f"the volume on node {record.node_id}" if record.node_id else "the released volume"
     alternative = (
@@ -409,7 +415,7 @@ def describe_newer_copy(view: View, record: VolumeRecord) -> str:
         if record.node_id
         else f"To start with an empty volume and keep the copy, run `cloudless volume release {full_name}`"
     )
-    return (
+    return WaitReason.VOLUME_CONFLICT.describe(
         f"a copy of volume {record.name} on node {newer.node_id} is newer than {original}. To use the copy, run "
         f"`cloudless volume adopt {full_name} --id {newer.held.id}`. {alternative}"
     )

@@ -1398,6 +1398,39 @@ class RolloutOutcome(_message.Message):
 Global___RolloutOutcome: _TypeAlias = RolloutOutcome  # noqa: Y015
 
 @_typing.final
+class RolloutWait(_message.Message):
+    """The most important reason why a workload is waiting."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REASON_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    NEEDS_USER_FIELD_NUMBER: _builtins.int
+    HINT_FIELD_NUMBER: _builtins.int
+    reason: _builtins.str
+    """A stable code, such as "node-unavailable" or "volume-conflict". Later releases may add codes."""
+    message: _builtins.str
+    needs_user: _builtins.bool
+    """The wait cannot end unless a user acts, so a client can stop waiting. The rollout itself stays pending."""
+    hint: _builtins.str
+    """How to end the wait, unless `message` says so."""
+    def __init__(
+        self,
+        *,
+        reason: _builtins.str = ...,
+        message: _builtins.str = ...,
+        needs_user: _builtins.bool = ...,
+        hint: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hint", b"hint", "message", b"message", "needs_user", b"needs_user", "reason", b"reason"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RolloutWait: _TypeAlias = RolloutWait  # noqa: Y015
+
+@_typing.final
 class GetRolloutResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1440,6 +1473,8 @@ class GetRolloutResponse(_message.Message):
     AVAILABLE_IN_S_FIELD_NUMBER: _builtins.int
     READINESS_FAILURE_FIELD_NUMBER: _builtins.int
     REASON_CODES_FIELD_NUMBER: _builtins.int
+    WAIT_FIELD_NUMBER: _builtins.int
+    START_FAILED_FIELD_NUMBER: _builtins.int
     available: _builtins.int
     """The number of replicas whose task uses the latest template and has either been ready for minReady or succeeded."""
     crashing: _builtins.str
@@ -1472,6 +1507,8 @@ class GetRolloutResponse(_message.Message):
     """
     readiness_failure: _builtins.str
     """With `rollout.rollbackRelease`, why a new task has used up the retries of its readiness probe. Since 0.12."""
+    start_failed: _builtins.bool
+    """The task that `crashing` and `last_crash` describe has failed to start, so it has no output. Since 0.14."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -1498,6 +1535,10 @@ class GetRolloutResponse(_message.Message):
     def reason_codes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The codes of some entries of `waiting` and `hindrances`, by text, as `CODE` or `CODE/SUBJECT`. Since 0.12."""
 
+    @_builtins.property
+    def wait(self) -> Global___RolloutWait:
+        """Absent if the leader is about to act, or if only the tasks themselves are starting or stopping. Since 0.14."""
+
     def __init__(
         self,
         *,
@@ -1520,10 +1561,12 @@ class GetRolloutResponse(_message.Message):
         available_in_s: _builtins.float | None = ...,
         readiness_failure: _builtins.str | None = ...,
         reason_codes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        wait: Global___RolloutWait | None = ...,
+        start_failed: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_prefetch_error", b"_prefetch_error", "_readiness_failure", b"_readiness_failure", "_rollback_in_s", b"_rollback_in_s", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "crashes", b"crashes", "header", b"header", "last_crash", b"last_crash", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "readiness_failure", b"readiness_failure", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "surplus", b"surplus", "waited_s", b"waited_s", "workload", b"workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_prefetch_error", b"_prefetch_error", "_readiness_failure", b"_readiness_failure", "_rollback_in_s", b"_rollback_in_s", "_start_failed", b"_start_failed", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "crashes", b"crashes", "header", b"header", "last_crash", b"last_crash", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "readiness_failure", b"readiness_failure", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "start_failed", b"start_failed", "surplus", b"surplus", "wait", b"wait", "waited_s", b"waited_s", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_prefetch_error", b"_prefetch_error", "_readiness_failure", b"_readiness_failure", "_rollback_in_s", b"_rollback_in_s", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "blocked_by", b"blocked_by", "crashes", b"crashes", "crashing", b"crashing", "header", b"header", "hindrances", b"hindrances", "last_crash", b"last_crash", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "readiness_failure", b"readiness_failure", "reason_codes", b"reason_codes", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "second_server", b"second_server", "surplus", b"surplus", "waited_s", b"waited_s", "waiting", b"waiting", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_prefetch_error", b"_prefetch_error", "_readiness_failure", b"_readiness_failure", "_rollback_in_s", b"_rollback_in_s", "_start_failed", b"_start_failed", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "blocked_by", b"blocked_by", "crashes", b"crashes", "crashing", b"crashing", "header", b"header", "hindrances", b"hindrances", "last_crash", b"last_crash", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "readiness_failure", b"readiness_failure", "reason_codes", b"reason_codes", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "second_server", b"second_server", "start_failed", b"start_failed", "surplus", b"surplus", "wait", b"wait", "waited_s", b"waited_s", "waiting", b"waiting", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__available: _TypeAlias = _typing.Literal["available"]  # noqa: Y015
     _WhichOneofArgType__available: _TypeAlias = _typing.Literal["_available", b"_available"]  # noqa: Y015
@@ -1539,6 +1582,8 @@ class GetRolloutResponse(_message.Message):
     _WhichOneofArgType__readiness_failure: _TypeAlias = _typing.Literal["_readiness_failure", b"_readiness_failure"]  # noqa: Y015
     _WhichOneofReturnType__rollback_in_s: _TypeAlias = _typing.Literal["rollback_in_s"]  # noqa: Y015
     _WhichOneofArgType__rollback_in_s: _TypeAlias = _typing.Literal["_rollback_in_s", b"_rollback_in_s"]  # noqa: Y015
+    _WhichOneofReturnType__start_failed: _TypeAlias = _typing.Literal["start_failed"]  # noqa: Y015
+    _WhichOneofArgType__start_failed: _TypeAlias = _typing.Literal["_start_failed", b"_start_failed"]  # noqa: Y015
     _WhichOneofReturnType__surplus: _TypeAlias = _typing.Literal["surplus"]  # noqa: Y015
     _WhichOneofArgType__surplus: _TypeAlias = _typing.Literal["_surplus", b"_surplus"]  # noqa: Y015
     _WhichOneofReturnType__waited_s: _TypeAlias = _typing.Literal["waited_s"]  # noqa: Y015
@@ -1557,6 +1602,8 @@ class GetRolloutResponse(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__readiness_failure) -> _WhichOneofReturnType__readiness_failure | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__rollback_in_s) -> _WhichOneofReturnType__rollback_in_s | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__start_failed) -> _WhichOneofReturnType__start_failed | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__surplus) -> _WhichOneofReturnType__surplus | None: ...
     @_typing.overload

@@ -67,10 +67,11 @@ class ReleaseWait:
                 is_running = self._release.auto_rollback.state != pb.AUTO_ROLLBACK_STATE_WAITING
             wait_for(self._poll_decision, self._remaining_s, "running")
         except WaitTimeout as error:
-            error.hint = (
+            rollback = (
                 f"the cluster rolls back release {self._number} unless it becomes ready; run `cloudless compose "
-                f"history {self._selection}` to see the result, or increase --wait-timeout"
+                f"history {self._selection}` to see the result"
             )
+            error.hint = f"{error.hint}; {rollback}" if error.needs_user else f"{rollback}, or increase --wait-timeout"
             if self._release.status == pb.RELEASE_STATUS_FAILED:
                 raise self._build_error(error.hint) from error
             raise

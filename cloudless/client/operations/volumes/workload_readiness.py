@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 
 from cloudless.client.operations.polling import wait_for, wait_for_network
 from cloudless.client.operations.tasks.queries import list_tasks
 from cloudless.client.operations.volumes.database_probe import is_database_starting
 from cloudless.client.operations.workloads.queries import list_workloads
+from cloudless.client.operations.workloads.rollouts import get_rollout
+from cloudless.client.operations.workloads.wait_causes import WaitCauses
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.project_workloads import mounts_volume
 from cloudless.core.volumes.database_server_identity import may_start_server
-from cloudless.errors import WaitTimeout
+from cloudless.errors import NotFound, WaitTimeout
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.workload_pb2 import Workload
 
@@ -29,12 +32,20 @@ def wait_for_workloads(client: Client, volumes: Sequence[PersistentVolume], time
     namespace = volumes[0].namespace
     workloads: list[Workload] = []
     recovering: set[str] = set()
+    causes = WaitCauses(timeout_s)
+
+    def describe_start(name: str) -> str:
+        with suppress(NotFound):
+            response = get_rollout(client, namespace, name)
+            return causes.check(response, "; ".join(response.hindrances) or "starting")
+        return "starting"
 
     def poll() -> tuple[bool, None, dict[str, str]]:
         listed = list_workloads(client, namespace)
         users = [workload for workload in listed if any(mounts_volume(workload, volume.name) for volume in volumes)]
         workloads[:] = _add_dependents(users, listed)
-        starting = {workload.record.name: "starting" for workload in workloads if _is_starting(workload)}
+        names = (workload.record.name for workload in workloads if _is_starting(workload))
+        starting = {name: describe_start(name) for name in names}
         recovering.clear()
         recovering.update(_list_recovering(client, [user for user in users if user.summary.ready]))
         starting |= dict.fromkeys(recovering, "the database is starting")
@@ -44,7 +55,7 @@ def wait_for_workloads(client: Client, volumes: Sequence[PersistentVolume], time
         wait_for(poll, min(timeout_s, TIMEOUT_S_MAX), "ready: the workloads")
         wait_for_network(client, namespace, (workload.record.name for workload in workloads))
     except WaitTimeout as error:
-        warn(error.message)
+        warn(str(error) if error.needs_user else error.message)
     for workload in workloads:
         name = f"{namespace}/{workload.record.name}"
         if not _is_ready(workload):

@@ -12,6 +12,7 @@ from cloudless.client.operations.tasks.queries import list_tasks
 from cloudless.client.operations.workloads.dry_run_warnings import warn_about_workload
 from cloudless.client.operations.workloads.queries import explain_workload
 from cloudless.client.operations.workloads.rollout_watch import RolloutWatch
+from cloudless.client.operations.workloads.wait_causes import WaitCauses
 from cloudless.client.progress import warn
 from cloudless.client.transport.rpc_catalog import GET_ROLLOUT, LIST_REVISIONS, UPDATE_ROLLOUT
 from cloudless.client.transport.sync_client import Client
@@ -142,11 +143,13 @@ def wait_rolled_out(client: Client, namespace: str, name: str, timeout_s: float,
 
     `applied` is the generation that was just applied, if any. Raises RolloutFailed if the rollout fails, is rolled back
     or is superseded, or if the tasks failed permanently. Raises WaitTimeout with the reason why the rollout is still
-    pending. If only the termination of old tasks is pending at the timeout, the wait succeeds with a warning.
+    pending, at the timeout or as soon as only a user can end the wait. If only the termination of old tasks is pending
+    at the timeout, the wait succeeds with a warning.
     """
     goal: RolloutTarget | None = None
     response = GetRolloutResponse()
     watch = RolloutWatch(client, namespace, timeout_s)
+    causes = WaitCauses(timeout_s)
 
     def poll() -> tuple[bool, str, str]:
         nonlocal goal, response
@@ -160,6 +163,7 @@ def wait_rolled_out(client: Client, namespace: str, name: str, timeout_s: float,
             )
             goal = RolloutTarget(namespace, name, rollout, generation)
         done, missing = check_rollout(response, goal)
+        missing = missing if done else causes.check(response, missing)
         return done, format_task_counts(response.workload.summary), f"{goal.qualified_name}: {missing}"
 
     try:
@@ -168,6 +172,8 @@ def wait_rolled_out(client: Client, namespace: str, name: str, timeout_s: float,
         if isinstance(error, WaitTimeout) and is_only_stopping(response):
             warn_about_stopping(response)
             return format_task_counts(response.workload.summary)
+        if isinstance(error, WaitTimeout) and error.needs_user:
+            raise
         if response.blocked_by:
             report_last_output(client, namespace, response.blocked_by)
         elif goal is not None:
@@ -187,6 +193,7 @@ def wait_completed(client: Client, namespace: str, name: str, timeout_s: float) 
     job = f"{namespace}/{name}"
     log_source = name
     watch = RolloutWatch(client, namespace, timeout_s)
+    causes = WaitCauses(timeout_s)
 
     def poll() -> tuple[bool, str, str]:
         nonlocal log_source
@@ -211,11 +218,10 @@ def wait_completed(client: Client, namespace: str, name: str, timeout_s: float) 
                 hint=f"run `cloudless workload logs {job}` to see why, or `cloudless workload restart {job}` "
                 "to run the job again",
             )
-        return (
-            summary.state == "COMPLETED",
-            format_task_counts(summary),
-            f"{namespace}/{name}: {summary.completed} of {summary.desired} completed",
-        )
+        if summary.state == "COMPLETED":
+            return True, format_task_counts(summary), ""
+        progress = "; ".join((f"{job}: {summary.completed} of {summary.desired} completed", *response.hindrances))
+        return False, "", causes.check(response, progress)
 
     try:
         return wait_for(poll, timeout_s, f"completed: {namespace}/{name}", lambda: watch.blocked_s)

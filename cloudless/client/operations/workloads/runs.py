@@ -6,6 +6,8 @@ from collections.abc import Sequence
 from contextlib import AbstractContextManager
 
 from cloudless.client.operations.polling import wait_for
+from cloudless.client.operations.workloads.rollouts import get_rollout
+from cloudless.client.operations.workloads.wait_causes import WaitCauses
 from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.rpc_catalog import LIST_RUNS, START_RUN
 from cloudless.client.transport.sync_client import Client
@@ -41,9 +43,12 @@ def get_run(client: Client, namespace: str, name: str, number: int, *, read: Rea
 
 def wait_for_run(client: Client, namespace: str, name: str, number: int, timeout_s: float) -> RunStatus:
     """Wait until a run has ended, whatever its result. Raises WaitTimeout."""
+    causes = WaitCauses(timeout_s)
 
     def poll() -> tuple[bool, RunStatus, str]:
         run = get_run(client, namespace, name, number)
+        if run.state == "PENDING" and run.message:
+            causes.check(get_rollout(client, namespace, name), run.message)
         progress = f"run {number} is {run.state.lower()}" + (f" as task {run.task_id}" if run.task_id else "")
         return run.state not in ACTIVE_STATES, run, ": ".join(filter(None, (progress, escape_controls(run.message))))
 

@@ -28,6 +28,7 @@ from cloudless.core.artifacts.references import describe_pins, require_pushed
 from cloudless.core.manifest import diff_fields
 from cloudless.core.model import WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration import SpecChange, count_planned, explain_workload, find_revision, find_rollout
+from cloudless.core.orchestration.current_wait import CurrentWait
 from cloudless.core.orchestration.revisions import renew_template
 from cloudless.core.orchestration.rollout_operations import pause, promote, restart, resume, undo
 from cloudless.core.orchestration.task_inventory import tasks_of
@@ -212,11 +213,22 @@ def _describe_rollout(view: View, workload: Workload, now_ms: int) -> pb.GetRoll
         second_server=explanation.second_server,
         prefetch_error=explanation.prefetch_error or None,
         readiness_failure=_find_readiness_failure(view, record),
+        wait=_to_wait_message(explanation.wait),
+        start_failed=explanation.start_failed or None,
     )
     rollout = find_rollout(view, record)
     if rollout is not None and rollout.record.rollout == record.rollout_generation:
         response.rollout.CopyFrom(codec.to_message(rollout.record, objects_pb2.RolloutRecord))
     return response
+
+
+def _to_wait_message(current: CurrentWait) -> pb.RolloutWait | None:
+    if not current.wait:
+        return None
+    message = escape_controls(current.wait)
+    return pb.RolloutWait(
+        reason=current.wait.reason.code, message=message, needs_user=current.needs_user, hint=current.hint
+    )
 
 
 def _find_readiness_failure(view: View, record: WorkloadRecord) -> str | None:

@@ -18,6 +18,7 @@ from cloudless.core.scheduling.scorers import Scorer
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.tasks.task_template import build_task_spec
 from cloudless.core.volumes.claims import ClaimGroup
+from cloudless.core.waits import NO_WAIT, OBSTACLE_REASONS, Wait, WaitReason
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +29,7 @@ class GroupPlacement:
     """
 
     node_id: str = ""
-    wait_reason: str = ""
+    wait_reason: Wait = NO_WAIT
 
 
 def plan_group_placement(
@@ -73,17 +74,19 @@ def evict_separated_tasks(view: View, record: WorkloadRecord, inventory: TaskInv
         ]
 
 
-def find_group_blocker(request: PlacementRequest, old: Occupant, capacity: FreeCapacity) -> str:
+def find_group_blocker(request: PlacementRequest, old: Occupant, capacity: FreeCapacity) -> Wait:
     """Return why `request` could not be placed on its group's node after `old` has terminated, or "" if it could."""
     prefix = f"placement group {request.placement.group} runs on node {request.group_node}, but the node"
     node = capacity.nodes.get(request.group_node)
     if node is None:
-        return f"{prefix} was removed"
+        return WaitReason.NODE_UNAVAILABLE.describe(f"{prefix} was removed")
     if (obstacle := find_static_obstacle(request, node.records)) is not None:
-        return f"{prefix} {obstacle.singular}"
+        return OBSTACLE_REASONS[obstacle.code].describe(f"{prefix} {obstacle.singular}")
     desired = old.task.desired
     lacks = request.requests.lacking(node.free + desired.spec.requests if desired.node_id == node.id else node.free)
-    return f"{prefix} lacks {' and '.join(lacks)} for the replacement" if lacks else ""
+    if not lacks:
+        return NO_WAIT
+    return WaitReason.NO_CAPACITY.describe(f"{prefix} lacks {' and '.join(lacks)} for the replacement")
 
 
 def _list_group_tasks(view: View, record: WorkloadRecord) -> list[Task]:

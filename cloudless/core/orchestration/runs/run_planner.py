@@ -24,8 +24,9 @@ from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.orchestration.volumes.rollout_overlap import must_release_database
 from cloudless.core.plan import Change
 from cloudless.core.reason_codes import ReasonCode, to_stored_code
-from cloudless.core.scheduling import FreeCapacity
+from cloudless.core.scheduling import Diagnosis, FreeCapacity
 from cloudless.core.state.cluster_view import View, Workload, feature_level_of
+from cloudless.core.waits import NO_WAIT, Wait, WaitReason
 
 MESSAGE_LENGTH_MAX = 400
 
@@ -43,6 +44,8 @@ class RunPlan:
     preemptions: int = 0
     holds_replicas: bool = False
     has_pending: bool = False
+    waiting: list[Wait] = field(default_factory=list)
+    unplaced: list[tuple[int, Diagnosis]] = field(default_factory=list)
 
 
 class RunPlanner:
@@ -145,13 +148,15 @@ class RunPlanner:
         """Return the change that creates the run's task. If the run must wait, record the reason instead."""
         overlapped_id = self._find_overlapped_task_id(run)
         reason = self._await_conditions(run) or self._await_earlier_runs(run)
-        reason = reason or ("" if overlapped_id else self._await_replicas(run))
+        reason = reason or (NO_WAIT if overlapped_id else self._await_replicas(run))
         starter = RunStarter(self._view, self._workload, self._inventory, self._stamp, self._capacity, run=run)
         started = None if reason else starter.plan_start(overlapped_id)
         self._plan.changes += starter.changes
         self._plan.deadlines += starter.deadlines
         self._plan.preemptions = starter.preemptions
         if started is None:
+            self._plan.waiting += [reason] if reason else starter.waiting
+            self._plan.unplaced += starter.unplaced
             message = (reason or starter.describe_wait())[:MESSAGE_LENGTH_MAX]
             self._history = update_run(self._history, replace(run, message=message))
             return None
@@ -172,16 +177,17 @@ class RunPlanner:
         self._plan.holds_replicas |= self._is_exclusive
         return change
 
-    def _await_conditions(self, run: Run) -> str:
+    def _await_conditions(self, run: Run) -> Wait:
         if run.trigger is RunTrigger.SCHEDULE and status.is_automation_paused(self._view):
-            return "schedules are paused until an admin runs `cloudless cluster resume`"
+            message = "schedules are paused until an admin runs `cloudless cluster resume`"
+            return WaitReason.AUTOMATION_PAUSED.describe(message)
         if self._record.spec.schedule is None:
-            return ""
+            return NO_WAIT
         unmet = check_dependencies(self._view, self._record, self._stamp.now_ms, self._inventory.unreachable_s)
         self._plan.deadlines += [dependency.due_s for dependency in unmet if dependency.due_s is not None]
-        return unmet[0].text if unmet else ""
+        return WaitReason.DEPENDENCY.describe(unmet[0].text) if unmet else NO_WAIT
 
-    def _await_earlier_runs(self, run: Run) -> str:
+    def _await_earlier_runs(self, run: Run) -> Wait:
         """Apply the overlap policy. Two pre-deploy steps never overlap, even if they belong to different rollouts."""
         schedule, blocking = self._record.spec.schedule, self._live
         policy = schedule.overlap if schedule else OverlapPolicy.ALLOW
@@ -196,8 +202,9 @@ class RunPlanner:
             others = {other.task_id for other in self._history.runs if not other.step}
             blocking = [task for task in blocking if run.step and task.id not in others]
         if not blocking:
-            return ""
-        return f"waiting for run {blocking[0].desired.run} to end on node {blocking[0].desired.node_id}"
+            return NO_WAIT
+        first = blocking[0].desired
+        return WaitReason.DEPENDENCY.describe(f"waiting for run {first.run} to end on node {first.node_id}")
 
     def _find_overlapped_task_id(self, run: Run) -> str:
         """Return the replica that keeps its volumes during a pre-deploy step (`rollout.overlapVolumes`), or ""."""
@@ -208,21 +215,23 @@ class RunPlanner:
             return ""
         return min(self._replicas, key=lambda replica: replica.task.desired.slot).task.id
 
-    def _await_replicas(self, run: Run) -> str:
+    def _await_replicas(self, run: Run) -> Wait:
         if not self._is_exclusive:
-            return ""
+            return NO_WAIT
         if run.step and (reason := self._stop_replicas()):
             return reason
         users = [*self._replicas, *(occupant for occupant in self._inventory.stopping if not occupant.lost)]
-        return f"waiting for task {users[0].task.id} to release its volumes" if users else ""
+        if not users:
+            return NO_WAIT
+        return WaitReason.VOLUME_BUSY.describe(f"waiting for task {users[0].task.id} to release its volumes")
 
-    def _stop_replicas(self) -> str:
+    def _stop_replicas(self) -> Wait:
         """Stop the replicas for a pre-deploy step. Return why they cannot be stopped yet, or ""."""
         stopper = ReplicaStopper(self._view, self._workload, self._inventory, self._stamp, self._capacity)
         stopper.plan_stops(self._replicas)
         self._plan.changes += stopper.changes
         self._plan.holds_replicas = True
-        return next(iter(stopper.waiting), "")
+        return next(iter(stopper.waiting), NO_WAIT)
 
 
 def _describe_update(stored: RunHistory, history: RunHistory) -> Change:

@@ -25,6 +25,7 @@ from cloudless.core.scheduling import PlacementRequest
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.node_features import field_feature_of
 from cloudless.core.volumes.task_binding import Binding
+from cloudless.core.waits import NO_WAIT, Wait
 
 RUN_SLOT = 0
 
@@ -68,10 +69,10 @@ class RunStarter(SlotReconciler):
             needs=tuple(sorted({*request.needs, field_feature_of(feature_gates.RUNS)})),
         )
 
-    def _bind_to_owner(self, slot: Slot, binding: Binding) -> str:
+    def _bind_to_owner(self, slot: Slot, binding: Binding) -> Wait:
         record = self.workload.record
         if not record.spec.container.sidecar_of.workload:
-            return ""
+            return NO_WAIT
         choice = choose_owner(self.view, record, record.spec.container.sidecar_of, binding.place, (), for_run=True)
         if choice.task is not None:
             self._owners[slot.number] = choice.task

@@ -19,7 +19,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import NamedTuple
 
-from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
+from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PENDING_START_ANNOTATION
 from cloudless.core.identity.privileges import find_privileges
 from cloudless.core.model import NodeOperator, NodeTerm, SidecarOf, TaskState, WorkloadMode, WorkloadRecord
 from cloudless.core.model.node import NODE_LABEL
@@ -28,13 +28,18 @@ from cloudless.core.scheduling import PlacementRequest
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.task_binding import VolumeLocation
+from cloudless.core.waits import NO_WAIT, Wait, WaitReason
 
 
 class OwnerChoice(NamedTuple):
     """The task that a new sidecar task joins, or the reason why the sidecar must wait."""
 
     task: Task | None = None
-    wait_reason: str = ""
+    wait_reason: Wait = NO_WAIT
+
+
+def _wait(reason: WaitReason, message: str) -> OwnerChoice:
+    return OwnerChoice(wait_reason=reason.describe(message))
 
 
 def choose_owner(
@@ -53,10 +58,14 @@ def choose_owner(
     """
     own_tasks = [task for task in tasks_of(view, record.namespace, record.name) if not task.desired.run]
     if ONE_OFF_ANNOTATION in record.annotations and own_tasks:
-        return OwnerChoice(wait_reason="the task of `compose run` is not replaced, because its command would run twice")
+        return _wait(
+            WaitReason.REMAINING_WORK, "the task of `compose run` is not replaced, because its command would run twice"
+        )
     owner = view.workloads.get((record.namespace, sidecar.workload))
     if owner is None:
-        return OwnerChoice(wait_reason=f"waiting for workload {sidecar.workload}, which does not exist yet")
+        return _wait(
+            WaitReason.DEPENDENCY_STOPPED, f"waiting for workload {sidecar.workload}, which does not exist yet"
+        )
     active = [
         task for task in tasks_of(view, record.namespace, sidecar.workload) if task.active and not task.desired.run
     ]
@@ -68,19 +77,22 @@ def choose_owner(
     ]
     if not candidates:
         state = "ready" if sidecar.when_ready else "running"
-        return OwnerChoice(wait_reason=f"the sidecar is waiting for a {state} task of workload {sidecar.workload}")
+        reason = WaitReason.DEPENDENCY_STOPPED if stays_stopped(owner.record) else WaitReason.DEPENDENCY
+        return _wait(reason, f"the sidecar is waiting for a {state} task of workload {sidecar.workload}")
     candidates = [task for task in candidates if sidecar.privileged_owner or not _has_privileges(task)]
     if not candidates:
-        return OwnerChoice(
-            wait_reason=f"the sidecar cannot join workload {sidecar.workload}, because that workload has privileges; "
-            "set `sidecarOf.privilegedOwner: true`, or run `cloudless compose up` for the whole Compose project"
+        return _wait(
+            WaitReason.SIDECAR_CONFLICT,
+            f"the sidecar cannot join workload {sidecar.workload}, because that workload has privileges; "
+            "set `sidecarOf.privilegedOwner: true`, or run `cloudless compose up` for the whole Compose project",
         )
     if volume is not None and all(task.desired.node_id != volume.node_id for task in candidates):
         node_id = candidates[0].desired.node_id
-        return OwnerChoice(
-            wait_reason=f"the sidecar must run on node {node_id} with workload {sidecar.workload}, but its volume "
+        return _wait(
+            WaitReason.SIDECAR_CONFLICT,
+            f"the sidecar must run on node {node_id} with workload {sidecar.workload}, but its volume "
             f"{volume.volume} is on node {volume.node_id}; give both workloads the same `placement.group`, or run "
-            f"`cloudless volume move {qualified(record.namespace, volume.volume)} --to {node_id}`"
+            f"`cloudless volume move {qualified(record.namespace, volume.volume)} --to {node_id}`",
         )
     candidates = [task for task in candidates if volume is None or task.desired.node_id == volume.node_id]
     generation = owner.record.task_generation
@@ -108,6 +120,12 @@ def find_lost_owner(view: View, occupant: Occupant) -> str:
     if owner is None or owner.ended or (occupant.unknown and not owner.wanted):
         return f"the sidecar's owner, task {owner_id}, has stopped"
     return ""
+
+
+def stays_stopped(record: WorkloadRecord) -> bool:
+    """Return whether a workload gets no task unless a user starts it."""
+    is_scaled_down = record.spec.mode is not WorkloadMode.PER_NODE and not record.spec.replicas
+    return is_scaled_down and PENDING_START_ANNOTATION not in record.annotations
 
 
 def _has_privileges(task: Task) -> bool:

@@ -25,6 +25,7 @@ from cloudless.core.scheduling.filters import find_obstacle, find_obstacles
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.task_template import build_task_spec
 from cloudless.core.volumes.claims import ClaimGroup, list_claimed_nodes
+from cloudless.core.waits import NO_WAIT, Wait, find_obstacle_reason
 
 _TRANSIENT_CODES = frozenset(
     {"offline", "enrolling", "cordoned", "draining", "not-starting", "condition", "capacity", "host-port"}
@@ -41,7 +42,7 @@ class NodeChoice:
     """
 
     avoid: tuple[str, ...] = ()
-    wait_reason: str = ""
+    wait_reason: Wait = NO_WAIT
 
 
 def choose_first_node(
@@ -65,10 +66,12 @@ def choose_first_node(
         purpose = (
             f"to share volume {group.claims[0]}" if group.claims else f"as placement group {request.placement.group}"
         )
-        return NodeChoice(
-            wait_reason=f"workloads {names} must run on the same node {purpose}, but no suitable node "
+        obstacles = (find_obstacle(request, capacity.nodes[node_id], nearby) for node_id in suitable)
+        wait = find_obstacle_reason([obstacle.code for obstacle in obstacles if obstacle]).describe(
+            f"workloads {names} must run on the same node {purpose}, but no suitable node "
             f"({' or '.join(suitable[:5])}) can accept the task now"
         )
+        return NodeChoice(wait_reason=wait)
     needed = _sum_requests(group.workloads)
     with_capacity = [
         node_id for node_id in best if node_id == preferred or needed.fits_in(capacity.nodes[node_id].free)

@@ -54,6 +54,7 @@ from cloudless.core.volumes.volume_lookup import (
     list_stale_nodes,
     monotonic_timestamp_ms,
 )
+from cloudless.core.waits import NO_WAIT, Wait, WaitReason
 
 _EXCLUSIONS = frozenset({"region", "zone", "node-selector", "node-affinity"})
 """The obstacles that come from the workload's placement rules.
@@ -84,7 +85,8 @@ def find_slot_binding(
     if to_database_image(template.spec) != to_database_image(record.spec) and find_converted_volume(
         view, record, template.spec
     ):
-        return replace(declared, wait_reason="the previous image cannot read the volume's converted data")
+        wait = WaitReason.REMAINING_WORK.describe("the previous image cannot read the volume's converted data")
+        return replace(declared, wait_reason=wait)
     if declared.new_volumes and declared.place is None:
         declared = _bind_to_ephemeral_data(view, record, template, slot, declared)
     if not _is_enabled(view, record):
@@ -187,18 +189,18 @@ def _bind_to_ephemeral_data(
     return replace(binding, place=VolumeLocation(names[0], node.id, node.info.agent_id), group=None)
 
 
-def _explain_restore_wait(view: View, record: WorkloadRecord, slot: int, name: str) -> str:
+def _explain_restore_wait(view: View, record: WorkloadRecord, slot: int, name: str) -> Wait:
     """Return the reason why a replica cannot start yet after the cluster was restored from a backup. Return "" if the
     slot can start. Only slots that have never run a task must wait.
 
     A node that has not reported yet may still have an image volume for the slot.
     """
     if not (unreported := list_stale_nodes(view)):
-        return ""
+        return NO_WAIT
     previous = _list_newest_tasks(view, record).get(slot)
     if previous is not None and previous.observed is not None and previous.observed.started_at_ms:
-        return ""
-    return (
+        return NO_WAIT
+    return WaitReason.NODE_UNAVAILABLE.describe(
         f"waiting for node {', '.join(unreported[:5])} to report its volumes after the cluster restore: volume "
         f"{name} may be stored there. If the node is permanently lost, run `cloudless node remove`"
     )
