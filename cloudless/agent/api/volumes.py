@@ -21,6 +21,7 @@ from cloudless.adapters.host.disk_stats import measure_space
 from cloudless.adapters.host.durable_files import sync_filesystem
 from cloudless.adapters.host.tar_stream import measure, pack, unpack
 from cloudless.adapters.host.untrusted_archive import unpack_untrusted
+from cloudless.agent.api.data_paths import check_paths
 from cloudless.agent.api.databases import search_directory, search_host_path
 from cloudless.agent.api.volume_profiles import profile_volumes
 from cloudless.agent.state.volume_trash import VolumeTrash
@@ -112,7 +113,10 @@ class AgentVolumes:
             return FindDatabasesResponse(is_incomplete=True)
         volume = self._volumes.get(request.volume_id)
         directory = volume_path(self._data_dir, volume.id) / (CLAIM_DATA if is_claim(volume.name) else "")
-        return await asyncio.to_thread(search_directory, directory, with_sqlite=request.with_sqlite)
+        response = await asyncio.to_thread(search_directory, directory, with_sqlite=request.with_sqlite)
+        has_files = await asyncio.to_thread(check_paths, directory, request.paths, is_claim=is_claim(volume.name))
+        response.has_files.update(has_files)
+        return response
 
     async def RestoreVolume(self, request: pb.RestoreVolumeRequest, context: Any) -> pb.RestoreVolumeResponse:
         self._require_ready()

@@ -61,15 +61,9 @@ from cloudless.core.compose.safeguards.risk import RiskKind
 from cloudless.core.compose.volume_claims import assign_claims
 from cloudless.core.model import ExecutorKind, ReleaseSource
 from cloudless.core.tasks.hostnames import INITIAL_HOSTNAMES_ANNOTATION
-from cloudless.errors import Conflict, InvalidSpec, NotFound, UserError
+from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from cloudless.rpc.v1.workload_pb2 import ApplyResult
-
-NO_DOCKER_MESSAGE = "containers cannot run because no node has Docker"
-DOCKER_HINT = (
-    "install and start Docker on the nodes; if Docker does not listen on /var/run/docker.sock, set "
-    "CLOUDLESS_DOCKER_HOST for the agents"
-)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -224,6 +218,11 @@ class Deployment:
         return self._facts.supports(level)
 
     @property
+    def has_chosen_name(self) -> bool:
+        """Return whether an option has set the project's name, instead of its files or its directory."""
+        return bool(self._choice.name)
+
+    @property
     def desired(self) -> DesiredProject:
         """Return the input for the planner. Building the images can change it."""
         return DesiredProject(project=self.project, conversion=self.conversion, full_conversion=self.full_conversion)
@@ -242,12 +241,10 @@ class Deployment:
     def check(self, leaving: Sequence[ObservedWorkload] = (), without: str = "") -> dict[str, ApplyResult]:
         """Validate the deployment with a dry run and return the result for each service.
 
-        Raises an error if a coordinator would reject the manifests or no node has Docker. Nothing is stored or pushed.
+        Raises an error if a coordinator would reject the manifests. Nothing is stored or pushed.
         The ports and host names of the `leaving` workloads are treated as free. The service `without` is excluded from
         the dry run.
         """
-        if self.lacks_docker:
-            raise UserError(NO_DOCKER_MESSAGE, hint=DOCKER_HINT)
         if missing := list(list_missing_external_values(self.conversion, self.inventory)):
             raise InvalidSpec(missing)
         if self.selection.build is False and self.builds:

@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from cloudless.client.compose.conversion_notes import report_conversion_notes
-from cloudless.client.compose.deployment import DOCKER_HINT, NO_DOCKER_MESSAGE, Deployment, build_placeholders
+from cloudless.client.compose.deployment import Deployment, build_placeholders
 from cloudless.client.compose.pending_uploads import list_differences
 from cloudless.client.compose.project_resources import list_outdated, read_values
-from cloudless.client.compose.safeguards.bind_mount_changes import require_no_hidden_volume
 from cloudless.client.compose.safeguards.common_ports import plan_with_free_ports
-from cloudless.client.compose.safeguards.deployment_confirmation import find_risks, report_effects
+from cloudless.client.compose.safeguards.deployment_confirmation import DeploymentReview
 from cloudless.client.compose.safeguards.secret_replacements import check_values
 from cloudless.client.compose.takeover.hook import NO_TAKEOVER, TakeoverHook
 from cloudless.client.progress import report, warn
 from cloudless.core.compose.plan.inventory import list_missing_external_values, strip_missing_references
 from cloudless.core.compose.plan.steps import RestartReason, UpPlan
 from cloudless.core.compose.plan.up import list_deferred, list_orphans, plan_up
+from cloudless.core.compose.safeguards.table import Violation
 from cloudless.errors import Conflict
 from cloudless.rpc.v1.workload_pb2 import PlannedWorkload
 
@@ -34,8 +35,10 @@ def dry_run_deployment(
     """
     conversion, inventory = deployment.conversion, deployment.inventory
     report_conversion_notes(conversion)
-    require_no_hidden_volume(deployment)
-    values, secret_risks = check_values(deployment, read_values(conversion.prerequisites))
+    desired = replace(deployment.desired, remove_orphans=remove_orphans)
+    review = DeploymentReview(deployment, desired, list(conversion.manifests))
+    _report_violations(review.violations)
+    values, secrets = check_values(deployment, read_values(conversion.prerequisites))
     orphans = list_orphans(deployment.desired, deployment.observed) if remove_orphans else []
     placeholders = build_placeholders(orphans)
     port_steps, planned, port_conflict = plan_with_free_ports(
@@ -50,7 +53,9 @@ def dry_run_deployment(
         service: planned_actions.get(manifest["metadata"]["name"], "")
         for service, manifest in conversion.manifests.items()
     }
-    deployment.review.show([*find_risks(deployment, actions), *secret_risks])
+    risks = review.find_risks(actions, secrets)
+    review.report_effects()
+    deployment.review.show(risks)
     differences = list_differences(deployment, values)
     outdated = list_outdated(deployment.client, deployment.namespace, values)
     updated = {service for difference in differences if difference.is_certain for service in difference.services}
@@ -74,14 +79,18 @@ def dry_run_deployment(
     )
 
 
+def _report_violations(violations: Sequence[Violation]) -> None:
+    for error, stops_plan in violations:
+        if stops_plan:
+            raise error
+        warn(f"{error.message}, so `up` would stop; {error.hint}")
+
+
 def _report_notes(deployment: Deployment) -> None:
-    if deployment.lacks_docker:
-        warn(f"{NO_DOCKER_MESSAGE}: {DOCKER_HINT}")
     for problem in list_missing_external_values(deployment.conversion, deployment.inventory):
         warn(str(problem))
     for orphan in list_orphans(deployment.desired, deployment.observed):
         report(f"note: {orphan.record.name} is no longer in the project")
-    report_effects(deployment)
 
 
 def _set_action(deployment: Deployment, planned: Sequence[PlannedWorkload], plan: UpPlan, action: str) -> None:

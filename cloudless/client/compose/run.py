@@ -18,7 +18,7 @@ from cloudless.client.compose.project_resources import read_values
 from cloudless.client.compose.releases.images import select_run_images
 from cloudless.client.compose.releases.run_after_rollback import keep_restored_image, start_rolled_back_dependencies
 from cloudless.client.compose.releases.uploads import upload_resources
-from cloudless.client.compose.safeguards.deployment_confirmation import review_after_build, review_deployment
+from cloudless.client.compose.safeguards.deployment_confirmation import DeploymentReview
 from cloudless.client.compose.safeguards.docker_writers import require_no_docker_writer
 from cloudless.client.compose.service_tasks.run_volumes import add_run_volumes, convert_run_volumes
 from cloudless.client.compose.service_tasks.temporary_workloads import remove_on_exit, with_unique_name
@@ -37,10 +37,8 @@ from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.manifests import Manifest, copy_manifest
 from cloudless.core.compose.plan.project_workloads import is_stopped
 from cloudless.core.compose.plan.write_conflicts import (
-    require_no_orphan_writer,
     require_no_second_instance,
     require_no_second_server,
-    require_no_shadowed_volume,
 )
 from cloudless.core.compose.project_identity import list_images
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
@@ -198,12 +196,13 @@ def _start_dependencies(deployment: Deployment, options: RunOptions, takeover_ho
     values = read_values(deployment.conversion.prerequisites)
     takeover_hook.require_decided(deployment)
     restore_hostnames(deployment)
-    require_no_orphan_writer(deployment.desired.exclude(options.service), deployment.observed)
-    require_no_shadowed_volume(deployment.desired, deployment.observed)
+    services = [service for service in deployment.conversion.manifests if service != options.service]
+    review = DeploymentReview(deployment, deployment.desired, services)
+    review.require_no_violation()
     require_no_docker_writer(deployment)
     dry_run = deployment.check(without=options.service)
-    values = review_deployment(deployment, values, dry_run, assume_yes=options.assume_yes)
-    upload_resources(deployment, values, before_push=lambda: review_after_build(deployment))
+    values = review.confirm(values, dry_run, assume_yes=options.assume_yes)
+    upload_resources(deployment, values, before_push=review.confirm_after_build)
     deployment.save_record()
     dependencies = deployment.desired.exclude(options.service)
     for service in start_rolled_back_dependencies(deployment, options.service, options.timeout_s):

@@ -38,7 +38,7 @@ from cloudless.client.compose.releases.uploads import submit_with_retries, uploa
 from cloudless.client.compose.safeguards.anonymous_volumes import confirm_renewal, renew_volumes
 from cloudless.client.compose.safeguards.checkout_changes import review_concurrent_releases
 from cloudless.client.compose.safeguards.common_ports import check_deployment
-from cloudless.client.compose.safeguards.deployment_confirmation import review_after_build, review_deployment
+from cloudless.client.compose.safeguards.deployment_confirmation import DeploymentReview
 from cloudless.client.compose.safeguards.docker_writers import require_no_docker_writer
 from cloudless.client.compose.service_lifecycle import remove_workloads
 from cloudless.client.compose.service_startup import run_services
@@ -56,10 +56,8 @@ from cloudless.core.compose.plan.up import (
     list_orphans,
     list_removals,
 )
-from cloudless.core.compose.plan.write_conflicts import (
-    require_no_write_conflict,
-)
 from cloudless.core.compose.safeguards.risk import RiskKind
+from cloudless.core.text.folder_names import describe_volume_name
 from cloudless.errors import TooLarge
 from cloudless.rpc.v1.workload_pb2 import ApplyResult, ResolvedImages
 
@@ -110,11 +108,12 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
         report(f"note: {deployment.safe_releases_note}")
     values = read_values(deployment.conversion.prerequisites)
     desired = _build_desired(deployment, options)
-    require_no_write_conflict(desired, deployment.observed)
+    renewed = _list_services_to_renew(deployment, options)
+    review = DeploymentReview(deployment, desired, list(desired.conversion.manifests), renewed)
+    review.require_no_violation()
     orphans = list_removals(desired, deployment.observed)
     dry_run = check_deployment(deployment, orphans, may_ask=not options.assume_yes)
-    renewed = _list_services_to_renew(deployment, options)
-    values = review_deployment(deployment, values, dry_run, assume_yes=options.assume_yes, renewed=renewed)
+    values = review.confirm(values, dry_run, assume_yes=options.assume_yes)
     if not options.assume_yes:
         confirm_renewal(deployment, renewed)
     takeover = takeover_hook.decide(deployment, assume_yes=options.assume_yes)
@@ -123,13 +122,7 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
     images = select_images(deployment, options.timeout_s)
     options = replace(options, outdated_services=images.outdated_services)
     claims = list_values(deployment.conversion.manifests.values(), "volumes", "claim")
-    upload_resources(
-        deployment,
-        values,
-        claims,
-        partial(predict_image_nodes, deployment),
-        partial(review_after_build, deployment, renewed),
-    )
+    upload_resources(deployment, values, claims, partial(predict_image_nodes, deployment), review.confirm_after_build)
     if orphans or renewed:  # Once services are removed or stopped, a refusal would leave the project incomplete.
         review_concurrent_releases(deployment)
         deployment.review.accept(RiskKind.CONCURRENT_RELEASE, RiskKind.OLDER_COMMIT)
@@ -246,13 +239,11 @@ def _report_leftovers(deployment: Deployment) -> None:
     claims = list_values(deployment.full_conversion.manifests.values(), "volumes", "claim")
     kept = [name for name in list_volumes(client, namespace) if name not in claims]
     if unused := [name for name in kept if not any(mounts_volume(workload, name) for workload in workloads)]:
-        hint = f"run `cloudless volume delete -n {namespace} NAME` to delete a volume"
-        report(f"note: volume {', '.join(unused)} still exists but is not mounted by any service; {hint}")
+        names = ", ".join(map(describe_volume_name, unused))
+        hint = f"mount it again, or download it with `cloudless volume export -n {namespace} NAME -f FILE.tar`"
+        report(f"note: volume {names} is not mounted by any service, but keeps its data; {hint}")
     for copy in list_image_volume_copies(client, namespace):
-        remedy = (
-            "run `cloudless volume adopt` to restore the volume from the leftover copy, or `cloudless volume "
-            "delete` to delete the copy"
-        )
+        remedy = "if the service lacks data, run `cloudless volume adopt` to use that copy"
         warn(f"node {copy.node_id} still stores a leftover copy of volume {copy.name} from an earlier task; {remedy}")
 
 

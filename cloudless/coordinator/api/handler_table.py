@@ -43,6 +43,7 @@ from cloudless.coordinator.api.compose_deploy.removal import ComposeRemovalHandl
 from cloudless.coordinator.api.compose_plan.data_upgrades import DataUpgradeHandlers
 from cloudless.coordinator.api.compose_plan.database_changes import DatabaseCheckHandler
 from cloudless.coordinator.api.compose_plan.handler import ComposePlanHandler
+from cloudless.coordinator.api.compose_plan.volume_search import VolumeSearchHandler
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.identity.ci_credentials import CiCredentialHandlers
 from cloudless.coordinator.api.identity.cluster_key import ClusterKeyHandlers
@@ -214,6 +215,7 @@ class HandlerTable:
                 ComposeDeployHandler(context, workloads),
                 ComposeRemovalHandler(context),
                 DatabaseCheckHandler(context),
+                VolumeSearchHandler(context),
                 DataUpgradeHandlers(context),
             ),
             "configs": (ConfigHandlers(access),),

@@ -45,6 +45,11 @@ class ComposeServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.CheckDatabasesRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.CheckDatabasesResponse.FromString,
                 _registered_method=True)
+        self.SearchVolumes = channel.unary_unary(
+                '/cloudless.rpc.v1.ComposeService/SearchVolumes',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.SearchVolumesRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.SearchVolumesResponse.FromString,
+                _registered_method=True)
         self.StartDataUpgrades = channel.unary_unary(
                 '/cloudless.rpc.v1.ComposeService/StartDataUpgrades',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.StartDataUpgradesRequest.SerializeToString,
@@ -85,6 +90,13 @@ class ComposeServiceServicer:
 
     def CheckDatabases(self, request, context):
         """Find the services whose database would reject its data or start without it. Nothing is changed. Since 0.13.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def SearchVolumes(self, request, context):
+        """Return the databases in volumes, and whether the given paths contain data. Since 0.14.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -139,6 +151,11 @@ def add_ComposeServiceServicer_to_server(servicer, server):
                     servicer.CheckDatabases,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.CheckDatabasesRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.CheckDatabasesResponse.SerializeToString,
+            ),
+            'SearchVolumes': grpc.unary_unary_rpc_method_handler(
+                    servicer.SearchVolumes,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.SearchVolumesRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_database__check__pb2.SearchVolumesResponse.SerializeToString,
             ),
             'StartDataUpgrades': grpc.unary_unary_rpc_method_handler(
                     servicer.StartDataUpgrades,
@@ -220,6 +237,33 @@ class ComposeService:
             '/cloudless.rpc.v1.ComposeService/CheckDatabases',
             cloudless_dot_rpc_dot_v1_dot_database__check__pb2.CheckDatabasesRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_database__check__pb2.CheckDatabasesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SearchVolumes(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.ComposeService/SearchVolumes',
+            cloudless_dot_rpc_dot_v1_dot_database__check__pb2.SearchVolumesRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_database__check__pb2.SearchVolumesResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -218,20 +218,26 @@ class FindDatabasesRequest(_message.Message):
     VOLUME_ID_FIELD_NUMBER: _builtins.int
     HOST_PATH_FIELD_NUMBER: _builtins.int
     WITH_SQLITE_FIELD_NUMBER: _builtins.int
+    PATHS_FIELD_NUMBER: _builtins.int
     volume_id: _builtins.str
     host_path: _builtins.str
     with_sqlite: _builtins.bool
     """Also search for SQLite files, which takes longer."""
+    @_builtins.property
+    def paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The paths in the volume to check for data. Since 0.14."""
+
     def __init__(
         self,
         *,
         volume_id: _builtins.str = ...,
         host_path: _builtins.str = ...,
         with_sqlite: _builtins.bool = ...,
+        paths: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["host_path", b"host_path", "storage", b"storage", "volume_id", b"volume_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["host_path", b"host_path", "storage", b"storage", "volume_id", b"volume_id", "with_sqlite", b"with_sqlite"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["host_path", b"host_path", "paths", b"paths", "storage", b"storage", "volume_id", b"volume_id", "with_sqlite", b"with_sqlite"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_storage: _TypeAlias = _typing.Literal["volume_id", "host_path"]  # noqa: Y015
     _WhichOneofArgType_storage: _TypeAlias = _typing.Literal["storage", b"storage"]  # noqa: Y015
@@ -269,21 +275,49 @@ class FindDatabasesResponse(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class HasFilesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.bool
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.bool = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     DATABASES_FIELD_NUMBER: _builtins.int
     IS_INCOMPLETE_FIELD_NUMBER: _builtins.int
+    HAS_FILES_FIELD_NUMBER: _builtins.int
     is_incomplete: _builtins.bool
     """Whether the agent was unable to read a directory."""
     @_builtins.property
     def databases(self) -> _containers.RepeatedCompositeFieldContainer[Global___FindDatabasesResponse.Database]: ...
+    @_builtins.property
+    def has_files(self) -> _containers.ScalarMap[_builtins.str, _builtins.bool]:
+        """For each requested path, whether it is a directory with a nonempty file, or a file that differs from the pushed
+        folder. A path that could not be checked is omitted. Since 0.14.
+        """
+
     def __init__(
         self,
         *,
         databases: _abc.Iterable[Global___FindDatabasesResponse.Database] | None = ...,
         is_incomplete: _builtins.bool = ...,
+        has_files: _abc.Mapping[_builtins.str, _builtins.bool] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["databases", b"databases", "is_incomplete", b"is_incomplete"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["databases", b"databases", "has_files", b"has_files", "is_incomplete", b"is_incomplete"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -428,3 +462,96 @@ class ContinueDataUpgradeResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ContinueDataUpgradeResponse: _TypeAlias = ContinueDataUpgradeResponse  # noqa: Y015
+
+@_typing.final
+class SearchVolumesRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Query(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        VOLUME_FIELD_NUMBER: _builtins.int
+        PATHS_FIELD_NUMBER: _builtins.int
+        volume: _builtins.str
+        @_builtins.property
+        def paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+            """See FindDatabasesRequest.paths."""
+
+        def __init__(
+            self,
+            *,
+            volume: _builtins.str = ...,
+            paths: _abc.Iterable[_builtins.str] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["paths", b"paths", "volume", b"volume"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    QUERIES_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    @_builtins.property
+    def queries(self) -> _containers.RepeatedCompositeFieldContainer[Global___SearchVolumesRequest.Query]: ...
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        queries: _abc.Iterable[Global___SearchVolumesRequest.Query] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["namespace", b"namespace", "queries", b"queries"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SearchVolumesRequest: _TypeAlias = SearchVolumesRequest  # noqa: Y015
+
+@_typing.final
+class SearchVolumesResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class VolumesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___FindDatabasesResponse: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___FindDatabasesResponse | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    VOLUMES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    @_builtins.property
+    def volumes(self) -> _containers.MessageMap[_builtins.str, Global___FindDatabasesResponse]:
+        """The result for each volume, by name. A volume whose node has not responded is omitted."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+        volumes: _abc.Mapping[_builtins.str, Global___FindDatabasesResponse] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "volumes", b"volumes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SearchVolumesResponse: _TypeAlias = SearchVolumesResponse  # noqa: Y015

@@ -18,9 +18,8 @@ from cloudless.core.compose.project_identity import (
     shorten_image,
 )
 from cloudless.core.compose.project_record import ProjectRecord
+from cloudless.core.compose.safeguards.risk import RENAME_REMEDY as RENAME_REMEDY
 from cloudless.errors import Conflict
-
-RENAME_REMEDY = "if yours is a different project, rename it with -p or the `name` field in the Compose file"
 
 
 def open_project(

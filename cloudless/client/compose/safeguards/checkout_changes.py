@@ -2,42 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.identity.git_checkout import is_ignored, is_older_commit
 from cloudless.client.compose.releases.history import format_commit, get_newest_number, list_releases, read_source
 from cloudless.core import feature_gates
+from cloudless.core.compose.safeguards.checkout_changes import build_older_commit_risk
+from cloudless.core.compose.safeguards.facts import NewerCommit
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.rpc.v1.objects_pb2 import ReleaseSummary
 
 
-def find_private_override(deployment: Deployment, *, changes_manifests: bool) -> Iterator[Risk]:
+def find_private_override(deployment: Deployment, *, changes_manifests: bool) -> str:
     project = deployment.project
     if not project.inputs.has_default_override or not deployment.supports(feature_gates.RELEASE_SOURCES):
-        return
+        return ""
     main, override = project.inputs.compose_files
     last_files = deployment.last_source.files
     if override in last_files or not (last_files or changes_manifests):
-        return
-    if is_ignored(project.directory, override) and not is_ignored(project.directory, main):
-        yield Risk(
-            RiskKind.OVERRIDE_FILE,
-            f"{override} would be deployed, although Git ignores it and the project's last release does not list it",
-            f"to leave it out, add `-f {project.files[0]}`",
-        )
+        return ""
+    return override if is_ignored(project.directory, override) and not is_ignored(project.directory, main) else ""
 
 
-def find_older_commit(deployment: Deployment, releases: Sequence[ReleaseSummary]) -> Iterator[Risk]:
+def find_newer_commit(deployment: Deployment, releases: Sequence[ReleaseSummary]) -> NewerCommit | None:
     newest = next(iter(_list_affected(deployment, releases)), ReleaseSummary())
     commit = deployment.source.commit
-    if is_older_commit(deployment.project.directory, commit, read_source(newest)):
-        yield Risk(
-            RiskKind.OLDER_COMMIT,
-            f"your commit {format_commit(commit)} is older than commit {format_commit(newest.source.commit)} of "
-            f"{_describe_release(newest)}, so the changes between them would be undone",
-            "update your checkout, for example with `git pull`",
-        )
+    if not is_older_commit(deployment.project.directory, commit, read_source(newest)):
+        return None
+    return NewerCommit(format_commit(commit), format_commit(newest.source.commit), _describe_release(newest))
 
 
 def review_concurrent_releases(deployment: Deployment) -> bool:
@@ -62,7 +55,8 @@ def review_concurrent_releases(deployment: Deployment) -> bool:
             f"{_describe_release(affected[0])} was submitted while this command was running, and would be replaced",
             "check it with `cloudless compose history`, update your checkout, and run the command again",
         )
-        deployment.review.confirm([risk, *find_older_commit(deployment, releases)])
+        commit = find_newer_commit(deployment, releases)
+        deployment.review.confirm([risk, build_older_commit_risk(commit)] if commit else [risk])
     deployment.reviewed_release = get_newest_number(releases)
     return True
 

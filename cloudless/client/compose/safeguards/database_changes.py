@@ -13,14 +13,12 @@ from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.compose.local_docker.local_images import ImageOrigin, detect_origin
 from cloudless.client.compose.manifest_text import dump_manifests
-from cloudless.client.compose.safeguards.stranded_data import collect_volume_inputs
 from cloudless.client.progress import warn
 from cloudless.client.transport.rpc_catalog import CHECK_DATABASES
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.image_layout import ImageLayout, parse_image_layout
 from cloudless.core.backups.restores.data_upgrades import explain_unchecked
 from cloudless.core.compose.plan.manifests import Manifest, list_values
-from cloudless.core.compose.safeguards.database_changes import omit_stranded_data
 from cloudless.core.compose.safeguards.database_facts import DatabaseRisk
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.core.volumes.database_detection import DATA_MARKERS
@@ -33,7 +31,9 @@ from cloudless.rpc.v1 import database_check_pb2 as pb
 CHECK_TIMEOUT_S = 60.0
 
 
-def find_database_risks(deployment: Deployment, *, is_built: bool = False, renewed: Collection[str] = ()) -> list[Risk]:
+def find_database_risks(
+    deployment: Deployment, *, is_built: bool = False, renewed: Collection[str] = ()
+) -> list[DatabaseRisk]:
     """Return no risk if the cluster cannot run the check.
 
     With `is_built`, only the services whose images were just built are checked. `renewed` lists the services whose
@@ -55,12 +55,11 @@ def find_database_risks(deployment: Deployment, *, is_built: bool = False, renew
         if upgrades.is_requested and risk.kind == RiskKind.DATABASE_VERSION and not risk.opens_data:
             raise Conflict(risk.problem, hint=risk.remedy)
     discarded = {manifests[service]["metadata"]["name"] for service in renewed if service in manifests}
-    found = [
+    return [
         DatabaseRisk(Risk(_parse_kind(risk.kind), risk.problem, risk.remedy), risk.volume)
         for risk in risks
         if (name := parse_name(risk.volume)) is None or name.workload not in discarded
     ]
-    return omit_stranded_data(found, collect_volume_inputs(deployment))
 
 
 def request_database_check(

@@ -9,7 +9,7 @@ from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.project_resources import Values, list_stored
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import COMPARE_SECRET, GET_CONFIG
-from cloudless.core.compose.safeguards.risk import Risk, RiskKind
+from cloudless.core.compose.safeguards.facts import ReplacedSecret
 from cloudless.core.keys import Kind
 from cloudless.errors import Conflict, Denied, MethodNotAllowed
 from cloudless.rpc.v1.secret_pb2 import CompareSecretRequest, GetConfigRequest
@@ -30,26 +30,20 @@ class Replacement:
     is_certain: bool
 
 
-def check_values(deployment: Deployment, values: Values) -> tuple[Values, list[Risk]]:
-    """Return the secrets and configs that `up` would store, and a risk for each secret that it would replace.
+def check_values(deployment: Deployment, values: Values) -> tuple[Values, list[ReplacedSecret]]:
+    """Return the secrets and configs that `up` would store, and the secrets that it would replace.
 
     A checkout often contains development values. Raises Conflict if a workload outside the project uses a value that
     would be replaced.
     """
     values = _drop_kept_secrets(deployment, values)
     replacements = list(_find_replacements(deployment, values))
-    risks = [_build_risk(entry) for entry in replacements if entry.kind is Kind.SECRET and entry.is_certain]
-    return _drop_foreign(deployment, values, replacements), risks
-
-
-def _build_risk(secret: Replacement) -> Risk:
-    author = f", set by {secret.updated_by}" if secret.updated_by else ""
-    return Risk(
-        RiskKind.SECRET,
-        f"the local value of secret {secret.name} differs from the value in the cluster (version {secret.version}"
-        f"{author}), which would be replaced",
-        "to keep it, add --keep-secrets, or set `external: true` in the Compose file",
-    )
+    secrets = [
+        ReplacedSecret(entry.name, entry.version, entry.updated_by)
+        for entry in replacements
+        if entry.kind is Kind.SECRET and entry.is_certain
+    ]
+    return _drop_foreign(deployment, values, replacements), secrets
 
 
 def _drop_kept_secrets(deployment: Deployment, values: Values) -> Values:

@@ -9,13 +9,13 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from cloudless.coordinator.api.compose_deploy import project_store
 from cloudless.coordinator.api.compose_deploy.values import PLACEHOLDER_HINT, ValuePlanner
-from cloudless.coordinator.api.compose_plan.observation import list_outdated, observe_volumes
-from cloudless.coordinator.api.compose_plan.risks import find_variable_risks
+from cloudless.coordinator.api.compose_plan.fact_collection import NodeFacts, collect_facts
+from cloudless.coordinator.api.compose_plan.observation import list_outdated
 from cloudless.coordinator.api.dry_run import list_overwritten_edits
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.workloads import WorkloadHandlers
@@ -27,21 +27,21 @@ from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.metadata import build_deployment_record, merge_records, record_removal
 from cloudless.core.compose.plan.steps import ApplyMode
 from cloudless.core.compose.plan.up import build_manifests, list_removals, merge_into_apply, plan_up
-from cloudless.core.compose.plan.view_observation import observe_project
 from cloudless.core.compose.project import Origin
 from cloudless.core.compose.project_record import RECORD_CONFIG, encode_record
 from cloudless.core.compose.releases.history import find_deployed_source, plan_deployment_release
 from cloudless.core.compose.releases.services import get_service_name, list_services
+from cloudless.core.compose.safeguards.console_changes import CONFIRMED_KINDS
+from cloudless.core.compose.safeguards.facts import FrontEnd, SafeguardFacts
 from cloudless.core.compose.safeguards.release_source import build_source
-from cloudless.core.compose.safeguards.risk import Risk
-from cloudless.core.compose.self_contained.cluster_problems import find_binding_problems, locate_problems
+from cloudless.core.compose.safeguards.table import list_risks, list_violations
+from cloudless.core.compose.self_contained.cluster_problems import locate_problems
 from cloudless.core.compose.self_contained.inputs_and_outputs import (
     ConvertedProject,
     DeploymentContents,
     NamespaceFacts,
     SourceViolation,
 )
-from cloudless.core.compose.self_contained.safeguards import describe_detached_data, find_blockers, find_checkout
 from cloudless.core.compose.self_contained.stored_source import StoredSource, encode_source
 from cloudless.core.compose_labels import EDITS_ANNOTATION, SOURCE_CONFIG
 from cloudless.core.keys import Kind
@@ -68,7 +68,7 @@ class Submission:
     contents: DeploymentContents
     manifests: Manifests
     source_version: int | None
-    database_risks: Sequence[Risk] = ()
+    node_facts: NodeFacts = field(default_factory=NodeFacts)
 
 
 class Deployment:
@@ -82,8 +82,8 @@ class Deployment:
         desired = submission.desired
         self._namespace = namespace = desired.conversion.namespace
         self._record = project_store.get_record(view, namespace)
-        self.observed = observe_project(view, namespace)
-        self.volumes = observe_volumes(view, desired, self.observed, submission.converted.claims)
+        self.facts = self._collect_facts()
+        self.observed = self.facts.observed
         self.values = ValuePlanner(context).plan(view, self.observed, submission.contents.values)
         self._removals = [orphan for orphan in list_removals(desired, self.observed) if not orphan.record.deleted_at_ms]
         self.first_step = merge_changes(
@@ -94,9 +94,8 @@ class Deployment:
         # If the project has a checkout, the file counts as a console edit, which `compose plan` then reports.
         self._is_edit = any(origin.directory for origin in self._record.origins)
         self.manifests = tuple(map(self._keep_edits, submission.manifests))
-        self.problems = [*find_blockers(desired, self.observed, self._record), *self.values.problems]
-        self.problems += find_binding_problems(view, desired)
-        self.problems += _find_missing_docker(view, submission.manifests)
+        self.problems = [SourceViolation(error.message, hint=error.hint) for error, _ in list_violations(self.facts)]
+        self.problems += self.values.problems
         if self.problems:
             return
         try:
@@ -107,25 +106,12 @@ class Deployment:
             self.problems += _find_placeholders(desired, self._applied)
 
     def list_risks(self) -> list[str]:
-        risks = (*find_variable_risks(self._view, self._submission.desired), *self._submission.database_risks)
-        return [str(risk) for risk in risks]
+        """Return the risks that need a confirmation only with `confirmRisks`."""
+        return [str(risk) for risk in list_risks(self.facts) if risk.kind not in CONFIRMED_KINDS]
 
     def list_confirmations(self) -> list[str]:
         confirmations = self.list_risks() if self._record.confirms_risks(self._submission.desired.project) else []
-        stored = project_store.find_source(self._view, self._namespace)
-        if stored is not None and self._submission.source_version not in (None, stored[1].number):
-            confirmations.append(
-                f"{stored[1].created_by or 'another user'} has deployed a Compose file that you have not loaded into "
-                "the editor; your file would replace it"
-            )
-        checkout = find_checkout(self._record)
-        if checkout is not None or (self.observed.services and not self._record.origins):
-            origin = f"by {checkout.user} from {checkout}" if checkout else "from a checkout"
-            confirmations.append(
-                f"the project was last deployed {origin}; your file would update its services and use their data, and "
-                "the next deployment from the checkout would overwrite your changes"
-            )
-        confirmations += describe_detached_data(self.volumes, self._applied.values())
+        confirmations += (str(risk) for risk in list_risks(self.facts) if risk.kind in CONFIRMED_KINDS)
         return [*confirmations, *self.values.confirmations, *self._submission.contents.confirmations]
 
     def list_overwritten_edits(self, name: str) -> list[ConsoleEdit]:
@@ -190,6 +176,14 @@ class Deployment:
             )
         return replace(change, reason=f"deploy a Compose file to namespace {namespace}"), response
 
+    def _collect_facts(self) -> SafeguardFacts:
+        view, submission = self._view, self._submission
+        facts = collect_facts(view, FrontEnd.CONSOLE, submission.desired, submission.converted.claims)
+        stored = project_store.find_source(view, self._namespace)
+        if stored is not None and submission.source_version not in (None, stored[1].number):
+            facts = replace(facts, unloaded_author=stored[1].created_by or "another user")
+        return replace(submission.node_facts.add_to(facts), lacks_docker=_lacks_docker(view, submission.manifests))
+
     def _keep_edits(self, manifest: WorkloadManifest) -> WorkloadManifest:
         existing = self._view.workloads.get((manifest.namespace, manifest.name))
         edits = existing.record.annotations.get(EDITS_ANNOTATION) if existing and self._is_edit else None
@@ -241,10 +235,10 @@ class Deployment:
         ]
 
 
-def _find_missing_docker(view: View, manifests: Manifests) -> Iterator[SourceViolation]:
+def _lacks_docker(view: View, manifests: Manifests) -> bool:
     has_docker = any(node.info and "docker" in node.info.executors for node in view.nodes.values())
-    if view.nodes and not has_docker and any(manifest.spec.executor is ExecutorKind.DOCKER for manifest in manifests):
-        yield SourceViolation("containers cannot run because no node has Docker", hint="install Docker on a node")
+    needs_docker = any(manifest.spec.executor is ExecutorKind.DOCKER for manifest in manifests)
+    return needs_docker and bool(view.nodes) and not has_docker
 
 
 def _find_placeholders(desired: DesiredProject, applied: Mapping[str, WorkloadRecord]) -> Iterator[SourceViolation]:

@@ -19,8 +19,8 @@ from cloudless.coordinator.api.compose_deploy.project_store import (
     get_record,
     is_outdated,
 )
-from cloudless.coordinator.api.compose_plan.database_changes import find_database_risks
-from cloudless.coordinator.api.compose_plan.observation import observe_namespace, observe_volumes
+from cloudless.coordinator.api.compose_plan.fact_collection import collect_facts, query_nodes
+from cloudless.coordinator.api.compose_plan.observation import observe_namespace
 from cloudless.coordinator.api.compose_plan.response import PROBLEMS_MAX, add_services, finish_response
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.registry_images.resolver import with_resolved
@@ -32,7 +32,9 @@ from cloudless.coordinator.workers.fair_queue import FairQueue
 from cloudless.coordinator.workers.planner_thread import check_task_limit
 from cloudless.core import feature_gates
 from cloudless.core.compose.plan.view_observation import observe_project
-from cloudless.core.compose.plan.volume_changes import describe_adoptions
+from cloudless.core.compose.safeguards.console_changes import find_checkout
+from cloudless.core.compose.safeguards.detached_volumes import describe_adoptions
+from cloudless.core.compose.safeguards.facts import FrontEnd
 from cloudless.core.compose.self_contained.cluster_problems import locate_problems
 from cloudless.core.compose.self_contained.inputs_and_outputs import (
     ENV_FILE,
@@ -40,7 +42,6 @@ from cloudless.core.compose.self_contained.inputs_and_outputs import (
     SourceViolation,
     SubmittedProject,
 )
-from cloudless.core.compose.self_contained.safeguards import find_checkout
 from cloudless.core.compose.self_contained.stored_source import PLACEHOLDER
 from cloudless.core.keys import Kind
 from cloudless.core.orchestration import count_planned
@@ -88,7 +89,7 @@ class ComposeDeployHandler:
         if isinstance(submission, Submission):
             submission = await self._resolve_images(submission, context, dry_run=request.dry_run)
         if isinstance(submission, Submission):
-            submission = await self._check_databases(submission, context)
+            submission = await self._query_nodes(submission, context)
         if request.dry_run:
             response = pb.DeployComposeResponse(plan=pb.PlanComposeResponse(namespace=namespace))
             problems = await self._add_plan(response, submission) if isinstance(submission, Submission) else submission
@@ -149,16 +150,13 @@ class ComposeDeployHandler:
             submission, manifests=manifests, converted=replace(submission.converted, warnings=tuple(warnings))
         )
 
-    async def _check_databases(self, submission: Submission, context: Any) -> Submission:
-        view, desired = self._access.view, submission.desired
-        observed = observe_project(view, desired.conversion.namespace)
-        volumes = observe_volumes(view, desired, observed, submission.converted.claims)
+    async def _query_nodes(self, submission: Submission, context: Any) -> Submission:
+        facts = collect_facts(self._access.view, FrontEnd.CONSOLE, submission.desired, submission.converted.claims)
         warnings = list(submission.converted.warnings)
-        risks = await find_database_risks(
-            self._context, submission.manifests, volumes, deadline_s(context) / 2, warnings.append
-        )
+        timeout_s = deadline_s(context) / 2
+        node_facts = await query_nodes(self._context, facts, submission.manifests, timeout_s, warnings.append)
         converted = replace(submission.converted, warnings=tuple(warnings))
-        return replace(submission, converted=converted, database_risks=risks)
+        return replace(submission, converted=converted, node_facts=node_facts)
 
     def _decide(
         self, view: View, request: pb.DeployComposeRequest, submission: Submission | Sequence[SourceViolation]
@@ -190,7 +188,7 @@ class ComposeDeployHandler:
         response.confirmations.extend(map(escape_controls, deployment.list_confirmations()))
         response.plan.risks.extend(deployment.list_risks())
         response.plan.warnings.extend((*submission.contents.warnings, *converted.warnings))
-        response.plan.notes.extend((*converted.notes, *describe_adoptions(deployment.volumes)))
+        response.plan.notes.extend((*converted.notes, *describe_adoptions(deployment.facts.volumes)))
         response.plan.notes.extend(
             f"image {requirement.name} is not built or pulled; the copy that was pushed to the cluster is used"
             for requirement in converted.requirements

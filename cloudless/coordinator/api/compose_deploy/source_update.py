@@ -16,8 +16,8 @@ from cloudless.coordinator.state.release_transactions import fits
 from cloudless.core.compose.edited_settings import WorkloadEdit
 from cloudless.core.compose.plan.view_observation import observe_project
 from cloudless.core.compose.releases.services import get_service_name
+from cloudless.core.compose.safeguards.console_changes import find_checkout
 from cloudless.core.compose.self_contained.inputs_and_outputs import ENV_FILE, MAIN_FILE, SubmittedProject
-from cloudless.core.compose.self_contained.safeguards import find_checkout
 from cloudless.core.compose.self_contained.source_edits import EditedSource
 from cloudless.core.compose.self_contained.stored_source import StoredSource, encode_source
 from cloudless.core.compose_labels import SOURCE_CONFIG

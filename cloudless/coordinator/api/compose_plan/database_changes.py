@@ -18,7 +18,6 @@ from cloudless.coordinator.api.releases.images import read_image_request
 from cloudless.coordinator.api.state_access import deadline_s
 from cloudless.coordinator.identity.caller import is_viewer
 from cloudless.core.artifacts.image_layout import ImageLayout, parse_major_version
-from cloudless.core.compose.plan.volume_changes import VolumeInputs
 from cloudless.core.compose.safeguards import service_history
 from cloudless.core.compose.safeguards.data_locations import ServiceLayout
 from cloudless.core.compose.safeguards.database_changes import (
@@ -26,12 +25,10 @@ from cloudless.core.compose.safeguards.database_changes import (
     find_database_risk,
     infer_contents,
     infer_image,
-    omit_stranded_data,
 )
 from cloudless.core.compose.safeguards.database_facts import DatabaseRisk, ServiceChange
 from cloudless.core.compose.safeguards.database_images import describe_system_change
 from cloudless.core.compose.safeguards.engine_versions import ENGINES
-from cloudless.core.compose.safeguards.risk import Risk
 from cloudless.core.compose_labels import SERVICE_ANNOTATION
 from cloudless.core.manifest import WorkloadManifest
 from cloudless.core.model import ImagePullPolicy, WorkloadSpec
@@ -67,21 +64,6 @@ class DatabaseCheckHandler:
             )
         response.notes.extend(sorted(check.notes))
         return response
-
-
-async def find_database_risks(
-    context: HandlerContext,
-    manifests: Sequence[WorkloadManifest],
-    volumes: VolumeInputs,
-    timeout_s: float,
-    warn: Callable[[str], None] = lambda message: None,
-) -> list[Risk]:
-    """Check a project that needs no local files. `warn` receives the warnings and notes of the check."""
-    check = DatabaseCheck(context, manifests, pb.CheckDatabasesRequest())
-    found = await check.run(timeout_s, warn)
-    for note in sorted(check.notes):
-        warn(note)
-    return omit_stranded_data(found, volumes)
 
 
 class DatabaseCheck:
@@ -145,7 +127,7 @@ class DatabaseCheck:
             self._mark_unchecked(change)
         facts = DatabaseFacts(self._context, manifest, before)
         contents = await facts.read_contents(self._request.folders_without_database, with_sqlite=has_new_mounts)
-        if facts.has_failed_search:
+        if facts.search.has_failed:
             self._unsearched.add(change.service)
         if before is not None and any(contents.get(storage) != [] for storage in before.list_storages()):
             before = replace(before, image=await facts.read_layout(before.spec, LOCAL_TIMEOUT_S))

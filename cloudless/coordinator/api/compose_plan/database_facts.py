@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Collection
 from contextlib import suppress
 
-from cloudless.coordinator.api.agent_channels import connect_to_node_agent
+from cloudless.coordinator.api.compose_plan.volume_search import VolumeSearch, can_connect
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.identity.caller import allowed_namespaces, is_viewer
 from cloudless.core.artifacts.image_layout import ImageLayout, parse_major_version
@@ -17,16 +17,8 @@ from cloudless.core.identity.privileges import is_privileged
 from cloudless.core.manifest import WorkloadManifest
 from cloudless.core.model import WorkloadSpec
 from cloudless.core.registry_images.lookups import list_eligible_nodes, list_volume_nodes
-from cloudless.core.state.cluster_view import Node
-from cloudless.core.tasks.node_features import BE_REACHED
-from cloudless.core.volumes.restore_state import is_waiting_for_restore
-from cloudless.core.volumes.volume_lookup import find_copies, find_volume
-from cloudless.errors import CloudlessError
-from cloudless.rpc.v1.agent_pb2_grpc import AgentVolumeServiceStub
 from cloudless.rpc.v1.database_check_pb2 import FindDatabasesRequest, FindDatabasesResponse
 
-SEARCH_TIMEOUT_S = 20.0
-"""A node that is online but overloaded can need several seconds to accept a connection."""
 NODES_MAX = 2
 """The number of nodes that are queried for one image."""
 
@@ -40,7 +32,7 @@ class DatabaseFacts:
         self._manifest = manifest
         self._namespace = manifest.namespace
         self._used = before.list_storages() if before else []
-        self.has_failed_search = False
+        self.search = VolumeSearch(context, manifest.namespace)
 
     async def read_contents(self, folders_without_database: Collection[str], *, with_sqlite: bool) -> Contents:
         """Search the storages that the service has used or would use."""
@@ -69,16 +61,16 @@ class DatabaseFacts:
         if spec.image_digest:
             return list_sources(self._view, self._namespace, spec.image_digest, requester="")
         nodes = (*list_volume_nodes(self._view, self._manifest), *list_eligible_nodes(self._view, self._manifest))
-        return list(dict.fromkeys(node.id for node in nodes if _can_connect(node)))
+        return list(dict.fromkeys(node.id for node in nodes if can_connect(node)))
 
     async def _search(self, storage: Storage, with_sqlite: bool) -> FindDatabasesResponse | None:
         if storage.kind is StorageKind.VOLUME:
-            return await self._search_volume(storage.name, with_sqlite)
+            return await self.search.search_volume(storage.name, with_sqlite=with_sqlite)
         if storage.kind is StorageKind.HOST_PATH and self._may_search_host(storage):
             nodes = list_eligible_nodes(self._view, self._manifest)
             if len(nodes) == 1:  # On several nodes, the path refers to several directories.
                 request = FindDatabasesRequest(host_path=storage.name, with_sqlite=with_sqlite)
-                return await self._send(nodes[0].id, request)
+                return await self.search.send(nodes[0].id, request)
         return None
 
     def _may_search_host(self, storage: Storage) -> bool:
@@ -86,36 +78,9 @@ class DatabaseFacts:
         may_mount = not allowed_namespaces() or is_privileged(self._view, self._namespace)
         return storage in self._used or (may_mount and not is_viewer())
 
-    async def _search_volume(self, name: str, with_sqlite: bool) -> FindDatabasesResponse | None:
-        stored = find_volume(self._view, self._namespace, name)
-        if stored is None:
-            return None if find_copies(self._view, self._namespace, name) else FindDatabasesResponse()
-        is_upgrading = stored.record.restore is not None and stored.record.restore.upgrade is not None
-        if is_waiting_for_restore(self._view, stored.record) and not is_upgrading:
-            return None
-        request = FindDatabasesRequest(volume_id=stored.record.id, with_sqlite=with_sqlite)
-        return await self._send(stored.record.node_id, request)
-
-    async def _send(self, node_id: str, request: FindDatabasesRequest) -> FindDatabasesResponse | None:
-        if not _can_connect(self._view.nodes.get(node_id)):
-            return None
-        connection = connect_to_node_agent(self._view, node_id, self._context.dialer, timeout_s=SEARCH_TIMEOUT_S)
-        try:
-            async with asyncio.timeout(SEARCH_TIMEOUT_S), connection as channel:
-                agent = AgentVolumeServiceStub(channel)  # type: ignore[no-untyped-call]
-                response: FindDatabasesResponse = await agent.FindDatabases(request)
-                return response
-        except (CloudlessError, TimeoutError):
-            self.has_failed_search = True
-            return None
-
 
 def _parse_databases(storage: Storage, response: FindDatabasesResponse) -> list[StoredDatabase]:
     return [
         StoredDatabase(found.kind, Location(storage, found.path), parse_major_version(found.version))
         for found in response.databases
     ]
-
-
-def _can_connect(node: Node | None) -> bool:
-    return node is not None and node.reachable and node.info is not None and BE_REACHED not in node.info.unable

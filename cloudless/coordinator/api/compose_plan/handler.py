@@ -12,16 +12,14 @@ from typing import Any
 
 from cloudless.adapters.manifest_reader.compose_process import convert_in_subprocess
 from cloudless.adapters.yaml_documents import TEXT_BYTES_MAX
-from cloudless.coordinator.api.compose_plan.database_changes import find_database_risks
+from cloudless.coordinator.api.compose_plan.fact_collection import collect_facts, query_nodes
 from cloudless.coordinator.api.compose_plan.observation import (
     compare_configs,
     list_foreign_users,
     list_outdated,
     observe_namespace,
-    observe_volumes,
 )
 from cloudless.coordinator.api.compose_plan.response import add_services, finish_response
-from cloudless.coordinator.api.compose_plan.risks import find_variable_risks
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import deadline_s
 from cloudless.coordinator.api.workloads import WorkloadHandlers
@@ -31,7 +29,9 @@ from cloudless.core.compose.names import to_object_name
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.observed_state import ObservedProject
 from cloudless.core.compose.plan.view_observation import observe_project
-from cloudless.core.compose.plan.volume_changes import find_stranded_data
+from cloudless.core.compose.safeguards.facts import FrontEnd, SafeguardFacts
+from cloudless.core.compose.safeguards.risk import RiskKind
+from cloudless.core.compose.safeguards.table import list_risks, list_violations
 from cloudless.core.compose.self_contained.cluster_problems import find_conflicts, locate_problems
 from cloudless.core.compose.self_contained.inputs_and_outputs import (
     MAIN_FILE,
@@ -70,10 +70,14 @@ class ComposePlanHandler:
         problems = list(converted.problems)
         if (desired := converted.desired) is not None:
             plans, rejections = await self._plan_manifests(desired, converted.checked_manifests, context)
-            problems += (*rejections, *find_conflicts(self._access.view, desired, is_complete=not problems))
+            safeguards = collect_facts(self._access.view, FrontEnd.CHECKOUT, desired, converted.claims)
+            if not problems:  # A service that could not be converted would look like an orphan.
+                violations = list_violations(safeguards)
+                problems += (SourceViolation(error.message, hint=error.hint) for error, _ in violations)
+            problems += (*rejections, *find_conflicts(self._access.view, desired))
             if not problems:
                 self._add_steps(response, converted, desired, plans)
-                await self._add_risks(response, converted, desired, context)
+                await self._add_risks(response, converted, safeguards, context)
         finish_response(response, problems)
         response.header.CopyFrom(self._access.header())
         return response
@@ -94,18 +98,16 @@ class ComposePlanHandler:
         return dict(zip(manifests, response.workloads, strict=True)), []
 
     async def _add_risks(
-        self, response: pb.PlanComposeResponse, converted: ConvertedProject, desired: DesiredProject, context: Any
+        self, response: pb.PlanComposeResponse, converted: ConvertedProject, facts: SafeguardFacts, context: Any
     ) -> None:
-        view = self._access.view
-        risks = find_variable_risks(view, desired)
-        volumes = observe_volumes(view, desired, observe_project(view, desired.conversion.namespace), converted.claims)
-        if volumes.volumes and converted.checked_manifests:
+        if facts.volumes.volumes and converted.checked_manifests:
             text = "---\n".join(converted.checked_manifests.values())
             manifests = await self._context.read_manifests(text, current_actor())
-            risks += await find_database_risks(
-                self._context, manifests, volumes, deadline_s(context) / 2, response.warnings.append
-            )
-        response.risks.extend(map(str, risks))
+            timeout_s = deadline_s(context) / 2
+            node_facts = await query_nodes(self._context, facts, manifests, timeout_s, response.warnings.append)
+            facts = node_facts.add_to(facts)
+        for risk in list_risks(facts):
+            (response.warnings if risk.kind is RiskKind.DETACHED_DATA else response.risks).append(str(risk))
 
     def _add_steps(
         self,
@@ -119,9 +121,6 @@ class ComposePlanHandler:
         if not is_viewer():  # passwords in configs are hidden from viewers
             requirements = tuple(compare_configs(view, namespace, requirements))
         observed = observe_project(view, namespace)
-        response.warnings.extend(
-            map(str, find_stranded_data(observe_volumes(view, desired, observed, converted.claims)))
-        )
         response.warnings.extend(_describe_shared_values(view, observed, requirements))
         add_services(response, converted, desired, observed, plans, requirements, outdated)
 

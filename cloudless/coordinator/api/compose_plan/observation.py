@@ -21,8 +21,8 @@ from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.inventory import Inventory
 from cloudless.core.compose.plan.metadata import select_host_path_node
 from cloudless.core.compose.plan.observed_state import ObservedProject
-from cloudless.core.compose.plan.volume_changes import VolumeInputs
 from cloudless.core.compose.project_record import RECORD_CONFIG, ProjectRecord, decode_record
+from cloudless.core.compose.safeguards.detached_volumes import VolumeInputs
 from cloudless.core.compose.self_contained.inputs_and_outputs import NamespaceFacts, Requirement
 from cloudless.core.identity.privileges import is_privileged
 from cloudless.core.keys import Kind

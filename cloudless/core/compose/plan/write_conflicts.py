@@ -16,13 +16,6 @@ from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.errors import Conflict
 
 
-def require_no_write_conflict(desired: DesiredProject, observed: ObservedProject) -> None:
-    """Raise Conflict if `compose up` would endanger data. The user cannot override this with a confirmation."""
-    if not desired.remove_orphans:
-        require_no_orphan_writer(desired, observed)
-    require_no_shadowed_volume(desired, observed)
-
-
 def require_no_orphan_writer(desired: DesiredProject, observed: ObservedProject) -> None:
     """Raise Conflict if a service and an orphaned workload would write to the same volume or path.
 

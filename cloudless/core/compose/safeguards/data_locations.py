@@ -11,6 +11,7 @@ from typing import NamedTuple
 from cloudless.core.artifacts.image_layout import ImageLayout
 from cloudless.core.model import Volume, WorkloadSpec
 from cloudless.core.tasks.image_volume_paths import find_enclosing_mount, is_mounted
+from cloudless.core.text.folder_names import describe_volume_name
 from cloudless.core.volumes.database_detection import POSTGRESQL
 from cloudless.core.volumes.database_server_identity import may_start_server
 from cloudless.core.volumes.database_versions import read_tagged_major
@@ -29,7 +30,7 @@ class Storage(NamedTuple):
     name: str
 
     def __str__(self) -> str:
-        return f"{self.kind.value} {self.name}"
+        return f"{self.kind.value} {describe_volume_name(self.name) if self.kind is StorageKind.VOLUME else self.name}"
 
 
 class Location(NamedTuple):
@@ -50,7 +51,7 @@ class ServiceLayout:
     def list_storages(self) -> list[Storage]:
         """Return the writable storages that outlive a task. The last one, the image volume, may not exist."""
         mounts = (mount for mount in self.spec.volumes if mount.persistent or mount.host_path or mount.on_drive)
-        return [*(self._to_storage(mount) for mount in mounts if not mount.read_only), self._image_volume]
+        return [*(self._to_storage(mount) for mount in mounts if not mount.read_only), self.image_volume]
 
     def locate(self, path: str) -> Location | None:
         """Return where the data at a container path is stored, or None if it is discarded with the task."""
@@ -60,7 +61,7 @@ class ServiceLayout:
         directory = path
         while directory != "/" and not is_mounted(self.spec, directory):
             if directory in self._declared_paths:
-                return Location(self._image_volume, _rebase(path, directory, build_subdirectory_name(directory)))
+                return Location(self.image_volume, _rebase(path, directory, build_subdirectory_name(directory)))
             directory = posixpath.dirname(directory)
         return None
 
@@ -100,7 +101,7 @@ class ServiceLayout:
         return self.image.pg_major or (read_tagged_major(self.spec.image) if has_directory else "")
 
     @property
-    def _image_volume(self) -> Storage:
+    def image_volume(self) -> Storage:
         return Storage(StorageKind.VOLUME, build_image_volume_name(self.workload, 0))
 
     @property

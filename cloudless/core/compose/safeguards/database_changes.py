@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
 from dataclasses import replace
 
 from cloudless.core.artifacts.image_layout import GLIBC, MUSL, ImageLayout
 from cloudless.core.compose.convert.local_paths import is_within
-from cloudless.core.compose.plan.volume_changes import VolumeInputs, find_stranded_data
 from cloudless.core.compose.safeguards.data_locations import ServiceLayout
 from cloudless.core.compose.safeguards.database_facts import Contents, DatabaseRisk, ServiceChange, StoredDatabase
 from cloudless.core.compose.safeguards.database_images import (
@@ -72,16 +70,6 @@ def infer_image(before: ServiceLayout | None, image: str) -> ImageLayout | None:
     if library and is_tagged_alpine(image) != is_tagged_alpine(before.spec.image):
         library = MUSL if is_tagged_alpine(image) else GLIBC
     return replace(before.image, pg_major=new["major"], pg_data=directory, c_library=library, system_release="")
-
-
-def omit_stranded_data(found: Sequence[DatabaseRisk], inputs: VolumeInputs) -> list[Risk]:
-    """Return the risks, except those that `find_stranded_data` already reports."""
-    if not found:
-        return []
-    reported = {name for data in find_stranded_data(inputs) for _, name in data.volumes}
-    mounts = (mount for workload in inputs.observed.services.values() for mount in workload.record.spec.volumes)
-    reported.update(mount.volume_name for mount in mounts if mount.volume_name in inputs.claims)  # No longer external.
-    return [risk for risk, volume, *_ in found if risk.kind is not RiskKind.EMPTY_VOLUME or volume not in reported]
 
 
 def _check_postgresql(change: ServiceChange, image: ImageLayout, directory: str) -> DatabaseRisk | None:

@@ -9,6 +9,7 @@ from enum import StrEnum
 from cloudless.errors import FieldViolation, InvalidSpec
 
 OPT_IN_LINE = "x-cloudless: {confirmRisks: true}"
+RENAME_REMEDY = "if yours is a different project, rename it with -p or the `name` field in the Compose file"
 
 
 class RiskKind(StrEnum):
@@ -32,7 +33,7 @@ class Risk:
     """A change that needs a confirmation. The texts never contain the value of a variable or secret.
 
     `remedy` says how to avoid the change or how to prepare for it. The caller adds how to accept it.
-    `volumes` has the namespace and name of the volumes whose sizes a prompt shows.
+    `volumes` has the namespace and name of each storage with the affected data. A prompt shows the sizes of volumes.
     """
 
     kind: RiskKind

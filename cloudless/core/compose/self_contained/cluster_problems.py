@@ -8,7 +8,6 @@ from cloudless.core.compose.compose_terms import to_compose_terms
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.project_workloads import require_no_foreign_workload
 from cloudless.core.compose.plan.view_observation import observe_project
-from cloudless.core.compose.plan.write_conflicts import require_no_write_conflict
 from cloudless.core.compose.problem_locations import describe_problem, find_cause
 from cloudless.core.compose.safeguards.cluster_binding import require_bound_cluster
 from cloudless.core.compose.self_contained.inputs_and_outputs import SourceViolation
@@ -16,16 +15,14 @@ from cloudless.core.state.cluster_view import View
 from cloudless.errors import Conflict, FieldViolation, UserError
 
 
-def find_conflicts(view: View, desired: DesiredProject, *, is_complete: bool) -> Iterator[SourceViolation]:
-    """Find the conflicts with deployed workloads for which `compose up` rejects a project.
-
-    `is_complete` is false if `desired` omits services that have problems. These services would look like orphans.
-    """
-    yield from find_binding_problems(view, desired)
+def find_conflicts(view: View, desired: DesiredProject) -> Iterator[SourceViolation]:
+    """Find the conflicts for which the CLI refuses to open a project, before it applies the safeguards."""
     try:
-        observed = observe_project(view, desired.conversion.namespace, desired.project.name)
-        if is_complete:
-            require_no_write_conflict(desired, observed)
+        require_bound_cluster(desired.project.inputs.bindings, view.cluster.id if view.cluster else "")
+    except Conflict as error:
+        yield SourceViolation(error.message, hint="deploy the project to its own cluster, or correct the ID")
+    try:
+        observe_project(view, desired.conversion.namespace, desired.project.name)
     except Conflict as error:
         yield SourceViolation(error.message, hint=error.hint)
     observed = observe_project(view, desired.conversion.namespace)
@@ -35,13 +32,6 @@ def find_conflicts(view: View, desired: DesiredProject, *, is_complete: bool) ->
         except Conflict as error:
             path = ("services", service)
             yield SourceViolation(error.message, desired.project.find_location(path), path, error.hint)
-
-
-def find_binding_problems(view: View, desired: DesiredProject) -> Iterator[SourceViolation]:
-    try:
-        require_bound_cluster(desired.project.inputs.bindings, view.cluster.id if view.cluster else "")
-    except Conflict as error:
-        yield SourceViolation(error.message, hint="deploy the project to its own cluster, or correct the ID")
 
 
 def locate_problems(desired: DesiredProject, error: UserError) -> Iterator[SourceViolation]:

@@ -6,9 +6,11 @@ from unittest.mock import Mock
 import pytest
 
 from cloudless.client.compose.deployment import DataUpgrades
-from cloudless.client.compose.safeguards import database_changes, deployment_confirmation
-from cloudless.core.compose.plan.volume_changes import VolumeInputs
+from cloudless.client.compose.safeguards import database_changes, fact_collection
 from cloudless.core.compose.project_record import ProjectRecord
+from cloudless.core.compose.safeguards.detached_volumes import VolumeInputs
+from cloudless.core.compose.safeguards.facts import FrontEnd, SafeguardFacts
+from cloudless.core.compose.safeguards.table import list_risks
 from cloudless.errors import Conflict, Unavailable
 from cloudless.rpc.v1.database_check_pb2 import CheckDatabasesResponse
 from tests.unit.core.compose.plan.states import desire, observe
@@ -24,16 +26,15 @@ def test_a_moved_mount_needs_the_flag_and_all_remedies_name_it(monkeypatch, tmp_
         claims={},
         list_reported_paths=lambda workload: ["/pg/data"],
     )
-    for module in (database_changes, deployment_confirmation):
-        monkeypatch.setattr(module, "collect_volume_inputs", lambda deployment: inputs)
     monkeypatch.setattr(database_changes, "_build_request", Mock())
-    monkeypatch.setattr(deployment_confirmation, "find_abandoned_checkout", Mock(return_value=None))
-    monkeypatch.setattr(deployment_confirmation, "_find_variable_risks", Mock(return_value=[]))
+    monkeypatch.setattr(fact_collection, "search_volumes", Mock(return_value={}))
+    previous = {"db": inputs.observed.services["db"].record}
+    facts = SafeguardFacts(front_end=FrontEnd.CHECKOUT, volumes=inputs, services=["db"], previous=previous)
     deployment = Mock(builds=[], origin_warning="", preview=None, data_upgrades=DataUpgrades(is_requested))
     deployment.conversion, deployment.observed = inputs.desired.conversion, inputs.observed
     risk = {"kind": "database-version", "volume": "data", "can_upgrade": True, "remedy": "add --upgrade-data"}
     deployment.client.call.return_value = CheckDatabasesResponse(risks=[risk])
-    risks = list(deployment_confirmation.find_risks(deployment, {}))
+    risks = list_risks(fact_collection.add_volume_facts(deployment, facts, ()))
     assert [risk.kind for risk in risks] == kinds
     assert all("--upgrade-data" in risk.remedy for risk in risks)
 

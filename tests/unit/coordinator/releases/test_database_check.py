@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from cloudless.agent.api.databases import search_directory
-from cloudless.coordinator.api.compose_plan import database_changes, database_facts
+from cloudless.coordinator.api.compose_plan import database_changes, volume_search
 from cloudless.core.artifacts.image_layout import ImageLayout
 from cloudless.core.tasks.node_features import FEATURE_DESCRIPTIONS
 from cloudless.errors import InvalidSpec
@@ -39,8 +39,8 @@ async def run_database(directory, monkeypatch):
     async with run_cluster(directory) as shop:
         shop.search = AsyncMock(side_effect=lambda request: search_directory(volume, with_sqlite=request.with_sqlite))
         agent = SimpleNamespace(FindDatabases=shop.search)
-        monkeypatch.setattr(database_facts, "connect_to_node_agent", lambda *_, **__: nullcontext())
-        monkeypatch.setattr(database_facts, "AgentVolumeServiceStub", lambda channel: agent)
+        monkeypatch.setattr(volume_search, "connect_to_node_agent", lambda *_, **__: nullcontext())
+        monkeypatch.setattr(volume_search, "AgentVolumeServiceStub", lambda channel: agent)
         shop.parts.dialer = None
         await set_features(shop, sorted(FEATURE_DESCRIPTIONS))
         shop.images.find_layout = AsyncMock(side_effect=lambda *args, may_pull: LAYOUTS.get(args[-1].registry_digest))

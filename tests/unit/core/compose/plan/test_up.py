@@ -9,7 +9,7 @@ from cloudless.core.compose.plan.project_workloads import group_workloads
 from cloudless.core.compose.plan.steps import ApplyMode, RestartReason, RestartStep
 from cloudless.core.compose.plan.up import build_manifests, list_updated, plan_apply, plan_startup, plan_up
 from cloudless.core.compose.plan.view_observation import observe_project
-from cloudless.core.compose.plan.write_conflicts import require_no_write_conflict
+from cloudless.core.compose.plan.write_conflicts import require_no_orphan_writer
 from cloudless.errors import Conflict
 from tests.harness.builders import TestCluster, build_workload
 from tests.unit.core.compose.plan.states import SHOP, build_record, desire, observe
@@ -105,9 +105,8 @@ def test_orphans_are_removed_only_on_request_and_a_disabled_service_is_no_orphan
 
 def test_a_renamed_service_may_use_its_volume_only_if_the_orphan_is_removed(tmp_path):
     observed, renamed = observe(desire(tmp_path, {"db": SHOP["db"]})), desire(tmp_path, {"postgres": SHOP["db"]})
-    require_no_write_conflict(replace(renamed, remove_orphans=True), observed)
     with pytest.raises(Conflict, match="would both write to volume data"):
-        require_no_write_conflict(renamed, observed)
+        require_no_orphan_writer(renamed, observed)
 
 
 def test_a_view_is_observed_in_start_order(desired):

@@ -5,20 +5,16 @@ from dataclasses import replace
 import pytest
 
 from cloudless.core.artifacts.image_layout import ImageLayout, parse_image_layout
-from cloudless.core.compose.plan.volume_changes import VolumeInputs
-from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.compose.safeguards.data_locations import Location, ServiceLayout, Storage, StorageKind
 from cloudless.core.compose.safeguards.database_changes import (
     can_compare_versions,
     find_database_risk,
     infer_image,
-    omit_stranded_data,
 )
 from cloudless.core.compose.safeguards.database_facts import ServiceChange, StoredDatabase
 from cloudless.core.compose.safeguards.database_images import describe_system_change
 from cloudless.core.compose.safeguards.risk import RiskKind
 from cloudless.core.model import Volume, WorkloadSpec
-from tests.unit.core.compose.plan.states import desire, observe
 
 HOME, DATA = "/var/lib/postgresql", "/var/lib/postgresql/data"
 VERSION, EMPTY = RiskKind.DATABASE_VERSION, RiskKind.EMPTY_VOLUME
@@ -163,14 +159,6 @@ def test_the_remedy_names_the_new_path_of_the_data():
     risk = check(postgres(16, mount()), postgres(16, mount(path="/pg")), stored()).risk
     assert risk.problem.startswith("service db would start without the PostgreSQL 16 data in volume data")
     assert risk.remedy.endswith("set PGDATA to /pg")
-
-
-def test_stranded_data_is_not_reported_twice(tmp_path):
-    observed, desired = observe(desire(tmp_path)), desire(tmp_path, {"db": {}})
-    inputs = VolumeInputs(desired=desired, observed=observed, record=ProjectRecord(), volumes=["data"], claims={})
-    found = check(postgres(16, mount()), postgres(16), stored())
-    assert omit_stranded_data([found], inputs) == [found.risk]
-    assert omit_stranded_data([found], replace(inputs, find_image_paths=lambda image: ["/data"])) == []
 
 
 def test_a_layout_ignores_missing_and_invalid_settings():

@@ -13,6 +13,7 @@ from cloudless.core.compose.plan.manifests import Manifest, list_values
 from cloudless.core.compose.plan.observed_state import ObservedProject
 from cloudless.core.compose.plan.project_workloads import mounts_volume, strip_slot
 from cloudless.core.compose.project_record import ProjectRecord
+from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.core.compose.volume_claims import list_custom_names
 from cloudless.core.manifest import parse_manifest
 from cloudless.core.tasks.image_volume_paths import Cover, find_enclosing_mount, is_mounted, normalize_paths
@@ -43,22 +44,7 @@ class VolumeInputs:
     has_volume: Callable[[str, str], bool] = lambda namespace, name: False
 
 
-@dataclass(frozen=True, slots=True)
-class StrandedData:
-    """Data that a service would lose access to. `remedy` explains how to keep using the data.
-
-    `volumes` contains the namespace and name of each volume that stores the data.
-    """
-
-    problem: str
-    remedy: str
-    volumes: tuple[tuple[str, str], ...] = ()
-
-    def __str__(self) -> str:
-        return f"{self.problem}; {self.remedy}"
-
-
-def find_stranded_data(inputs: VolumeInputs, converted: Collection[str] = ()) -> list[StrandedData]:
+def find_stranded_data(inputs: VolumeInputs, converted: Collection[str] = ()) -> list[Risk]:
     """The `converted` volumes get the layout of their new image from a major upgrade."""
     stranded = [*_find_unrecorded_renames(inputs), *_find_volumes_of_other_projects(inputs)]
     for service, manifest in inputs.desired.conversion.manifests.items():
@@ -82,7 +68,7 @@ def describe_adoptions(inputs: VolumeInputs) -> Iterator[str]:
             )
 
 
-def _find_unrecorded_renames(inputs: VolumeInputs) -> Iterator[StrandedData]:
+def _find_unrecorded_renames(inputs: VolumeInputs) -> Iterator[Risk]:
     """Detect volumes whose key in the Compose file appears to have been renamed, which would give the service an empty
     volume.
 
@@ -103,7 +89,8 @@ def _find_unrecorded_renames(inputs: VolumeInputs) -> Iterator[StrandedData]:
 
     unused = [name for name in inputs.volumes if is_claim(name) and name not in assigned and was_mounted(name)]
     if created and unused:
-        yield StrandedData(
+        yield Risk(
+            RiskKind.DETACHED_DATA,
             f"volume {', '.join(created)} would start empty; your data may be in the unused volume {', '.join(unused)}",
             "if you renamed the entry under `volumes:` in the Compose file, run `cloudless compose up` once with "
             "the old entry name to record its `name` field, then rename it again",
@@ -111,7 +98,7 @@ def _find_unrecorded_renames(inputs: VolumeInputs) -> Iterator[StrandedData]:
         )
 
 
-def _find_volumes_of_other_projects(inputs: VolumeInputs) -> Iterator[StrandedData]:
+def _find_volumes_of_other_projects(inputs: VolumeInputs) -> Iterator[Risk]:
     """Detect volumes that would be created empty because the existing data is stored elsewhere. The data can be in an
     external Docker volume or in another project.
 
@@ -121,17 +108,20 @@ def _find_volumes_of_other_projects(inputs: VolumeInputs) -> Iterator[StrandedDa
     external = set(list_values(inputs.desired.conversion.manifests.values(), "volumes", "volumeName")) - mounted
     created = set(_list_created(inputs))
     for name in sorted(created & mounted):
-        yield StrandedData(
+        yield Risk(
+            RiskKind.DETACHED_DATA,
             f"volume {name} would start empty; the existing data is in the external Docker volume {name}",
             "keep `external: true`, or use `cloudless volume import` to copy the data into volume "
             f"{inputs.claims[name]}",
+            ((inputs.observed.namespace, name),),
         )
     for namespace, record in inputs.list_records() if created or external else ():
         # The same project in another namespace is a separate environment, which must not share volumes.
         names = external | (created if record.name != inputs.desired.project.name else set())
         for name in sorted(names & record.claims.keys()):
             if inputs.has_volume(namespace, claim := record.claims[name]):
-                yield StrandedData(
+                yield Risk(
+                    RiskKind.DETACHED_DATA,
                     f"volume {name} would not share data with volume {namespace}/{claim} of project "
                     f"{record.name}, although both have the same name in Compose",
                     "services can share a volume only if they belong to the same project and the volume is not "
@@ -140,7 +130,7 @@ def _find_volumes_of_other_projects(inputs: VolumeInputs) -> Iterator[StrandedDa
                 )
 
 
-def _find_changed_mounts(inputs: VolumeInputs, service: str, manifest: Manifest) -> Iterator[StrandedData]:
+def _find_changed_mounts(inputs: VolumeInputs, service: str, manifest: Manifest) -> Iterator[Risk]:
     """Detect mount changes that would replace a service's anonymous volume with an empty volume.
 
     Docker Compose keeps an anonymous volume as long as the Compose file or the image declares its path.
@@ -169,14 +159,15 @@ def _find_changed_mounts(inputs: VolumeInputs, service: str, manifest: Manifest)
             continue
         if path not in after and path not in _list_declared_paths(inputs, name, manifest["spec"].get("image", "")):
             continue
-        yield StrandedData(
+        yield Risk(
+            RiskKind.DETACHED_DATA,
             f"service {service} would get an empty volume at {path} instead of its anonymous volume {volumes[0][1]}",
             f"to keep the data, revert your change to the mount at {path}",
             volumes,
         )
 
 
-def _find_relocated_image_paths(inputs: VolumeInputs, service: str, manifest: Manifest) -> Iterator[StrandedData]:
+def _find_relocated_image_paths(inputs: VolumeInputs, service: str, manifest: Manifest) -> Iterator[Risk]:
     """Detect mount changes that would hide existing data in the `VOLUME` directories of a service's image.
 
     Docker Compose reuses the volume at such a path unless the Compose file mounts another volume at exactly that path.
@@ -200,7 +191,8 @@ def _find_relocated_image_paths(inputs: VolumeInputs, service: str, manifest: Ma
             and source != _locate_image_volume(name, new)
             and (old or _image_declares(inputs, before.image, path) is not False)
         ):
-            yield StrandedData(
+            yield Risk(
+                RiskKind.DETACHED_DATA,
                 f"service {service} would start without the existing data at {path}, because volume "
                 f"{volumes[0][1]} would no longer be mounted there",
                 "to keep the data, restore the service's previous volume mount in the Compose file, and check that "

@@ -6,8 +6,8 @@ import pytest
 
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.plan.down import DownSelection, plan_down
-from cloudless.core.compose.plan.volume_changes import VolumeInputs, find_stranded_data
 from cloudless.core.compose.project_record import ProjectRecord
+from cloudless.core.compose.safeguards.detached_volumes import VolumeInputs, find_stranded_data
 from cloudless.core.manifest.warnings import find_moved_mounts
 from tests.unit.core.compose.plan.states import desire, observe
 

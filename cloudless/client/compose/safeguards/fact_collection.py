@@ -1,0 +1,117 @@
+"""Collect the facts for the safeguards of a deployment from a checkout."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import cache, partial
+
+from cloudless.client.compose.deployed_project import list_tasks, list_volumes
+from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.identity.project_metadata import list_records
+from cloudless.client.compose.identity.source_location import detect_origin
+from cloudless.client.compose.local_docker import docker_cli
+from cloudless.client.compose.safeguards.checkout_changes import find_newer_commit, find_private_override
+from cloudless.client.compose.safeguards.database_changes import find_database_risks
+from cloudless.client.compose.volume_search import search_volumes
+from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.plan.desired_state import DesiredProject
+from cloudless.core.compose.project_record import ProjectRecord
+from cloudless.core.compose.releases.services import get_service_name
+from cloudless.core.compose.safeguards.detached_volumes import VolumeInputs
+from cloudless.core.compose.safeguards.facts import CheckoutFacts, FrontEnd, ReplacedSecret, SafeguardFacts
+from cloudless.core.compose.safeguards.hidden_data import list_searched_locations
+from cloudless.core.model import WorkloadRecord
+from cloudless.errors import Denied
+from cloudless.rpc import codec
+from cloudless.rpc.volume_search import build_queries, read_has_files
+
+
+def collect_facts(deployment: Deployment, desired: DesiredProject, services: Collection[str]) -> SafeguardFacts:
+    """Return the facts that the requirements need. They come from what the deployment has already read."""
+    removed = (codec.from_message(record, WorkloadRecord) for record in deployment.history.removed_services)
+    previous = {get_service_name(record): record for record in removed}
+    previous |= {service: workload.record for service, workload in deployment.observed.services.items()}
+    checkout = CheckoutFacts(
+        origin_warning=deployment.origin_warning,
+        bind_mounts=deployment.bind_mounts,
+        local_checkout=deployment.local_checkout,
+        convert_with_bind_mounts=deployment.convert_with_bind_mounts,
+    )
+    return SafeguardFacts(
+        front_end=FrontEnd.PREVIEW if deployment.preview else FrontEnd.CHECKOUT,
+        volumes=_collect_volume_inputs(deployment, desired),
+        services=services,
+        previous=previous,
+        last_source=deployment.last_source,
+        lacks_docker=deployment.lacks_docker,
+        volume_nodes={name: volume.node_id for name, volume in deployment.volumes.items() if volume.node_id},
+        checkout=checkout,
+    )
+
+
+def add_checkout_facts(
+    deployment: Deployment, facts: SafeguardFacts, actions: Mapping[str, str], secrets: Sequence[ReplacedSecret]
+) -> SafeguardFacts:
+    """`actions` has the dry run's action for each service to be applied."""
+    changed = [service for service, action in actions.items() if action == "changed"]
+    checkout = replace(facts.checkout, changed_services=changed, replaced_secrets=secrets, has_directory=os.path.isdir)
+    if not deployment.record.name and not deployment.has_chosen_name:
+        checkout = replace(checkout, origin=detect_origin(deployment.client, deployment.project.directory))
+    changes_manifests = any(action != "unchanged" for action in actions.values())
+    is_one_off = actions.keys() != deployment.conversion.manifests.keys()
+    if not deployment.preview and (changes_manifests or deployment.builds or not is_one_off):
+        checkout = replace(
+            checkout,
+            private_override=find_private_override(deployment, changes_manifests=changes_manifests),
+            newer_commit=find_newer_commit(deployment, deployment.history.releases),
+        )
+    return replace(facts, checkout=checkout)
+
+
+def add_volume_facts(deployment: Deployment, facts: SafeguardFacts, renewed: Collection[str]) -> SafeguardFacts:
+    """Query the nodes. The `renewed` services get empty anonymous volumes on request."""
+    if deployment.preview:
+        return facts
+    database_risks = find_database_risks(deployment, renewed=renewed)
+    queries = build_queries(list_searched_locations(facts))
+    return replace(
+        facts,
+        database_risks=database_risks,
+        convertible_volumes=frozenset(deployment.data_upgrades.convertible_volumes),
+        converts_data=deployment.data_upgrades.is_requested,
+        has_files=read_has_files(search_volumes(deployment.client, deployment.namespace, queries)),
+    )
+
+
+def _collect_volume_inputs(deployment: Deployment, desired: DesiredProject) -> VolumeInputs:
+    client = deployment.client
+    return VolumeInputs(
+        desired=desired,
+        observed=deployment.observed,
+        record=deployment.record,
+        volumes=deployment.volumes.keys(),
+        claims=deployment.claims,
+        find_image_paths=cache(_find_image_paths),
+        list_reported_paths=cache(partial(_list_reported_paths, client, deployment.namespace)),
+        list_records=cache(partial(_list_accessible_records, client)),
+        has_volume=lambda namespace, name: name in list_volumes(client, namespace),
+    )
+
+
+def _find_image_paths(image: str) -> list[str] | None:
+    details = docker_cli.find_image(image)
+    return None if details is None else list(details["Config"].get("Volumes") or ())
+
+
+def _list_reported_paths(client: Client, namespace: str, workload: str) -> list[str]:
+    tasks = list_tasks(client, namespace, workload)
+    return next((list(task.observed.declared_paths) for task in reversed(tasks) if task.observed.declared_paths), [])
+
+
+def _list_accessible_records(client: Client) -> list[tuple[str, ProjectRecord]]:
+    with suppress(Denied):
+        return list(list_records(client))
+    return []

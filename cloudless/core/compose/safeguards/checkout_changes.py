@@ -1,0 +1,79 @@
+"""Detect that a deployment comes from the wrong checkout, or that it carries a developer's private settings."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from cloudless.core.compose.plan.manifests import list_values
+from cloudless.core.compose.project import Origin
+from cloudless.core.compose.safeguards.facts import CheckoutFacts, NewerCommit, SafeguardFacts
+from cloudless.core.compose.safeguards.risk import RENAME_REMEDY, Risk, RiskKind
+from cloudless.core.text.folder_names import describe_volume_name
+
+
+def find_new_directory(facts: SafeguardFacts) -> Iterator[Risk]:
+    checkout = facts.checkout
+    if checkout.origin_warning and checkout.changed_services:
+        problem = f"{checkout.origin_warning}, but its service {', '.join(checkout.changed_services)} would be updated"
+        yield Risk(RiskKind.NEW_DIRECTORY, problem, RENAME_REMEDY)
+
+
+def find_renamed_project(facts: SafeguardFacts) -> Iterator[Risk]:
+    """Detect a new project that has the directory and the mounts of a deployed project with another name."""
+    inputs, project = facts.volumes, facts.desired.project.name
+    claims = set(list_values(facts.manifests.values(), "volumes", "claim")).difference(inputs.volumes)
+    if facts.checkout.origin is None or inputs.record.name or facts.observed.services or not claims:
+        return
+    for namespace, record in inputs.list_records():
+        if record.name == project or not any(_is_same_checkout(facts.checkout, other) for other in record.origins):
+            continue
+        shared = sorted(claims & (record.folders | record.volumes))
+        if names := [name for name in shared if inputs.has_volume(namespace, name)]:
+            yield Risk(
+                RiskKind.EMPTY_VOLUME,
+                f"the new project {project} would start without the data in volume "
+                f"{', '.join(map(describe_volume_name, names))} of project {record.name}",
+                f"if you have renamed the project or its directory, set `name: {record.name}` in the Compose file",
+                tuple((namespace, name) for name in names),
+            )
+
+
+def find_private_override(facts: SafeguardFacts) -> Iterator[Risk]:
+    if override := facts.checkout.private_override:
+        yield Risk(
+            RiskKind.OVERRIDE_FILE,
+            f"{override} would be deployed, although Git ignores it and the project's last release does not list it",
+            f"to leave it out, add `-f {facts.desired.project.files[0]}`",
+        )
+
+
+def find_older_commit(facts: SafeguardFacts) -> Iterator[Risk]:
+    if facts.checkout.newer_commit is not None:
+        yield build_older_commit_risk(facts.checkout.newer_commit)
+
+
+def build_older_commit_risk(commit: NewerCommit) -> Risk:
+    return Risk(
+        RiskKind.OLDER_COMMIT,
+        f"your commit {commit.local} is older than commit {commit.deployed} of {commit.release}, so the changes "
+        "between them would be undone",
+        "update your checkout, for example with `git pull`",
+    )
+
+
+def find_replaced_secrets(facts: SafeguardFacts) -> Iterator[Risk]:
+    for secret in facts.checkout.replaced_secrets:
+        author = f", set by {secret.updated_by}" if secret.updated_by else ""
+        yield Risk(
+            RiskKind.SECRET,
+            f"the local value of secret {secret.name} differs from the value in the cluster (version {secret.version}"
+            f"{author}), which would be replaced",
+            "to keep it, add --keep-secrets, or set `external: true` in the Compose file",
+        )
+
+
+def _is_same_checkout(checkout: CheckoutFacts, other: Origin) -> bool:
+    """A directory that no longer exists on this machine may have been renamed."""
+    if checkout.origin is None or checkout.origin.host != other.host or not other.directory:
+        return False
+    return other.directory == checkout.origin.directory or not checkout.has_directory(other.directory)
