@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
 
 from cloudless.core.model.unknown_fields import Evolving
 
@@ -35,6 +35,18 @@ LAST_RESORTS = frozenset({MEMORY_PRESSURE, TUNNEL_DOWN})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class DiskDiagnosis(Evolving):
+    """The measurements of a disk that is low on space. `objects.proto` describes the fields."""
+
+    kind: str = ""
+    subject: str = ""
+    size_bytes: int = 0
+    growth_bytes_per_s: int = 0
+    container_bytes: Mapping[str, int] = field(default_factory=dict)
+    missing_bytes: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class NodeCondition(Evolving):
     """A fault that currently affects a node. A node reports at most one condition of each kind.
 
@@ -48,6 +60,7 @@ class NodeCondition(Evolving):
     - `transient` means that the condition is expected to end without an operator's action, as with a reboot.
     - `unwritable_ms` is set if the pool accepts no writes. It is the least time for which that had been the case when
       the agent raised the condition.
+    - `disk` describes what fills a disk. It names objects of all namespaces, so not every user may see it.
     """
 
     kind: str
@@ -57,6 +70,7 @@ class NodeCondition(Evolving):
     warning: bool = False
     transient: bool = False
     unwritable_ms: int = 0
+    disk: DiskDiagnosis | None = None
 
 
 def find_shutdown(conditions: Iterable[NodeCondition]) -> NodeCondition | None:

@@ -167,6 +167,7 @@ class TaskDesired(Record):
     - `fence` is set if the task mounts a volume with automatic failover.
     - `hostname` is the host name that the replica keeps (`core.tasks.hostnames`), or "" for the default.
     - `required_pages` lists the routes whose home page must work before the task first becomes ready.
+    - `discards_container` makes the agent remove the container as soon as the task has terminated, to free disk space.
 
     `keeps_image_volumes` (`core.volumes.image_volumes`), `resumes` and `reuses_container`
     (`core.tasks.writable_layer_reuse`) and `marks_generated_files` (`agent.state.folder_sync`) are set only in the
@@ -207,6 +208,7 @@ class TaskDesired(Record):
     marks_generated_files: bool = False
     baseline_request: BaselineRequest | None = None
     required_pages: tuple[Route, ...] = ()
+    discards_container: bool = False
 
     def give_up(self, reason: str, now_ms: int) -> TaskDesired:
         """Stop the task without waiting for its node. This replaces the reason of an earlier stop."""

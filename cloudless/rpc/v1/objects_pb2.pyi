@@ -1536,6 +1536,7 @@ class NodeCondition(_message.Message):
     WARNING_FIELD_NUMBER: _builtins.int
     TRANSIENT_FIELD_NUMBER: _builtins.int
     UNWRITABLE_MS_FIELD_NUMBER: _builtins.int
+    DISK_FIELD_NUMBER: _builtins.int
     kind: _builtins.str
     """The kind of fault, such as `runtime-down` or `disk-pressure`. Later releases may add kinds."""
     message: _builtins.str
@@ -1550,6 +1551,10 @@ class NodeCondition(_message.Message):
     """Whether the condition is expected to end without an operator's action, as with a reboot."""
     unwritable_ms: _builtins.int
     """If the pool accepts no writes, the least time for which that had been the case when the condition was raised."""
+    @_builtins.property
+    def disk(self) -> Global___DiskDiagnosis:
+        """What fills the disk, if it is low on space. Since 0.14."""
+
     def __init__(
         self,
         *,
@@ -1560,14 +1565,78 @@ class NodeCondition(_message.Message):
         warning: _builtins.bool = ...,
         transient: _builtins.bool = ...,
         unwritable_ms: _builtins.int = ...,
+        disk: Global___DiskDiagnosis | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["fix", b"fix", "kind", b"kind", "message", b"message", "since_ms", b"since_ms", "transient", b"transient", "unwritable_ms", b"unwritable_ms", "warning", b"warning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk", "fix", b"fix", "kind", b"kind", "message", b"message", "since_ms", b"since_ms", "transient", b"transient", "unwritable_ms", b"unwritable_ms", "warning", b"warning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___NodeCondition: _TypeAlias = NodeCondition  # noqa: Y015
+
+@_typing.final
+class DiskDiagnosis(_message.Message):
+    """The measurements of a disk that is low on space."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class ContainerBytesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    KIND_FIELD_NUMBER: _builtins.int
+    SUBJECT_FIELD_NUMBER: _builtins.int
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    GROWTH_BYTES_PER_S_FIELD_NUMBER: _builtins.int
+    CONTAINER_BYTES_FIELD_NUMBER: _builtins.int
+    MISSING_BYTES_FIELD_NUMBER: _builtins.int
+    kind: _builtins.str
+    """The kind of the item that grows, or else of the largest item, as in `DiskUsageItem`."""
+    subject: _builtins.str
+    """The directory ID of a volume, or the `NAMESPACE/WORKLOAD` of container files."""
+    size_bytes: _builtins.int
+    growth_bytes_per_s: _builtins.int
+    """0 if the item is only the largest one."""
+    missing_bytes: _builtins.int
+    """How much container data must be deleted before a task can start. 0 if that would not be sufficient or necessary."""
+    @_builtins.property
+    def container_bytes(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """The size of the files in large containers, by task ID. Running tasks are listed only if the disk is full."""
+
+    def __init__(
+        self,
+        *,
+        kind: _builtins.str = ...,
+        subject: _builtins.str = ...,
+        size_bytes: _builtins.int = ...,
+        growth_bytes_per_s: _builtins.int = ...,
+        container_bytes: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        missing_bytes: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["container_bytes", b"container_bytes", "growth_bytes_per_s", b"growth_bytes_per_s", "kind", b"kind", "missing_bytes", b"missing_bytes", "size_bytes", b"size_bytes", "subject", b"subject"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DiskDiagnosis: _TypeAlias = DiskDiagnosis  # noqa: Y015
 
 @_typing.final
 class NodeStatus(_message.Message):
@@ -5353,6 +5422,7 @@ class TaskDesired(_message.Message):
     MARKS_GENERATED_FILES_FIELD_NUMBER: _builtins.int
     BASELINE_REQUEST_FIELD_NUMBER: _builtins.int
     REQUIRED_PAGES_FIELD_NUMBER: _builtins.int
+    DISCARDS_CONTAINER_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     namespace: _builtins.str
     workload: _builtins.str
@@ -5395,6 +5465,8 @@ class TaskDesired(_message.Message):
     """A restart may start the task's previous container again. Set only in assignments. Since 0.13."""
     marks_generated_files: _builtins.bool
     """A folder sync may record which files the service has generated. Set only in assignments. Since 0.13."""
+    discards_container: _builtins.bool
+    """The agent removes the task's container as soon as the task has terminated, to free disk space. Since 0.14."""
     @_builtins.property
     def spec(self) -> Global___TaskSpec: ...
     @_builtins.property
@@ -5464,10 +5536,11 @@ class TaskDesired(_message.Message):
         marks_generated_files: _builtins.bool = ...,
         baseline_request: Global___BaselineRequest | None = ...,
         required_pages: _abc.Iterable[Global___Route] | None = ...,
+        discards_container: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["baseline_request", b"baseline_request", "fence", b"fence", "prefetch", b"prefetch", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "baseline_request", b"baseline_request", "created_at_ms", b"created_at_ms", "desired", b"desired", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "hostname", b"hostname", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "marks_generated_files", b"marks_generated_files", "namespace", b"namespace", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "required_pages", b"required_pages", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "reuses_container", b"reuses_container", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "baseline_request", b"baseline_request", "created_at_ms", b"created_at_ms", "desired", b"desired", "discards_container", b"discards_container", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "hostname", b"hostname", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "marks_generated_files", b"marks_generated_files", "namespace", b"namespace", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "required_pages", b"required_pages", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "reuses_container", b"reuses_container", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
