@@ -79,12 +79,19 @@ def copy_sync_state(source: Path, volume: Path) -> None:
 
 
 def sync_folder(
-    volume: Path, target: SyncState, read: ReadContent, mounted: Collection[str] = (), *, marks_generated: bool = True
+    volume: Path,
+    target: SyncState,
+    read: ReadContent,
+    mounted: Collection[str] = (),
+    *,
+    marks_generated: bool = True,
+    reverted: Collection[str] = (),
 ) -> list[str]:
     """Copy a version of an uploaded folder into a persistent volume. Return the paths that were not updated. Raises
     OSError.
 
     `mounted` lists the files that tasks may have mounted individually. `marks_generated` needs `GENERATED_FILES`.
+    `reverted` has the digests of the versions that `target` rolls back.
     """
     applied, new = read_sync_state(volume), adjust_permissions(target.index)
     if not applied.index and not os.listdir(volume):  # a new claim, whose mode and owner are still the defaults
@@ -95,7 +102,10 @@ def sync_folder(
         applied = replace(applied, index=(top,))
     tree = VolumeTree(volume)
     servers = {database.kind for database in find_databases(volume, with_sqlite=False)}
-    guarded = find_protected_paths(applied.index, applied.begun, new, tree.has, tree.is_sqlite, servers)
+    is_rollback = applied.digest in reverted
+    guarded = find_protected_paths(
+        applied.index, applied.begun, new, tree.has, tree.is_sqlite, servers, is_rollback=is_rollback
+    )
     generated = _find_generated(applied, new, tree) if marks_generated else set(applied.generated)
     paths = {entry.path for entry in new}
     omitted = set(filter(tree.has, generated - paths))

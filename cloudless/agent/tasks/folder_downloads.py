@@ -123,7 +123,13 @@ class TaskFolders:
         try:
             mounted = await asyncio.to_thread(_resolve, path, sub_paths)
             return await asyncio.to_thread(
-                sync_folder, path, target, self._read, mounted, marks_generated=desired.marks_generated_files
+                sync_folder,
+                path,
+                target,
+                self._read,
+                mounted,
+                marks_generated=desired.marks_generated_files,
+                reverted=desired.reverted_folder_digests,
             )
         except OSError as error:
             reason = error.strerror or error

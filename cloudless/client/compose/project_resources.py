@@ -113,7 +113,7 @@ def list_outdated(client: Client, namespace: str, values: Values) -> set[str]:
 
 
 def push_folders(
-    client: Client, namespace: str, folders: Iterable[Folder], inventory: Inventory
+    client: Client, namespace: str, folders: Iterable[Folder], inventory: Inventory, *, pending: bool = False
 ) -> list[PushedArtifact]:
     uploads = []
     for folder in folders:
@@ -125,7 +125,7 @@ def push_folders(
         if not (folder.missing and folder.name in inventory.folders):
             with report_step(f"push {folder.path}"):
                 tree = read_version(client, namespace, folder, inventory)
-                pushed = push_folder_tree(client, namespace, folder.name, tree)
+                pushed = push_folder_tree(client, namespace, folder.name, tree, pending=pending)
             report_push_warnings(pushed)
             uploads.append(pushed)
     return uploads
@@ -245,11 +245,13 @@ def report_shadowed_images(conversion: Conversion, inventory: Inventory, supplie
             report(f"note: the service uses the copy of image {image} that was pushed to the cluster; {hint}")
 
 
-def push_images(pusher: ImagePusher, images: Iterable[str], built: Collection[str] = ()) -> list[PushedArtifact]:
+def push_images(
+    pusher: ImagePusher, images: Iterable[str], built: Collection[str] = (), *, pending: bool = False
+) -> list[PushedArtifact]:
     uploads = []
     for image in images:
         with report_step(f"push {image}"):
-            pushed = pusher.push(image, built=image in built)
+            pushed = pusher.push(image, built=image in built, pending=pending)
         report_push_warnings(pushed)
         uploads.append(pushed)
     return uploads

@@ -28,13 +28,13 @@ from cloudless.client.compose.observation import read_observed_project
 from cloudless.client.compose.placement.mount_choice import offer_bind_mounts
 from cloudless.client.compose.placement.service_nodes import predict_image_nodes
 from cloudless.client.compose.project_apply import apply_then_restart, apply_with_startup
-from cloudless.client.compose.project_resources import Values, push_folders, read_values
+from cloudless.client.compose.project_resources import Values, read_values
 from cloudless.client.compose.releases.data_upgrades import upgrade_data
 from cloudless.client.compose.releases.history import list_releases, suggest_rollback
 from cloudless.client.compose.releases.images import select_images
 from cloudless.client.compose.releases.production_links import warn_about_production_links
 from cloudless.client.compose.releases.release_wait import ReleaseWait
-from cloudless.client.compose.releases.uploads import submit_with_retries, upload_resources
+from cloudless.client.compose.releases.uploads import submit_with_retries, upload_folders, upload_resources
 from cloudless.client.compose.safeguards.anonymous_volumes import confirm_renewal, renew_volumes
 from cloudless.client.compose.safeguards.checkout_changes import review_concurrent_releases
 from cloudless.client.compose.safeguards.common_ports import check_deployment
@@ -137,9 +137,7 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
         report_kept_files(deployment),
     ):
         deployment.save_record()
-        with deployment.stopwatch.measure("push"):
-            writable = [folder for name, folder in folders.items() if name in claims]
-            deployment.uploads += push_folders(client, namespace, writable, deployment.inventory)
+        upload_folders(deployment, [folder for name, folder in folders.items() if name in claims])
         with (
             upgrade_data(deployment, assume_yes=options.assume_yes) if options.upgrade_data else nullcontext(),
             deployment.stopwatch.measure("rollout"),

@@ -14,6 +14,7 @@ from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, find_artifact, list_artifacts, require_readable
 from cloudless.core.artifacts.names import get_image_tag, shorten_digest
 from cloudless.core.artifacts.pinned_versions import list_pins, list_task_digests
+from cloudless.core.backups.restores.data_upgrades import get_upgrade, list_upgrading
 from cloudless.core.backups.volumes.base_backups import list_streams
 from cloudless.core.backups.volumes.catalog import list_repositories
 from cloudless.core.backups.volumes.presets import is_dump
@@ -61,7 +62,7 @@ def pin_newest(view: View, namespace: str, spec: WorkloadSpec) -> WorkloadSpec:
     def find_digest(kind: ArtifactKind, name: str) -> str:
         require_readable(view, namespace, kind, name)
         stored = find_artifact(view, namespace, kind, name)
-        return stored.newest.digest if stored is not None else ""
+        return stored.newest.digest if stored is not None and not stored.newest.pending else ""
 
     def select_image(image: str) -> str:
         newest = find_digest(ArtifactKind.IMAGE, get_image_tag(image))
@@ -142,6 +143,10 @@ def map_uses(view: View) -> Uses:
             uses.setdefault((namespace, pin.kind, pin.name), []).append(Use(pin.digest, workload, live))
     for namespace, tag, digest in list_database_images(view):
         uses.setdefault((namespace, ArtifactKind.IMAGE, tag), []).append(Use(digest, "", live=False, by_backup=True))
+    for volume in list_upgrading(view):  # The new image is pending until the data has been converted.
+        image = get_upgrade(volume).new.image
+        key = (volume.record.namespace, ArtifactKind.IMAGE, get_image_tag(image.reference))
+        uses.setdefault(key, []).append(Use(image.digest, "", live=False))
     unreadable = list_unreadable_kinds(view) & (_KINDS_WITH_SPECS | {Kind.BACKUP_REPOSITORY})
     by_backup = unreadable == {Kind.BACKUP_REPOSITORY}
     for stored in list_artifacts(view) if unreadable else ():  # these records may refer to any version

@@ -1,8 +1,8 @@
 """Plan the replication and garbage collection of pushed images and folders.
 
 The leader keeps two copies of each version. The newest version is kept until a user or `image_expiry` deletes it. An
-older version is kept while a workload, its history, a release, a task or a database's backup refers to it, and for
-`GRACE_MS` after it was pushed. Agents delete their copies when a version has been removed from the record.
+older or pending version is kept while a workload, its history, a release, a task or a database's backup refers to
+it, and for `GRACE_MS` after it was pushed. Agents delete their copies when a version has been removed from the record.
 """
 
 from __future__ import annotations
@@ -49,7 +49,8 @@ class ReplicationPlan:
 def plan_replication(view: View, now_ms: int) -> ReplicationPlan:
     """Plan which artifact versions to copy between nodes, and which artifact records to update."""
     artifacts = list(list_artifacts(view))
-    uses = map_uses(view) if any(len(stored.record.versions) > 1 for stored in artifacts) else {}
+    may_prune = any(len(stored.record.versions) > 1 or stored.newest.pending for stored in artifacts)
+    uses = map_uses(view) if may_prune else {}
     changes, copies = [], []
     for stored in artifacts:
         kept = tuple(_without_removed_nodes(view, version) for version in _list_needed(stored, uses, now_ms))
@@ -58,7 +59,8 @@ def plan_replication(view: View, now_ms: int) -> ReplicationPlan:
                 f"prune old versions and stale replica locations of {stored.title} in namespace "
                 f"{stored.record.namespace}"
             )
-            changes.append(with_versions(stored, kept, reason))
+            change = with_versions(stored, kept, reason)
+            changes.append(change if kept else replace(change, puts=(), deletes=(stored.key,)))
         copies += [
             copy for version in reversed(kept) if (copy := _plan_copy(view, stored, version, now_ms)) is not None
         ]
@@ -66,7 +68,9 @@ def plan_replication(view: View, now_ms: int) -> ReplicationPlan:
 
 
 def _list_needed(stored: StoredArtifact, uses: Uses, now_ms: int) -> list[ArtifactVersion]:
-    referenced = {stored.newest.digest, *(use.digest for use in find_uses(uses, stored))}
+    referenced = {use.digest for use in find_uses(uses, stored)}
+    if not stored.newest.pending:
+        referenced.add(stored.newest.digest)
     return [
         version
         for version in stored.record.versions

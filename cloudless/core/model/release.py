@@ -75,7 +75,8 @@ class AutoRollback(Evolving):
 
     `removed` lists the workloads that the deployment has removed, and that a rollback creates again.
     `failed_generation` is the template generation of `failed_workload`. `notes` explains the state, and lists what is
-    not restored. `is_partial` means that services or writable folders stay on the new version.
+    not restored. `is_partial` means that services or writable folders stay on the new version. `startup_ms` is how
+    long the slowest of `workloads` needed to become ready before the release, or 0 if that is unknown.
     """
 
     target_number: int = 0
@@ -87,6 +88,7 @@ class AutoRollback(Evolving):
     failed_generation: int = 0
     notes: tuple[str, ...] = ()
     is_partial: bool = False
+    startup_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

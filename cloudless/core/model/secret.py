@@ -18,7 +18,8 @@ class SecretVersion(Evolving):
     an agent still has the earlier value with that number.
 
     `restorable_from` is set if `compose up` stored this version of a secret. It is the oldest version that a project
-    rollback may restore, which is the last version that was set in another way.
+    rollback may restore, which is the last version that was set in another way. A `pending` version awaits its release,
+    and is never the last version.
     """
 
     number: int
@@ -28,6 +29,7 @@ class SecretVersion(Evolving):
     created_by: str = ""
     id: str = ""
     restorable_from: int = 0
+    pending: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

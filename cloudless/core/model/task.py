@@ -170,8 +170,8 @@ class TaskDesired(Record):
     - `discards_container` makes the agent remove the container as soon as the task has terminated, to free disk space.
 
     `keeps_image_volumes` (`core.volumes.image_volumes`), `resumes` and `reuses_container`
-    (`core.tasks.writable_layer_reuse`) and `marks_generated_files` (`agent.state.folder_sync`) are set only in the
-    assignment that an agent receives.
+    (`core.tasks.writable_layer_reuse`), `marks_generated_files` and `reverted_folder_digests`
+    (`agent.state.folder_sync`) are set only in the assignment that an agent receives.
     """
 
     id: str
@@ -206,6 +206,7 @@ class TaskDesired(Record):
     hostname: str = ""
     reuses_container: bool = False
     marks_generated_files: bool = False
+    reverted_folder_digests: tuple[str, ...] = ()
     baseline_request: BaselineRequest | None = None
     required_pages: tuple[Route, ...] = ()
     discards_container: bool = False

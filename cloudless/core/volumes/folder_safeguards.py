@@ -33,13 +33,16 @@ def find_protected_paths(
     exists: Callable[[str], bool],
     is_sqlite: Callable[[str], bool],
     servers: Collection[str] = (),
+    *,
+    is_rollback: bool = False,
 ) -> dict[str, str]:
     """Return the paths that a folder sync must not change.
 
     Each path maps to the database or directory that it belongs to.
 
     `exists` returns whether a path exists in the volume. `is_sqlite` returns whether a file starts with the SQLite
-    header. `servers` has the kinds of the databases in the volume.
+    header. `servers` has the kinds of the databases in the volume. A rollback may delete any number of the files that
+    the failed release has added.
     """
     applied_paths, interrupted_paths = (
         {entry.path for entry in applied},
@@ -59,7 +62,7 @@ def find_protected_paths(
     markers = (path for path in paths if basename(path) in SERVER_MARKERS)
     databases = {parent_of(marker) for marker in markers if is_in_use(marker) or is_second_database(marker)}
     databases.intersection_update(ancestor for path in changed for ancestor in _list_ancestors(path))
-    protected = _find_deleted_in_bulk(applied, new)
+    protected = {} if is_rollback else _find_deleted_in_bulk(applied, new)
     directories = {entry.path for entry in (*applied, *new) if entry.kind is EntryKind.DIRECTORY}
     for main in sorted({_get_sqlite_main_file(path) for path in changed} - directories):
         side_files = [main + suffix for suffix in SQLITE_SIDE_FILE_SUFFIXES if main + suffix not in directories]

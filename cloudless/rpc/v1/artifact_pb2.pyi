@@ -108,6 +108,7 @@ class PushArtifactRequest(_message.Message):
         TASK_NODE_IDS_FIELD_NUMBER: _builtins.int
         STAGED_NODE_IDS_FIELD_NUMBER: _builtins.int
         BUILT_FIELD_NUMBER: _builtins.int
+        PENDING_FIELD_NUMBER: _builtins.int
         namespace: _builtins.str
         kind: _objects_pb2.ArtifactKind.ValueType
         name: _builtins.str
@@ -120,6 +121,8 @@ class PushArtifactRequest(_message.Message):
         """The node that FindImageLayers returned. It receives the first copy if it is available. Since 0.8."""
         built: _builtins.bool
         """Set if `up` has built the image. Since 0.13."""
+        pending: _builtins.bool
+        """Store the version without making it the newest version. See Upload. Since 0.14."""
         @_builtins.property
         def avoided_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
             """Nodes on which earlier attempts failed."""
@@ -146,10 +149,11 @@ class PushArtifactRequest(_message.Message):
             task_node_ids: _abc.Iterable[_builtins.str] | None = ...,
             staged_node_ids: _abc.Iterable[_builtins.str] | None = ...,
             built: _builtins.bool = ...,
+            pending: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["avoided_node_ids", b"avoided_node_ids", "built", b"built", "digest", b"digest", "image_id", b"image_id", "index_bytes", b"index_bytes", "kind", b"kind", "name", b"name", "namespace", b"namespace", "preferred_node_id", b"preferred_node_id", "staged_node_ids", b"staged_node_ids", "task_node_ids", b"task_node_ids"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["avoided_node_ids", b"avoided_node_ids", "built", b"built", "digest", b"digest", "image_id", b"image_id", "index_bytes", b"index_bytes", "kind", b"kind", "name", b"name", "namespace", b"namespace", "pending", b"pending", "preferred_node_id", b"preferred_node_id", "staged_node_ids", b"staged_node_ids", "task_node_ids", b"task_node_ids"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -299,3 +299,34 @@ class ProbeTrialPortsResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ProbeTrialPortsResponse: _TypeAlias = ProbeTrialPortsResponse  # noqa: Y015
+
+@_typing.final
+class Upload(_message.Message):
+    """A version that `compose up` has stored for its release. A pending version becomes the newest version only in the
+    transaction of that release, so an abandoned deployment has no effect. Since 0.14.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KIND_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    kind: _builtins.str
+    """"image", "folder", "secret" or "config"."""
+    name: _builtins.str
+    version: _builtins.str
+    """The digest of an image or folder, or the version number of a secret or config."""
+    def __init__(
+        self,
+        *,
+        kind: _builtins.str = ...,
+        name: _builtins.str = ...,
+        version: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "name", b"name", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Upload: _TypeAlias = Upload  # noqa: Y015

@@ -330,22 +330,28 @@ class StartDataUpgradesRequest(_message.Message):
     OPTIONS_FIELD_NUMBER: _builtins.int
     MANIFEST_FIELD_NUMBER: _builtins.int
     PULL_FIELD_NUMBER: _builtins.int
+    UPLOADS_FIELD_NUMBER: _builtins.int
     manifest: _builtins.str
     """The manifests that will be applied. Their images must have been pushed."""
     pull: _builtins.str
     """As in CheckDatabasesRequest."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
+    @_builtins.property
+    def uploads(self) -> _containers.RepeatedCompositeFieldContainer[_common_pb2.Upload]:
+        """As in ApplyWorkloadRequest, but the versions stay pending. Since 0.14."""
+
     def __init__(
         self,
         *,
         options: _common_pb2.WriteOptions | None = ...,
         manifest: _builtins.str = ...,
         pull: _builtins.str = ...,
+        uploads: _abc.Iterable[_common_pb2.Upload] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["manifest", b"manifest", "options", b"options", "pull", b"pull"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["manifest", b"manifest", "options", b"options", "pull", b"pull", "uploads", b"uploads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1937,6 +1937,7 @@ class ArtifactVersion(_message.Message):
     IMAGE_ID_FIELD_NUMBER: _builtins.int
     HOLDERS_FIELD_NUMBER: _builtins.int
     BUILT_FIELD_NUMBER: _builtins.int
+    PENDING_FIELD_NUMBER: _builtins.int
     digest: _builtins.str
     """The hex-encoded SHA-256 of the version's index."""
     size_bytes: _builtins.int
@@ -1947,6 +1948,8 @@ class ArtifactVersion(_message.Message):
     """Images only: the image ID in the source Docker engine."""
     built: _builtins.bool
     """Images only: set if `up` has built this version, which lets the image expire. Since 0.13."""
+    pending: _builtins.bool
+    """Set until a release selects this version. See Upload. Since 0.14."""
     @_builtins.property
     def holders(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArtifactHolder]: ...
     def __init__(
@@ -1960,10 +1963,11 @@ class ArtifactVersion(_message.Message):
         image_id: _builtins.str = ...,
         holders: _abc.Iterable[Global___ArtifactHolder] | None = ...,
         built: _builtins.bool = ...,
+        pending: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["built", b"built", "digest", b"digest", "files", b"files", "holders", b"holders", "image_id", b"image_id", "pushed_at_ms", b"pushed_at_ms", "pushed_by", b"pushed_by", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["built", b"built", "digest", b"digest", "files", b"files", "holders", b"holders", "image_id", b"image_id", "pending", b"pending", "pushed_at_ms", b"pushed_at_ms", "pushed_by", b"pushed_by", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4666,6 +4670,7 @@ class SecretVersion(_message.Message):
     CREATED_BY_FIELD_NUMBER: _builtins.int
     ID_FIELD_NUMBER: _builtins.int
     RESTORABLE_FROM_FIELD_NUMBER: _builtins.int
+    PENDING_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     sealed: _builtins.bytes
     sealed_with: _builtins.str
@@ -4682,6 +4687,8 @@ class SecretVersion(_message.Message):
     """Set if `compose up` stored this version of a secret. It is the oldest version that a project rollback may restore,
     which is the last version that was set in another way.
     """
+    pending: _builtins.bool
+    """Set until a release selects this version. See Upload. Since 0.14."""
     def __init__(
         self,
         *,
@@ -4692,10 +4699,11 @@ class SecretVersion(_message.Message):
         created_by: _builtins.str = ...,
         id: _builtins.str = ...,
         restorable_from: _builtins.int = ...,
+        pending: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "created_by", b"created_by", "id", b"id", "number", b"number", "restorable_from", b"restorable_from", "sealed", b"sealed", "sealed_with", b"sealed_with"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "created_by", b"created_by", "id", b"id", "number", b"number", "pending", b"pending", "restorable_from", b"restorable_from", "sealed", b"sealed", "sealed_with", b"sealed_with"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4950,6 +4958,7 @@ class AutoRollback(_message.Message):
     NOTES_FIELD_NUMBER: _builtins.int
     IS_PARTIAL_FIELD_NUMBER: _builtins.int
     REMOVED_FIELD_NUMBER: _builtins.int
+    STARTUP_MS_FIELD_NUMBER: _builtins.int
     target_number: _builtins.int
     """The release that is restored if one of `workloads` fails."""
     state: Global___AutoRollbackState.ValueType
@@ -4958,6 +4967,8 @@ class AutoRollback(_message.Message):
     """The template generation of `failed_workload`."""
     is_partial: _builtins.bool
     """Whether services or writable folders stay on the new version."""
+    startup_ms: _builtins.int
+    """How long the slowest of `workloads` needed to become ready before the release, or 0 if unknown. Since 0.14."""
     @_builtins.property
     def workloads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -4982,10 +4993,11 @@ class AutoRollback(_message.Message):
         notes: _abc.Iterable[_builtins.str] | None = ...,
         is_partial: _builtins.bool = ...,
         removed: _abc.Iterable[_builtins.str] | None = ...,
+        startup_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed_generation", b"failed_generation", "failed_workload", b"failed_workload", "is_partial", b"is_partial", "notes", b"notes", "protections", b"protections", "removed", b"removed", "state", b"state", "target_number", b"target_number", "workloads", b"workloads"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed_generation", b"failed_generation", "failed_workload", b"failed_workload", "is_partial", b"is_partial", "notes", b"notes", "protections", b"protections", "removed", b"removed", "startup_ms", b"startup_ms", "state", b"state", "target_number", b"target_number", "workloads", b"workloads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5420,6 +5432,7 @@ class TaskDesired(_message.Message):
     HOSTNAME_FIELD_NUMBER: _builtins.int
     REUSES_CONTAINER_FIELD_NUMBER: _builtins.int
     MARKS_GENERATED_FILES_FIELD_NUMBER: _builtins.int
+    REVERTED_FOLDER_DIGESTS_FIELD_NUMBER: _builtins.int
     BASELINE_REQUEST_FIELD_NUMBER: _builtins.int
     REQUIRED_PAGES_FIELD_NUMBER: _builtins.int
     DISCARDS_CONTAINER_FIELD_NUMBER: _builtins.int
@@ -5492,6 +5505,10 @@ class TaskDesired(_message.Message):
         """Set if the task mounts a volume with automatic failover."""
 
     @_builtins.property
+    def reverted_folder_digests(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The versions of writable folders that an automatic rollback has replaced. Set only in assignments. Since 0.14."""
+
+    @_builtins.property
     def baseline_request(self) -> Global___BaselineRequest:
         """Set on an old task at the start of a release. Since 0.13."""
 
@@ -5534,13 +5551,14 @@ class TaskDesired(_message.Message):
         hostname: _builtins.str = ...,
         reuses_container: _builtins.bool = ...,
         marks_generated_files: _builtins.bool = ...,
+        reverted_folder_digests: _abc.Iterable[_builtins.str] | None = ...,
         baseline_request: Global___BaselineRequest | None = ...,
         required_pages: _abc.Iterable[Global___Route] | None = ...,
         discards_container: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["baseline_request", b"baseline_request", "fence", b"fence", "prefetch", b"prefetch", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "baseline_request", b"baseline_request", "created_at_ms", b"created_at_ms", "desired", b"desired", "discards_container", b"discards_container", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "hostname", b"hostname", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "marks_generated_files", b"marks_generated_files", "namespace", b"namespace", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "required_pages", b"required_pages", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "reuses_container", b"reuses_container", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "baseline_request", b"baseline_request", "created_at_ms", b"created_at_ms", "desired", b"desired", "discards_container", b"discards_container", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "hostname", b"hostname", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "marks_generated_files", b"marks_generated_files", "namespace", b"namespace", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "required_pages", b"required_pages", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "reuses_container", b"reuses_container", "reverted_folder_digests", b"reverted_folder_digests", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

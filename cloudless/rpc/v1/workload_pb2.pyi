@@ -268,6 +268,7 @@ class ApplyWorkloadRequest(_message.Message):
     IF_NEWEST_RELEASE_FIELD_NUMBER: _builtins.int
     IF_NEWEST_DIGESTS_FIELD_NUMBER: _builtins.int
     UPGRADE_ORDERS_FIELD_NUMBER: _builtins.int
+    UPLOADS_FIELD_NUMBER: _builtins.int
     manifest: _builtins.str
     """One or more YAML or JSON documents, up to 1 MiB in total."""
     dry_run: _builtins.bool
@@ -312,6 +313,12 @@ class ApplyWorkloadRequest(_message.Message):
     def upgrade_orders(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The result of StartDataUpgrades. These volumes switch to their converted data, or the apply fails. Since 0.13."""
 
+    @_builtins.property
+    def uploads(self) -> _containers.RepeatedCompositeFieldContainer[_common_pb2.Upload]:
+        """These become the newest versions, together with the apply. All manifests must be in one namespace. The request
+        fails with NOT_FOUND if one of them is no longer stored. Since 0.14.
+        """
+
     def __init__(
         self,
         *,
@@ -327,10 +334,11 @@ class ApplyWorkloadRequest(_message.Message):
         if_newest_release: _builtins.int | None = ...,
         if_newest_digests: _abc.Iterable[_builtins.str] | None = ...,
         upgrade_orders: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        uploads: _abc.Iterable[_common_pb2.Upload] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_if_newest_release", b"_if_newest_release", "compose", b"compose", "if_newest_release", b"if_newest_release", "images", b"images", "options", b"options", "source", b"source"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_if_newest_release", b"_if_newest_release", "compose", b"compose", "dry_run", b"dry_run", "if_newest_digests", b"if_newest_digests", "if_newest_release", b"if_newest_release", "images", b"images", "manifest", b"manifest", "new_defaults", b"new_defaults", "options", b"options", "planned_revisions", b"planned_revisions", "record_edits", b"record_edits", "source", b"source", "upgrade_orders", b"upgrade_orders"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_if_newest_release", b"_if_newest_release", "compose", b"compose", "dry_run", b"dry_run", "if_newest_digests", b"if_newest_digests", "if_newest_release", b"if_newest_release", "images", b"images", "manifest", b"manifest", "new_defaults", b"new_defaults", "options", b"options", "planned_revisions", b"planned_revisions", "record_edits", b"record_edits", "source", b"source", "upgrade_orders", b"upgrade_orders", "uploads", b"uploads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__if_newest_release: _TypeAlias = _typing.Literal["if_newest_release"]  # noqa: Y015
     _WhichOneofArgType__if_newest_release: _TypeAlias = _typing.Literal["_if_newest_release", b"_if_newest_release"]  # noqa: Y015

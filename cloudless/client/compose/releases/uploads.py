@@ -21,6 +21,7 @@ from cloudless.client.compose.project_resources import (
 from cloudless.client.compose.safeguards.checkout_changes import review_concurrent_releases
 from cloudless.client.operations.artifacts.artifact_push import list_pushed
 from cloudless.client.operations.artifacts.docker_socket import reuse_inspections
+from cloudless.core.compose.convert.inputs_and_outputs import Folder
 from cloudless.core.model import ArtifactKind
 from cloudless.errors import Conflict
 
@@ -56,6 +57,11 @@ def upload_resources(
     if existing:
         before_push()
     store_values(client, namespace, existing, deployment.inventory)
+
+
+def upload_folders(deployment: Deployment, folders: Iterable[Folder]) -> None:
+    with deployment.stopwatch.measure("push"):
+        deployment.uploads += push_folders(deployment.client, deployment.namespace, folders, deployment.inventory)
 
 
 def submit_with_retries(deployment: Deployment, submit: Callable[[], _Result]) -> _Result:

@@ -77,9 +77,9 @@ def push_folder(client: Client, namespace: str, name: str, path: Path | None) ->
     return push_folder_tree(client, namespace, name, read_folder(path))
 
 
-def push_folder_tree(client: Client, namespace: str, name: str, tree: Tree) -> PushedArtifact:
+def push_folder_tree(client: Client, namespace: str, name: str, tree: Tree, *, pending: bool = False) -> PushedArtifact:
     name = parse_artifact_name(ArtifactKind.FOLDER, namespace, name)
-    begin = pb.PushArtifactRequest.Begin(namespace=namespace, kind=ARTIFACT_KIND_FOLDER, name=name)
+    begin = pb.PushArtifactRequest.Begin(namespace=namespace, kind=ARTIFACT_KIND_FOLDER, name=name, pending=pending)
     return replace(push_tree(client, begin, tree), left_out=tree.left_out)
 
 

@@ -117,10 +117,11 @@ class ImagePusher:
         if self._worker is not None:
             self._worker.wait()
 
-    def push(self, image: str, *, built: bool = False) -> PushedArtifact:
+    def push(self, image: str, *, built: bool = False, pending: bool = False) -> PushedArtifact:
         """Push an image from the local Docker engine to the cluster. The image keeps its name.
 
-        An image that `up` has `built` expires. Raises NotFound if the image does not exist, or another CloudlessError.
+        An image that `up` has `built` expires. A `pending` version becomes the newest version only with its release.
+        Raises NotFound if the image does not exist, or another CloudlessError.
         """
         name = parse_artifact_name(ArtifactKind.IMAGE, self._namespace, image)
         local = self._inspect(name)
@@ -128,7 +129,7 @@ class ImagePusher:
         if existing is not None and existing.replicated and (built or not existing.built):
             return to_pushed(existing)
         begin = pb.PushArtifactRequest.Begin(
-            namespace=self._namespace, kind=ARTIFACT_KIND_IMAGE, name=name, built=built
+            namespace=self._namespace, kind=ARTIFACT_KIND_IMAGE, name=name, built=built, pending=pending
         )
         if existing is not None and (pushed := self._push_same_version(begin, local, existing)) is not None:
             return pushed

@@ -8,6 +8,7 @@ from typing import Any
 from cloudless.coordinator.api.compose_plan.database_changes import DatabaseCheck
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.releases.images import read_image_request
+from cloudless.coordinator.api.releases.uploads import select_uploads
 from cloudless.coordinator.api.state_access import WriteDecision, deadline_s, serialize_request, with_puts
 from cloudless.coordinator.api.volumes.volumes import parse_volume_ref
 from cloudless.core.backups.restores import data_upgrades
@@ -30,8 +31,9 @@ class DataUpgradeHandlers:
         self, request: pb.StartDataUpgradesRequest, context: Any
     ) -> pb.StartDataUpgradesResponse:
         manifests = await read_image_request(self._context.read_manifests, request.manifest, request.pull or "policy")
-        await self._access.read_view(ReadOptions(), context)
-        check = DatabaseCheck(self._context, manifests, pb.CheckDatabasesRequest(pull=request.pull))
+        current = await self._access.read_view(ReadOptions(), context)
+        with_uploads, _ = select_uploads(current, manifests, request.uploads)
+        check = DatabaseCheck(self._context, manifests, pb.CheckDatabasesRequest(pull=request.pull), with_uploads)
         upgrades, namespace = _select_upgrades(await check.run(deadline_s(context), _reject)), manifests[0].namespace
 
         def decide(view: View) -> WriteDecision:

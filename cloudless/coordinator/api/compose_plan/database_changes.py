@@ -34,6 +34,7 @@ from cloudless.core.manifest import WorkloadManifest
 from cloudless.core.model import ImagePullPolicy, WorkloadSpec
 from cloudless.core.registry_images.lookups import plan_lookups
 from cloudless.core.registry_images.selection import pin_pushed_images, pin_tags
+from cloudless.core.state.cluster_view import View
 from cloudless.errors import CloudlessError
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import database_check_pb2 as pb
@@ -68,10 +69,14 @@ class DatabaseCheckHandler:
 
 class DatabaseCheck:
     def __init__(
-        self, context: HandlerContext, manifests: Sequence[WorkloadManifest], request: pb.CheckDatabasesRequest
+        self,
+        context: HandlerContext,
+        manifests: Sequence[WorkloadManifest],
+        request: pb.CheckDatabasesRequest,
+        view: View | None = None,
     ) -> None:
         self._context = context
-        self._view = context.access.view
+        self._view = view or context.access.view
         self._manifests = manifests
         self._request = request
         self._pull = request.pull or "policy"

@@ -101,7 +101,7 @@ def _observe_networks(view: View, namespace: str) -> NetworkFacts:
 
 
 def _build_inventory(view: View, namespace: str) -> Inventory:
-    artifacts = [stored.record for stored in list_artifacts(view, namespace)]
+    artifacts = [stored.record for stored in list_artifacts(view, namespace) if not stored.newest.pending]
     images = [artifact for artifact in artifacts if artifact.kind is ArtifactKind.IMAGE]
     return Inventory(
         images=frozenset(image.name for image in images),

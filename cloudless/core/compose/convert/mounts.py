@@ -153,8 +153,8 @@ class MountConverter:
             )
         elif source.folder.is_file and source.is_persistent and not mount["read_only"].value:
             mount["source"].mark_different(
-                "the file is writable, so it is stored on one node and the service is pinned to that node; add :ro "
-                "to let the service run on any node"
+                "the file is writable, so the service stays on one node, and by default stops before each update; "
+                "add :ro if the service only reads the file"
             )
         if self._facts.preview is None:  # A preview always uses copies.
             mount["source"].mark_different(COPIED_NOTE)

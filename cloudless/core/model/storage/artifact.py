@@ -31,7 +31,7 @@ class ArtifactVersion(Evolving):
     """One version of a pushed image or folder.
 
     `digest` is the SHA-256 hash of the version's index. `image_id` is the ID of the image in the Docker engine that it
-    was pushed from.
+    was pushed from. A `pending` version awaits its release, and is the last version only if all versions are pending.
     """
 
     digest: str
@@ -42,6 +42,7 @@ class ArtifactVersion(Evolving):
     image_id: str = ""
     holders: tuple[ArtifactHolder, ...] = ()
     built: bool = False
+    pending: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
