@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.lazy_commands import LazyGroup
-from cloudless.cli.options.confirmation import accepts_yes
+from cloudless.cli.options.confirmation import accepts_yes, is_interactive, yes_option
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import DESTINATION, FOLDER, IMAGE
@@ -94,12 +94,16 @@ def list_images() -> None:
 
 @image.command("delete", cls=Command)
 @click.argument("names", type=IMAGE, nargs=-1, required=True)
-@accepts_yes
-def delete_images(names: tuple[str, ...]) -> None:
+@yes_option
+def delete_images(names: tuple[str, ...], yes: bool) -> None:
     """Delete images from the cluster, including all their versions. An image cannot be deleted while a workload uses
-    it. Unlike `image prune`, this also deletes an image that a rollback or a database's backup needs.
+    it. Unlike `image prune`, this also deletes an image that a rollback or a database's backup needs. In a
+    terminal, it names such backups and asks first.
     """
-    _delete("image", ((name, current().namespace or "default", name) for name in names))
+    from cloudless.cli.interaction.image_prune import confirm_dependent_backups
+
+    targets = ((name, current().namespace or "default", name) for name in names)
+    _delete("image", targets, confirm_dependent_backups if is_interactive() and not yes else None)
 
 
 @image.command("prune", cls=Command)
@@ -111,17 +115,27 @@ def delete_images(names: tuple[str, ...]) -> None:
     show_default=True,
     help="Delete only the images that were pushed at least this long ago, such as 12h or 30d.",
 )
+@click.option(
+    "--keep-releases",
+    type=click.IntRange(2, 10),
+    metavar="N",
+    help="Keep only the images of each project's N newest releases, now and after every later release. The last "
+    "healthy release and the backups always keep theirs. A project starts with 10.",
+)
 @click.option("--dry-run", is_flag=True, help="Only show what would be deleted.")
 @click.option("--yes", "-y", is_flag=True, help="Do not prompt for confirmation.")
-def prune_images(older_than_s: int, dry_run: bool, yes: bool) -> None:
-    """Delete the pushed images that no workload, workload revision or task references.
+def prune_images(older_than_s: int, keep_releases: int | None, dry_run: bool, yes: bool) -> None:
+    """Delete the pushed images that no workload, revision, release, task or database backup references.
 
     The cluster may have the only copy of these images. All namespaces are included unless --namespace,
     CLOUDLESS_NAMESPACE or the context selects a namespace.
     """
     from cloudless.cli.interaction import image_prune
 
-    image_prune.prune_images(current(), older_than_s, dry_run=dry_run, assume_yes=yes)
+    if keep_releases is None:
+        image_prune.prune_images(current(), older_than_s, dry_run=dry_run, assume_yes=yes)
+    else:
+        image_prune.prune_releases(current(), keep_releases, older_than_s, dry_run=dry_run, assume_yes=yes)
 
 
 @click.group(cls=LazyGroup)
@@ -188,7 +202,9 @@ def _list(kind: KindName, empty: str) -> None:
     show_list(options, IMAGES if kind == "image" else FOLDERS, artifacts, empty=empty)
 
 
-def _delete(kind: KindName, targets: Iterable[tuple[str, str, str]]) -> None:
+def _delete(
+    kind: KindName, targets: Iterable[tuple[str, str, str]], confirm: Callable[[Client, str, str], None] | None = None
+) -> None:
     """Delete pushed images or folders from the cluster. Each target is a tuple of the command-line argument, the
     namespace and the artifact name.
     """
@@ -200,5 +216,7 @@ def _delete(kind: KindName, targets: Iterable[tuple[str, str, str]]) -> None:
     with options.client() as client, defer_errors() as attempt:
         for argument, namespace, name in targets:
             with attempt():
+                if confirm is not None:
+                    confirm(client, namespace, name)
                 delete_artifact(client, kind, namespace, name)
                 show_done(options, kind, argument, "deleted")

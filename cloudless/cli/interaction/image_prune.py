@@ -1,4 +1,4 @@
-"""Confirm and print the result of `image prune`, which deletes the pushed images that nothing references."""
+"""Confirm the deletion of pushed images, and print the result of `image prune`."""
 
 from __future__ import annotations
 
@@ -13,8 +13,15 @@ from cloudless.cli.options.durations import format_age, format_duration
 from cloudless.cli.output.artifact_view import IMAGES
 from cloudless.cli.output.formats import show_list
 from cloudless.cli.output.object_views import now_ms
-from cloudless.client.operations.artifacts.stored_artifacts import list_unreferenced_images, prune_image
+from cloudless.client.operations.artifacts.stored_artifacts import (
+    limit_kept_releases,
+    list_dependent_backups,
+    list_unreferenced_images,
+    preview_release_limit,
+    prune_image,
+)
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.artifacts.names import shorten_digest
 from cloudless.core.text.quantities import format_size
 from cloudless.rpc.v1.artifact_pb2 import Artifact
 
@@ -35,16 +42,53 @@ def prune_images(options: Options, older_than_s: int, *, dry_run: bool, assume_y
             _delete_images(options, client, images)
 
 
-def _confirm_deletion(images: Sequence[Artifact]) -> None:
+def prune_releases(options: Options, count: int, older_than_s: int, *, dry_run: bool, assume_yes: bool) -> None:
+    """Like `prune_images`, but first limit the number of releases that keep their images."""
+    with options.client() as client:
+        preview = preview_release_limit(client, options.namespace, count, older_than_s)
+        images = [*preview.expired, *preview.unreferenced]
+        setting = f"the images of {count} releases of {', '.join(preview.namespaces)}"
+        if dry_run:
+            show_list(options, IMAGES, images, empty="nothing to delete")
+            click.echo(f"would delete {_count_images(images)}, and from then on keep {setting} (dry run)", err=True)
+            return
+        if images and not assume_yes:
+            _confirm_deletion(images, f", and from now on keep only {setting}")
+        limit_kept_releases(client, options.namespace, count)
+        click.echo(f"the cluster now keeps {setting}", err=True)
+        confirmed = set(map(_identify, preview.unreferenced))
+        unreferenced = list_unreferenced_images(client, options.namespace, older_than_s)
+        remaining = [image for image in unreferenced if _identify(image) in confirmed]
+        _delete_images(options, client, remaining, preview.expired)
+
+
+def confirm_dependent_backups(client: Client, namespace: str, name: str) -> None:
+    """Ask before an image that a backup needs is deleted. Raises Abort."""
+    if not (backups := list_dependent_backups(client, namespace, name)):
+        return
+    click.echo(f"These backups were written by image {name}, and may not be restorable without it:", err=True)
+    for backup in backups:
+        click.echo(f"  {backup}", err=True)
+    click.confirm(f"Permanently delete image {name} from cluster {describe_cluster()}?", abort=True, err=True)
+
+
+def _identify(image: Artifact) -> tuple[str, str, str]:
+    return image.namespace, image.name, image.digest
+
+
+def _confirm_deletion(images: Sequence[Artifact], consequence: str = "") -> None:
     for image in images:
-        details = f"{format_size(image.size_bytes)}, pushed {format_age(image.pushed_at_ms, now_ms())} ago"
+        age = format_age(image.pushed_at_ms, now_ms())
+        details = f"{shorten_digest(image.digest)}, {format_size(image.size_bytes)}, pushed {age} ago"
         click.echo(f"{image.name} in namespace {image.namespace} ({details})", err=True)
-    question = f"Permanently delete {_count_images(images)} from cluster {describe_cluster()}?"
+    question = f"Permanently delete {_count_images(images)} from cluster {describe_cluster()}{consequence}?"
     click.confirm(question, abort=True, err=True)
 
 
-def _delete_images(options: Options, client: Client, images: Sequence[Artifact]) -> None:
-    deleted: list[Artifact] = []
+def _delete_images(
+    options: Options, client: Client, images: Sequence[Artifact], expired: Sequence[Artifact] = ()
+) -> None:
+    deleted = list(expired)
     with defer_errors() as attempt:
         try:
             for image in images:

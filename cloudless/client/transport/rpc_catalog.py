@@ -53,6 +53,7 @@ STAGE_IMAGE: Method[artifact_pb2.PushArtifactRequest, artifact_pb2.PushArtifactR
 FIND_IMAGE_LAYERS: Method[artifact_pb2.FindImageLayersRequest, artifact_pb2.FindImageLayersResponse] = Method("ArtifactService/FindImageLayers", "artifact", attempt_s=10.0)
 LIST_ARTIFACTS: Method[artifact_pb2.ListArtifactsRequest, artifact_pb2.ListArtifactsResponse] = Method("ArtifactService/ListArtifacts", "artifact")
 LIST_UNREFERENCED_IMAGES: Method[artifact_pb2.ListUnreferencedImagesRequest, artifact_pb2.ListArtifactsResponse] = Method("ArtifactService/ListUnreferencedImages", "artifact")
+LIMIT_KEPT_RELEASES: Method[artifact_pb2.LimitKeptReleasesRequest, artifact_pb2.LimitKeptReleasesResponse] = Method("ArtifactService/LimitKeptReleases", "artifact")
 DELETE_ARTIFACT: Method[artifact_pb2.DeleteArtifactRequest, artifact_pb2.DeleteArtifactResponse] = Method("ArtifactService/DeleteArtifact", "artifact")
 INSPECT_ARTIFACT: Method[artifact_pb2.InspectArtifactRequest, artifact_pb2.ArtifactData] = Method("ArtifactService/InspectArtifact", "artifact")
 SAVE_BACKUP: Method[backup_pb2.SaveBackupRequest, backup_pb2.SaveBackupResponse] = Method("BackupService/SaveBackup", "backup", repeatable=False)

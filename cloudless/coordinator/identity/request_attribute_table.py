@@ -13,6 +13,7 @@ ATTRIBUTE_SOURCES: dict[str, str] = {
     "cloudless.rpc.v1.ArtifactService/FindImageLayers": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.ArtifactService/ListArtifacts": "FIELD_OR_ALL",
     "cloudless.rpc.v1.ArtifactService/ListUnreferencedImages": "FIELD_OR_ALL",
+    "cloudless.rpc.v1.ArtifactService/LimitKeptReleases": "FIELD_OR_ALL",
     "cloudless.rpc.v1.ArtifactService/DeleteArtifact": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.ArtifactService/InspectArtifact": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.ArtifactService/FetchArtifact": "NODE_ID",

@@ -1,5 +1,7 @@
 """Delete the images that `up` has built once nothing references them and they are a week old.
 
+In a project that limits its kept releases, they are deleted as soon as they are older than those releases.
+
 Data can outlive the releases that wrote it, for example as the copy that a restore leaves. Each built image therefore
 lists the volume directories to which it was the last to write, and is kept while one of them exists.
 """
@@ -15,6 +17,7 @@ from cloudless.core.artifacts.image_references import (
     list_directory_ids,
     list_unreferenced_images,
 )
+from cloudless.core.artifacts.kept_releases import Limits, find_oldest_kept_ms, read_limits
 from cloudless.core.artifacts.names import get_image_tag
 from cloudless.core.backups.volumes.catalog import is_paused, list_volumes_with_data
 from cloudless.core.backups.volumes.commands import map_writer_images
@@ -36,9 +39,19 @@ def plan_image_expiry(view: View, now_ms: int) -> list[Change]:
             preconditions=(Precondition(stored.key, stored.mod_revision),),
             reason=f"delete the unused {stored.title} in namespace {stored.record.namespace}",
         )
-        for stored in list_unreferenced_images(view, "", now_ms - AGE_MIN_MS)
-        if stored.newest.built
+        for stored in list_expired_images(view, now_ms, read_limits(view))
     ]
+
+
+def list_expired_images(view: View, now_ms: int, limits: Limits) -> list[StoredArtifact]:
+    def has_expired(stored: StoredArtifact) -> bool:
+        namespace, pushed_at_ms = stored.record.namespace, stored.newest.pushed_at_ms
+        is_displaced = namespace in limits and pushed_at_ms < find_oldest_kept_ms(view, namespace, limits)
+        return stored.newest.built and (is_displaced or pushed_at_ms <= now_ms - AGE_MIN_MS)
+
+    if is_paused(view) or has_unreadable_references(view):
+        return []
+    return list(filter(has_expired, list_unreferenced_images(view, "", now_ms, limits)))
 
 
 def _plan_writer_updates(view: View, built: list[StoredArtifact]) -> Iterator[Change]:

@@ -1,8 +1,8 @@
 """Find the images that the cluster still references, so that all other images can be removed.
 
 An image is referenced if a workload, a revision in a workload's history, a release of a Compose project or a task
-names it. A record that cannot be decoded may name any image, so no image counts as unreferenced while such a record
-exists.
+names it. `kept_releases` can exclude older revisions and releases. A record that cannot be decoded may name any image,
+so no image counts as unreferenced while such a record exists.
 
 An agent requests these names before each garbage collection, and Docker resolves them to images.
 """
@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, list_artifacts
+from cloudless.core.artifacts.kept_releases import Limits
 from cloudless.core.artifacts.names import get_image_tag
 from cloudless.core.artifacts.references import (
     has_unreadable_specs,
@@ -35,7 +36,9 @@ def list_registry_images(view: View) -> list[str]:
     return sorted({*(user.image for user in users), *map(build_reference, users)})
 
 
-def list_unreferenced_images(view: View, namespace: str, pushed_before_ms: int) -> list[StoredArtifact]:
+def list_unreferenced_images(
+    view: View, namespace: str, pushed_before_ms: int, limits: Limits | None = None
+) -> list[StoredArtifact]:
     """Return the pushed images that nothing references and whose last push was no later than `pushed_before_ms`.
 
     An empty `namespace` selects all namespaces. A workload that names an image but is not pinned to a pushed version
@@ -44,8 +47,8 @@ def list_unreferenced_images(view: View, namespace: str, pushed_before_ms: int) 
     """
     if has_unreadable_references(view):
         raise _build_unreadable_error()
-    referenced = {(owner, get_image_tag(user.image)) for owner, user in _list_images(view)}
-    referenced.update((owner, tag) for owner, tag, _ in list_database_images(view))
+    referenced = {(owner, get_image_tag(user.image)) for owner, user in _list_images(view, limits)}
+    referenced.update((owner, get_image_tag(image)) for owner, image, _, _ in list_database_images(view))
     directory_ids = list_directory_ids(view)
     return [
         stored
@@ -68,9 +71,11 @@ def list_directory_ids(view: View) -> set[str]:
     return on_nodes | {volume.id for volume in list_volumes_with_data(view)}
 
 
-def _list_images(view: View) -> Iterator[tuple[str, ImageUser]]:
+def _list_images(view: View, limits: Limits | None = None) -> Iterator[tuple[str, ImageUser]]:
     """Yield each spec and pre-deploy step that names an image, with its namespace."""
-    for namespace, _, spec, _ in list_specs(view):
+    for namespace, _, spec, _, keeps_images in list_specs(view, limits):
+        if not keeps_images:
+            continue
         if spec.image:
             yield namespace, spec
         if isinstance(spec, WorkloadSpec):

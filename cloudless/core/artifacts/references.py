@@ -12,19 +12,29 @@ from typing import NamedTuple
 
 from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, find_artifact, list_artifacts, require_readable
+from cloudless.core.artifacts.kept_releases import Limits, read_limits, select_kept_releases, select_kept_revisions
 from cloudless.core.artifacts.names import get_image_tag, shorten_digest
 from cloudless.core.artifacts.pinned_versions import list_pins, list_task_digests
 from cloudless.core.backups.restores.data_upgrades import get_upgrade, list_upgrading
 from cloudless.core.backups.volumes.base_backups import list_streams
-from cloudless.core.backups.volumes.catalog import list_repositories
+from cloudless.core.backups.volumes.catalog import list_repositories, list_volumes_with_data
 from cloudless.core.backups.volumes.presets import is_dump
 from cloudless.core.keys import Kind
-from cloudless.core.model import ArtifactKind, ExecutorKind, ImagePullPolicy, TaskSpec, WorkloadRecord, WorkloadSpec
+from cloudless.core.model import (
+    ArtifactKind,
+    ExecutorKind,
+    ImagePullPolicy,
+    ReleaseRecord,
+    TaskSpec,
+    WorkloadRecord,
+    WorkloadSpec,
+)
 from cloudless.core.orchestration.revisions import find_revision, is_rollout_complete
 from cloudless.core.plan import Change, Precondition
-from cloudless.core.state.cluster_view import View
-from cloudless.core.state.releases import list_released_services
+from cloudless.core.state.cluster_view import View, list_records
+from cloudless.core.state.releases import find_project
 from cloudless.core.tasks.registry_digests import read_digests
+from cloudless.core.volumes.volume_lookup import find_copies
 from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 
 _KINDS_WITH_SPECS = frozenset({Kind.WORKLOAD, Kind.REVISION, Kind.RELEASE, Kind.TASK_DESIRED})
@@ -34,12 +44,27 @@ class Use(NamedTuple):
     """A reference to an artifact version.
 
     `live` means that the template or a task needs the version. Otherwise only a rollback or a restore could.
+    `backup` describes the backup that needs it.
     """
 
     digest: str
     workload: str
     live: bool
-    by_backup: bool = False
+    backup: str = ""
+
+    @property
+    def by_backup(self) -> bool:
+        return bool(self.backup)
+
+
+class StoredSpec(NamedTuple):
+    """A spec in the cluster state. `live` is as in `Use`. `kept_releases` explains `keeps_images`."""
+
+    namespace: str
+    workload: str
+    spec: TaskSpec | WorkloadSpec
+    live: bool
+    keeps_images: bool = True
 
 
 Uses = dict[tuple[str, ArtifactKind, str], list[Use]]
@@ -135,36 +160,47 @@ def with_artifact_preconditions(
     return replace(change, touches=(*change.touches, *revisions), preconditions=(*change.preconditions, *unchanged))
 
 
-def map_uses(view: View) -> Uses:
-    """Return all artifact references in workloads, their revision histories, releases, tasks and database backups."""
+def map_uses(view: View, limits: Limits | None = None) -> Uses:
+    """Return all artifact references in workloads, their revision histories, releases, tasks and database backups.
+
+    `limits` replaces the limits that the projects have stored.
+    """
     uses: Uses = {}
-    for namespace, workload, spec, live in list_specs(view):
+    for namespace, workload, spec, live, keeps_images in list_specs(view, limits):
         for pin in list_pins(spec):
-            uses.setdefault((namespace, pin.kind, pin.name), []).append(Use(pin.digest, workload, live))
-    for namespace, tag, digest in list_database_images(view):
-        uses.setdefault((namespace, ArtifactKind.IMAGE, tag), []).append(Use(digest, "", live=False, by_backup=True))
+            if keeps_images or pin.kind is not ArtifactKind.IMAGE:
+                uses.setdefault((namespace, pin.kind, pin.name), []).append(Use(pin.digest, workload, live))
+    for namespace, image, digest, backup in list_database_images(view):
+        key = namespace, ArtifactKind.IMAGE, get_image_tag(image)
+        uses.setdefault(key, []).append(Use(digest, "", live=False, backup=backup))
     for volume in list_upgrading(view):  # The new image is pending until the data has been converted.
         image = get_upgrade(volume).new.image
         key = (volume.record.namespace, ArtifactKind.IMAGE, get_image_tag(image.reference))
         uses.setdefault(key, []).append(Use(image.digest, "", live=False))
     unreadable = list_unreadable_kinds(view) & (_KINDS_WITH_SPECS | {Kind.BACKUP_REPOSITORY})
-    by_backup = unreadable == {Kind.BACKUP_REPOSITORY}
+    backup = "a backup whose record cannot be decoded" if unreadable == {Kind.BACKUP_REPOSITORY} else ""
     for stored in list_artifacts(view) if unreadable else ():  # these records may refer to any version
-        possible = (Use(version.digest, "", live=False, by_backup=by_backup) for version in stored.record.versions)
+        possible = (Use(version.digest, "", live=False, backup=backup) for version in stored.record.versions)
         uses.setdefault((stored.record.namespace, stored.record.kind, stored.record.name), []).extend(possible)
     return uses
 
 
-def list_database_images(view: View) -> Iterator[tuple[str, str, str]]:
-    """Yield the namespace, tag and digest of each image that has written a database's backup."""
+def list_database_images(view: View) -> Iterator[tuple[str, str, str, str]]:
+    """Yield the namespace, name and digest of each image that has written a database's backup, and that backup."""
     for repository in list_repositories(view):
+        namespace, location = repository.namespace, f"of volume {repository.volume} in {repository.target}"
         for stream in list_streams(repository):
-            yield repository.namespace, get_image_tag(stream.image.reference), stream.image.digest
+            yield namespace, stream.image.reference, stream.image.digest, f"the write-ahead log {location}"
         may_be_database = repository.profile is None or bool(repository.profile.database)
         for snapshot in repository.snapshots:
             if may_be_database or is_dump(snapshot.method):
-                for image, digest in snapshot.images.items():
-                    yield repository.namespace, get_image_tag(image), digest
+                for name, digest in snapshot.images.items():
+                    yield namespace, name, digest, f"backup {snapshot.id[:8]} {location}"
+    for volume in list_volumes_with_data(view):
+        if (other := volume.other_version) is not None and find_copies(view, volume.namespace, volume.name):
+            for image in other.images:
+                backup = f"the copy of volume {volume.name} for PostgreSQL {other.major}"
+                yield volume.namespace, image.reference, image.digest, backup
 
 
 def has_unreadable_specs(view: View) -> bool:
@@ -184,6 +220,11 @@ def list_users(uses: Uses, stored: StoredArtifact) -> list[str]:
     return sorted({use.workload for use in find_uses(uses, stored) if use.live})
 
 
+def list_backups(uses: Uses, stored: StoredArtifact) -> list[str]:
+    """Describe the backups that need a stored version of the artifact."""
+    return list(dict.fromkeys(use.backup for use in find_uses(uses, stored) if use.backup and stored.find(use.digest)))
+
+
 def may_fetch(view: View, node_id: str, namespace: str, digest: str) -> bool:
     """Return whether a node may download an artifact version. One of the node's tasks must refer to the version."""
     tasks = (view.tasks[task_id] for task_id in view.tasks_on(node_id))
@@ -191,20 +232,26 @@ def may_fetch(view: View, node_id: str, namespace: str, digest: str) -> bool:
     return any(digest in list_task_digests(task) for task in live)
 
 
-def list_specs(view: View) -> Iterator[tuple[str, str, TaskSpec | WorkloadSpec, bool]]:
-    """Yield the spec of every workload, workload revision, released service and unfinished task.
-
-    Each item consists of the namespace, the workload name, the spec and the `live` flag of `Use`.
-    """
+def list_specs(view: View, limits: Limits | None = None) -> Iterator[StoredSpec]:
+    """Yield the spec of every workload, workload revision, released service and unfinished task."""
+    limits = read_limits(view) if limits is None else limits
     for (namespace, name), workload in view.workloads.items():
-        record = workload.record
-        yield namespace, name, record.spec, True
-        for generation in record.history:
-            if (revision := find_revision(view, record, generation)) is not None:
-                # Until a rollout is complete, the leader may roll back to this revision.
-                yield namespace, name, revision.spec, not is_rollout_complete(view, record)
-    for service in list_released_services(view):
-        yield service.namespace, service.name, service.spec, False
+        yield StoredSpec(namespace, name, workload.record.spec, live=True)
+        yield from _list_revision_specs(view, workload.record, limits.get(namespace, 0))
+    for release in list_records(view, ReleaseRecord):
+        project, count = find_project(view, release.namespace), limits.get(release.namespace, 0)
+        is_kept = project is None or not count or release.number in select_kept_releases(view, project, count)
+        for service in release.services:
+            yield StoredSpec(service.namespace, service.name, service.spec, live=False, keeps_images=is_kept)
     for task in view.tasks.values():
         if not task.ended:
-            yield task.desired.namespace, task.desired.workload, task.desired.spec, True
+            yield StoredSpec(task.desired.namespace, task.desired.workload, task.desired.spec, live=True)
+
+
+def _list_revision_specs(view: View, record: WorkloadRecord, count: int) -> Iterator[StoredSpec]:
+    kept = select_kept_revisions(view, record, count) if count else record.history
+    for generation in record.history:
+        if (revision := find_revision(view, record, generation)) is not None:
+            # Until a rollout is complete, the leader may roll back to this revision.
+            live = not is_rollout_complete(view, record)
+            yield StoredSpec(record.namespace, record.name, revision.spec, live, keeps_images=generation in kept)

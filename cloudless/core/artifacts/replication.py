@@ -2,7 +2,8 @@
 
 The leader keeps two copies of each version. The newest version is kept until a user or `image_expiry` deletes it. An
 older or pending version is kept while a workload, its history, a release, a task or a database's backup refers to
-it, and for `GRACE_MS` after it was pushed. Agents delete their copies when a version has been removed from the record.
+it. It is also kept for `GRACE_MS` after it was pushed, except for an image that is older than all kept releases.
+Agents delete their copies when a version has been removed from the record.
 """
 
 from __future__ import annotations
@@ -11,9 +12,10 @@ from dataclasses import dataclass, replace
 
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, list_artifacts, with_versions
 from cloudless.core.artifacts.image_expiry import plan_image_expiry
+from cloudless.core.artifacts.kept_releases import Limits, find_oldest_kept_ms, read_limits
 from cloudless.core.artifacts.references import Uses, find_uses, map_uses
 from cloudless.core.artifacts.replica_placement import COPIES, find_node, list_reachable, rank_targets
-from cloudless.core.model import ArtifactVersion
+from cloudless.core.model import ArtifactKind, ArtifactVersion
 from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import Node, View
 
@@ -51,9 +53,11 @@ def plan_replication(view: View, now_ms: int) -> ReplicationPlan:
     artifacts = list(list_artifacts(view))
     may_prune = any(len(stored.record.versions) > 1 or stored.newest.pending for stored in artifacts)
     uses = map_uses(view) if may_prune else {}
+    limits = read_limits(view)
     changes, copies = [], []
     for stored in artifacts:
-        kept = tuple(_without_removed_nodes(view, version) for version in _list_needed(stored, uses, now_ms))
+        needed = list_needed_versions(view, stored, uses, limits, now_ms)
+        kept = tuple(_without_removed_nodes(view, version) for version in needed)
         if kept != stored.record.versions:
             reason = (
                 f"prune old versions and stale replica locations of {stored.title} in namespace "
@@ -67,14 +71,19 @@ def plan_replication(view: View, now_ms: int) -> ReplicationPlan:
     return ReplicationPlan(tuple(changes or plan_image_expiry(view, now_ms)), tuple(copies))
 
 
-def _list_needed(stored: StoredArtifact, uses: Uses, now_ms: int) -> list[ArtifactVersion]:
+def list_needed_versions(
+    view: View, stored: StoredArtifact, uses: Uses, limits: Limits, now_ms: int
+) -> list[ArtifactVersion]:
     referenced = {use.digest for use in find_uses(uses, stored)}
     if not stored.newest.pending:
         referenced.add(stored.newest.digest)
+    recent_ms = now_ms - GRACE_MS + 1
+    if stored.record.kind is ArtifactKind.IMAGE:
+        recent_ms = max(recent_ms, find_oldest_kept_ms(view, stored.record.namespace, limits))
     return [
         version
         for version in stored.record.versions
-        if version.digest in referenced or now_ms - version.pushed_at_ms < GRACE_MS
+        if version.digest in referenced or version.pushed_at_ms >= recent_ms
     ]
 
 

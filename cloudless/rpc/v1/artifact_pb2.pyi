@@ -433,6 +433,7 @@ class Artifact(_message.Message):
     LOST_FIELD_NUMBER: _builtins.int
     REQUIRED_NODE_IDS_FIELD_NUMBER: _builtins.int
     BUILT_FIELD_NUMBER: _builtins.int
+    NEEDED_BY_BACKUPS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     kind: _objects_pb2.ArtifactKind.ValueType
     name: _builtins.str
@@ -463,6 +464,10 @@ class Artifact(_message.Message):
     def required_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The nodes that store a retained version of which no other reachable, undrained node has a copy. Since 0.12."""
 
+    @_builtins.property
+    def needed_by_backups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Descriptions of the backups that need a version of the image. Since 0.14."""
+
     def __init__(
         self,
         *,
@@ -483,10 +488,11 @@ class Artifact(_message.Message):
         lost: _builtins.bool = ...,
         required_node_ids: _abc.Iterable[_builtins.str] | None = ...,
         built: _builtins.bool = ...,
+        needed_by_backups: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["built", b"built", "digest", b"digest", "files", b"files", "image_id", b"image_id", "kind", b"kind", "lost", b"lost", "name", b"name", "namespace", b"namespace", "node_ids", b"node_ids", "pushed_at_ms", b"pushed_at_ms", "pushed_by", b"pushed_by", "replicated", b"replicated", "required_node_ids", b"required_node_ids", "revision", b"revision", "size_bytes", b"size_bytes", "used_by", b"used_by", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["built", b"built", "digest", b"digest", "files", b"files", "image_id", b"image_id", "kind", b"kind", "lost", b"lost", "name", b"name", "namespace", b"namespace", "needed_by_backups", b"needed_by_backups", "node_ids", b"node_ids", "pushed_at_ms", b"pushed_at_ms", "pushed_by", b"pushed_by", "replicated", b"replicated", "required_node_ids", b"required_node_ids", "revision", b"revision", "size_bytes", b"size_bytes", "used_by", b"used_by", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -613,6 +619,153 @@ class ListRegistryImagesResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ListRegistryImagesResponse: _TypeAlias = ListRegistryImagesResponse  # noqa: Y015
+
+@_typing.final
+class LimitKeptReleasesRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    COUNT_FIELD_NUMBER: _builtins.int
+    DRY_RUN_FIELD_NUMBER: _builtins.int
+    OLDER_THAN_S_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    """If empty, all projects are changed."""
+    count: _builtins.int
+    """From 2 to 10."""
+    dry_run: _builtins.bool
+    """Only list what would be deleted."""
+    older_than_s: _builtins.int
+    """As in ListUnreferencedImagesRequest."""
+    @_builtins.property
+    def options(self) -> _common_pb2.WriteOptions: ...
+    def __init__(
+        self,
+        *,
+        options: _common_pb2.WriteOptions | None = ...,
+        namespace: _builtins.str = ...,
+        count: _builtins.int = ...,
+        dry_run: _builtins.bool = ...,
+        older_than_s: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "dry_run", b"dry_run", "namespace", b"namespace", "older_than_s", b"older_than_s", "options", b"options"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LimitKeptReleasesRequest: _TypeAlias = LimitKeptReleasesRequest  # noqa: Y015
+
+@_typing.final
+class LimitKeptReleasesResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    NAMESPACES_FIELD_NUMBER: _builtins.int
+    EXPIRED_FIELD_NUMBER: _builtins.int
+    UNREFERENCED_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    @_builtins.property
+    def namespaces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The namespaces of the selected projects."""
+
+    @_builtins.property
+    def expired(self) -> _containers.RepeatedCompositeFieldContainer[Global___Artifact]:
+        """Set in a dry run. One entry for each image version that the leader would delete."""
+
+    @_builtins.property
+    def unreferenced(self) -> _containers.RepeatedCompositeFieldContainer[Global___Artifact]:
+        """Set in a dry run. The other images that ListUnreferencedImages would return."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+        namespaces: _abc.Iterable[_builtins.str] | None = ...,
+        expired: _abc.Iterable[Global___Artifact] | None = ...,
+        unreferenced: _abc.Iterable[Global___Artifact] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expired", b"expired", "header", b"header", "namespaces", b"namespaces", "unreferenced", b"unreferenced"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LimitKeptReleasesResponse: _TypeAlias = LimitKeptReleasesResponse  # noqa: Y015
+
+@_typing.final
+class ListRemovableImagesRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    READ_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    """The namespace of an image or folder that does not fit on the node, if any."""
+    @_builtins.property
+    def read(self) -> _common_pb2.ReadOptions: ...
+    def __init__(
+        self,
+        *,
+        read: _common_pb2.ReadOptions | None = ...,
+        namespace: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["read", b"read"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["namespace", b"namespace", "read", b"read"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListRemovableImagesRequest: _TypeAlias = ListRemovableImagesRequest  # noqa: Y015
+
+@_typing.final
+class ListRemovableImagesResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class PruneCommand(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        COMMAND_FIELD_NUMBER: _builtins.int
+        DELETED_FIELD_NUMBER: _builtins.int
+        command: _builtins.str
+        @_builtins.property
+        def deleted(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArtifactRef]: ...
+        def __init__(
+            self,
+            *,
+            command: _builtins.str = ...,
+            deleted: _abc.Iterable[Global___ArtifactRef] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "deleted", b"deleted"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    IDLE_DIGESTS_FIELD_NUMBER: _builtins.int
+    COMMANDS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def idle_digests(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The image versions that Docker does not have to keep."""
+
+    @_builtins.property
+    def commands(self) -> _containers.RepeatedCompositeFieldContainer[Global___ListRemovableImagesResponse.PruneCommand]:
+        """The commands that a user could run, mildest first. Empty without `namespace`."""
+
+    def __init__(
+        self,
+        *,
+        idle_digests: _abc.Iterable[_builtins.str] | None = ...,
+        commands: _abc.Iterable[Global___ListRemovableImagesResponse.PruneCommand] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commands", b"commands", "idle_digests", b"idle_digests"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListRemovableImagesResponse: _TypeAlias = ListRemovableImagesResponse  # noqa: Y015
 
 @_typing.final
 class DeleteArtifactRequest(_message.Message):
@@ -849,9 +1002,12 @@ class ReceiveArtifactRequest(_message.Message):
         STORE_ID_FIELD_NUMBER: _builtins.int
         READABLE_IMAGES_FIELD_NUMBER: _builtins.int
         STAGE_FIELD_NUMBER: _builtins.int
+        MUST_LOAD_FIELD_NUMBER: _builtins.int
         index_bytes: _builtins.int
         store_id: _builtins.str
         """See ReportArtifactsResponse.store_id."""
+        must_load: _builtins.bool
+        """Reject the image unless Docker has space for it too. `stage.preload` implies this. Since 0.14."""
         @_builtins.property
         def artifact(self) -> Global___ArtifactRef: ...
         @_builtins.property
@@ -870,10 +1026,11 @@ class ReceiveArtifactRequest(_message.Message):
             store_id: _builtins.str = ...,
             readable_images: _abc.Iterable[Global___ArtifactRef] | None = ...,
             stage: Global___ImageStage | None = ...,
+            must_load: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "stage", b"stage"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "index_bytes", b"index_bytes", "readable_images", b"readable_images", "stage", b"stage", "store_id", b"store_id"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "index_bytes", b"index_bytes", "must_load", b"must_load", "readable_images", b"readable_images", "stage", b"stage", "store_id", b"store_id"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -59,6 +59,11 @@ class ArtifactServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.ListUnreferencedImagesRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.ListArtifactsResponse.FromString,
                 _registered_method=True)
+        self.LimitKeptReleases = channel.unary_unary(
+                '/cloudless.rpc.v1.ArtifactService/LimitKeptReleases',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.LimitKeptReleasesRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.LimitKeptReleasesResponse.FromString,
+                _registered_method=True)
         self.DeleteArtifact = channel.unary_unary(
                 '/cloudless.rpc.v1.ArtifactService/DeleteArtifact',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.DeleteArtifactRequest.SerializeToString,
@@ -83,6 +88,11 @@ class ArtifactServiceStub:
                 '/cloudless.rpc.v1.ArtifactService/ListRegistryImages',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.ListRegistryImagesRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.ListRegistryImagesResponse.FromString,
+                _registered_method=True)
+        self.ListRemovableImages = channel.unary_unary(
+                '/cloudless.rpc.v1.ArtifactService/ListRemovableImages',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.ListRemovableImagesRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.ListRemovableImagesResponse.FromString,
                 _registered_method=True)
 
 
@@ -128,6 +138,13 @@ class ArtifactServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def LimitKeptReleases(self, request, context):
+        """Set how many releases of a Compose project keep their images. The leader then deletes the others. Since 0.14.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def DeleteArtifact(self, request, context):
         """Delete an image or a folder with all its versions. Rejected while a workload uses it.
         """
@@ -163,6 +180,13 @@ class ArtifactServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListRemovableImages(self, request, context):
+        """Used by agents that are low on disk space. Since 0.14.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ArtifactServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -191,6 +215,11 @@ def add_ArtifactServiceServicer_to_server(servicer, server):
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.ListUnreferencedImagesRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.ListArtifactsResponse.SerializeToString,
             ),
+            'LimitKeptReleases': grpc.unary_unary_rpc_method_handler(
+                    servicer.LimitKeptReleases,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.LimitKeptReleasesRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.LimitKeptReleasesResponse.SerializeToString,
+            ),
             'DeleteArtifact': grpc.unary_unary_rpc_method_handler(
                     servicer.DeleteArtifact,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.DeleteArtifactRequest.FromString,
@@ -215,6 +244,11 @@ def add_ArtifactServiceServicer_to_server(servicer, server):
                     servicer.ListRegistryImages,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.ListRegistryImagesRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.ListRegistryImagesResponse.SerializeToString,
+            ),
+            'ListRemovableImages': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListRemovableImages,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.ListRemovableImagesRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.ListRemovableImagesResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -363,6 +397,33 @@ class ArtifactService:
             _registered_method=True)
 
     @staticmethod
+    def LimitKeptReleases(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.ArtifactService/LimitKeptReleases',
+            cloudless_dot_rpc_dot_v1_dot_artifact__pb2.LimitKeptReleasesRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_artifact__pb2.LimitKeptReleasesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
     def DeleteArtifact(request,
             target,
             options=(),
@@ -487,6 +548,33 @@ class ArtifactService:
             '/cloudless.rpc.v1.ArtifactService/ListRegistryImages',
             cloudless_dot_rpc_dot_v1_dot_artifact__pb2.ListRegistryImagesRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_artifact__pb2.ListRegistryImagesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListRemovableImages(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.ArtifactService/ListRemovableImages',
+            cloudless_dot_rpc_dot_v1_dot_artifact__pb2.ListRemovableImagesRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_artifact__pb2.ListRemovableImagesResponse.FromString,
             options,
             channel_credentials,
             insecure,

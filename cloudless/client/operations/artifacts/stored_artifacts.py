@@ -9,12 +9,22 @@ from __future__ import annotations
 
 from typing import Literal
 
-from cloudless.client.transport.rpc_catalog import DELETE_ARTIFACT, LIST_ARTIFACTS, LIST_UNREFERENCED_IMAGES
+from cloudless.client.transport import cancellation
+from cloudless.client.transport.rpc_catalog import (
+    DELETE_ARTIFACT,
+    LIMIT_KEPT_RELEASES,
+    LIST_ARTIFACTS,
+    LIST_UNREFERENCED_IMAGES,
+)
 from cloudless.client.transport.sync_client import Client
-from cloudless.errors import Conflict, NotFound
+from cloudless.core.artifacts.names import parse_artifact_name
+from cloudless.core.model import ArtifactKind
+from cloudless.errors import Conflict, MethodNotAllowed, NotFound, Unavailable
 from cloudless.rpc.v1.artifact_pb2 import (
     Artifact,
     DeleteArtifactRequest,
+    LimitKeptReleasesRequest,
+    LimitKeptReleasesResponse,
     ListArtifactsRequest,
     ListUnreferencedImagesRequest,
 )
@@ -24,6 +34,8 @@ from cloudless.rpc.v1.objects_pb2 import ARTIFACT_KIND_FOLDER, ARTIFACT_KIND_IMA
 KindName = Literal["image", "folder"]
 AGE_MAX_S = 2**32 - 1
 """The largest age that a request can contain, which is more than a century."""
+EXPIRY_POLL_PERIOD_S = 0.5
+EXPIRY_POLLS_MAX = 60
 _KINDS = {"image": ARTIFACT_KIND_IMAGE, "folder": ARTIFACT_KIND_FOLDER}
 
 
@@ -33,6 +45,13 @@ def list_artifacts(
     """Return the images or folders of a namespace, or of all namespaces if `namespace` is empty."""
     request = ListArtifactsRequest(read=read, namespace=namespace, kind=_KINDS[kind])
     return list(client.call(LIST_ARTIFACTS, request).artifacts)
+
+
+def list_dependent_backups(client: Client, namespace: str, name: str) -> list[str]:
+    """Describe the backups that would lose their image. An image that a workload uses cannot be deleted."""
+    tag = parse_artifact_name(ArtifactKind.IMAGE, namespace, name)
+    deletable = (image for image in list_artifacts(client, "image", namespace) if not image.used_by)
+    return [backup for image in deletable if image.name == tag for backup in image.needed_by_backups]
 
 
 def delete_artifact(client: Client, kind: KindName, namespace: str, name: str) -> None:
@@ -46,6 +65,35 @@ def list_unreferenced_images(
     """Return the images that nothing references and that were pushed at least `older_than_s` seconds ago."""
     request = ListUnreferencedImagesRequest(read=read, namespace=namespace, older_than_s=min(older_than_s, AGE_MAX_S))
     return list(client.call(LIST_UNREFERENCED_IMAGES, request).artifacts)
+
+
+def preview_release_limit(
+    client: Client, namespace: str, count: int, older_than_s: int = AGE_MAX_S
+) -> LimitKeptReleasesResponse:
+    """Return what a prune deletes if `count` releases keep their images."""
+    request = LimitKeptReleasesRequest(
+        namespace=namespace, count=count, dry_run=True, older_than_s=min(older_than_s, AGE_MAX_S)
+    )
+    try:
+        return client.call(LIMIT_KEPT_RELEASES, request)
+    except MethodNotAllowed as error:
+        raise Conflict(
+            "cannot limit the kept releases, because the cluster is older than version 0.14",
+            hint="run `cloudless upgrade`",
+        ) from error
+
+
+def limit_kept_releases(client: Client, namespace: str, count: int) -> None:
+    """Store how many releases keep their images, and wait until the leader has deleted the other images."""
+    client.call(LIMIT_KEPT_RELEASES, LimitKeptReleasesRequest(namespace=namespace, count=count))
+    for _ in range(EXPIRY_POLLS_MAX):
+        if not preview_release_limit(client, namespace, count).expired:
+            return
+        cancellation.sleep(EXPIRY_POLL_PERIOD_S)
+    raise Unavailable(
+        "the limit was stored, but the leader has not deleted the older images yet",
+        hint="run `cloudless status` to check the leader",
+    )
 
 
 def prune_image(client: Client, image: Artifact) -> bool:

@@ -94,6 +94,8 @@ class ArtifactTransfers:
         index_bytes: int,
         readable_images: Sequence[pb.ArtifactRef] = (),
         stage: pb.ImageStage | None = None,
+        *,
+        must_load: bool = False,
     ) -> AsyncIterator[ArtifactUpload]:
         """Open a stream that uploads an image or folder to a node. The node reuses the blobs of `readable_images`.
 
@@ -101,7 +103,12 @@ class ArtifactTransfers:
         """
         store_id = await self.get_store_id()
         begin = pb.ReceiveArtifactRequest.Begin(
-            artifact=ref, index_bytes=index_bytes, store_id=store_id, readable_images=readable_images, stage=stage
+            artifact=ref,
+            index_bytes=index_bytes,
+            store_id=store_id,
+            readable_images=readable_images,
+            stage=stage,
+            must_load=must_load,
         )
         async with connect_to_node_agent(self._view, node_id, self._dialler) as channel:
             call = BidirectionalCall(_stub(channel).ReceiveArtifact())

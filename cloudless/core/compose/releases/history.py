@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core import feature_gates, keys
+from cloudless.core.artifacts.kept_releases import RELEASES_MAX
 from cloudless.core.compose.names import NAME_ANNOTATION
 from cloudless.core.compose.releases.auto_rollback.setup import build_auto_rollback
 from cloudless.core.compose.releases.services import (
@@ -39,7 +40,6 @@ from cloudless.core.tasks.task_template import same_task_template
 from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict
 
-RELEASES_MAX = 10
 RESTART_WINDOW_MS = 30_000
 """The time within which the image updates of one user's restarts belong to the same release."""
 
