@@ -414,6 +414,15 @@ class ArtifactProvider(Protocol):
         """Return the namespace and digest of the next image that should be loaded before a task needs it."""
         ...
 
+    async def require_space(
+        self, namespace: str, action: str, directory: Path, measure_need: Callable[[], int]
+    ) -> None:
+        """Remove unused images if `action` would use the reserve of the directory's disk. Raises NoSpace or OSError.
+
+        `measure_need` runs in a thread and returns bytes. It runs again after a removal, which can change the need.
+        """
+        ...
+
     def blob_path(self, sha256: str) -> Path:
         """Return the path of the blob with the given SHA-256 digest."""
         ...

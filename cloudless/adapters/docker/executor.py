@@ -88,7 +88,7 @@ class DockerExecutor:
         self._agent_id = agent_id
         self._report_status = report_status
         self.images = Images(engine, pulled_images)
-        self._pushed = PushedImages(engine, agent_id, artifacts) if artifacts is not None else None
+        self.pushed_images = PushedImages(engine, agent_id, artifacts) if artifacts is not None else None
         self.anonymous_volumes = AnonymousVolumes(engine, agent_id, self._with_local_image)
         self._features = EngineFeatures(engine)
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
@@ -117,7 +117,9 @@ class DockerExecutor:
         return [document for document in documents if document and document["State"]["Running"]]
 
     async def find_pushed_layout(self, digest: str) -> ImageLayout | None:
-        return await asyncio.to_thread(self._pushed.find_layout, digest) if self._pushed is not None else None
+        return (
+            await asyncio.to_thread(self.pushed_images.find_layout, digest) if self.pushed_images is not None else None
+        )
 
     async def prepare(self, request: StartRequest) -> None:
         """Wait for the Docker engine to become available, then fetch the task's image. The wait has a timeout. Raises
@@ -271,9 +273,9 @@ class DockerExecutor:
                 group.create_task(self._engine.run())
                 group.create_task(self._monitor.follow_events())
                 group.create_task(self._monitor.resync_periodically())
-                if self._pushed is not None:
-                    group.create_task(self._pushed.run())
-                    group.create_task(self._pushed.run_preloads())
+                if self.pushed_images is not None:
+                    group.create_task(self.pushed_images.run())
+                    group.create_task(self.pushed_images.run_preloads())
         finally:
             self.close()
 
@@ -288,12 +290,12 @@ class DockerExecutor:
             if spec.registry_digest:
                 moves_tag = spec.image_pull_policy is ImagePullPolicy.ALWAYS
                 await retain_image(self._engine, self.images.ledger, build_reference(spec), moves_tag=moves_tag)
-        elif self._pushed is None:
+        elif self.pushed_images is None:
             raise ImageMissing(
                 f"cannot use image {spec.image}: this node does not support images that are stored in the cluster"
             )
         else:
-            await self._pushed.ensure(request.labels["namespace"], spec.image, spec.image_digest, report)
+            await self.pushed_images.ensure(request.labels["namespace"], spec.image, spec.image_digest, report)
 
     def _with_local_image(self, request: StartRequest) -> StartRequest:
         """Rewrite a start request to use the local tag of a pushed image, or the digest of a registry image."""

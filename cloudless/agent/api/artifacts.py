@@ -55,7 +55,7 @@ class AgentArtifacts:
             arrival = await self._store.start_receiving(ref, bytes(encoded), readable)
             missing = pb.BlobList(positions=arrival.missing)
             yield Receipt(missing=Receipt.Missing(blobs=missing, size_bytes=arrival.size_bytes))
-            await self._store.finish(arrival, chunks, begin.store_id)
+            await self._store.finish(arrival, chunks, begin.store_id, must_load=begin.must_load or begin.stage.preload)
             if begin.HasField("stage"):
                 await self._store.add_stage(arrival, preload=begin.stage.preload)
             files = sum(entry.kind is EntryKind.FILE for entry in arrival.index)

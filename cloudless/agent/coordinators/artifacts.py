@@ -6,8 +6,8 @@ Both operations use separate RPCs instead of the session stream, so that large t
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Mapping
-from contextlib import aclosing, suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator, Mapping
+from contextlib import aclosing, asynccontextmanager, suppress
 from typing import Any
 
 import grpc.aio
@@ -18,11 +18,13 @@ from cloudless.adapters.grpc.error_status import find_detail, from_rpc_error
 from cloudless.agent.coordinators.assignments import AssignmentGate
 from cloudless.agent.coordinators.session_pool import SessionPool
 from cloudless.agent.state.artifact_files import ArtifactRef
-from cloudless.agent.state.artifacts import IDLE_TIMEOUT_S, ArtifactStore
+from cloudless.agent.state.artifact_space import PruneCommand
+from cloudless.agent.state.artifacts import GRACE_S, IDLE_TIMEOUT_S, LOW_SPACE_GRACE_S, ArtifactStore
 from cloudless.core.artifacts.file_index import Index
 from cloudless.core.artifacts.index_encoding import check_index_limits
 from cloudless.core.artifacts.pinned_versions import list_task_digests
 from cloudless.core.tasks.state_machine_types import LocalTask
+from cloudless.core.tasks.state_transitions import is_final
 from cloudless.errors import CloudlessError, Denied, TemporaryError, Unavailable
 from cloudless.ports import Clock
 from cloudless.rpc.v1 import artifact_pb2 as pb
@@ -126,6 +128,7 @@ class ArtifactReporter:
         self._tasks = tasks
         self._dialler = dialler
         self._clock = clock
+        self._reporting = asyncio.Lock()
 
     async def run(self) -> None:
         """Report to the primary coordinator which artifacts this node stores. This loop runs until it is canceled.
@@ -135,7 +138,7 @@ class ArtifactReporter:
         due = True
         while True:
             await self._clock.sleep(REPORT_DELAY_S)
-            if (primary := self._links.primary) is None:
+            if self._links.primary is None:
                 continue
             due = due or self._store.changed.is_set()
             self._store.changed.clear()
@@ -143,9 +146,9 @@ class ArtifactReporter:
                 has_artifacts = bool(await self._store.list_digests())
                 if due or has_artifacts:
                     due = True
-                    await self._report(primary.address)
+                    await self._report(GRACE_S)
                 due = has_artifacts
-            except (grpc.aio.AioRpcError, CloudlessError, OSError) as error:
+            except (CloudlessError, OSError) as error:
                 logger.debug("cannot report this node's stored images and folders to the coordinator: {}", error)
             with suppress(TimeoutError):
                 async with asyncio.timeout(REPORT_PERIOD_S):
@@ -156,31 +159,63 @@ class ArtifactReporter:
 
         Coordinators before version 0.5 reject the call, so no image is removed until they have been upgraded.
         """
+        async with self._connect() as stub:
+            request = pb.ListRegistryImagesRequest(read=self._read_options)
+            return list((await stub.ListRegistryImages(request, timeout=REPORT_TIMEOUT_S)).images)
+
+    async def release_space(self, namespace: str) -> tuple[set[str], list[PruneCommand]]:
+        """Delete the unneeded artifacts now. Raises CloudlessError.
+
+        Return the images that Docker does not have to keep, and the commands that would make room for `namespace`.
+        """
+        with suppress(OSError):  # A full disk fails a write that follows the deletions.
+            await self._report(LOW_SPACE_GRACE_S)
+        async with self._connect() as stub:
+            request = pb.ListRemovableImagesRequest(read=self._read_options, namespace=namespace)
+            response = await stub.ListRemovableImages(request, timeout=REPORT_TIMEOUT_S)
+        commands = [PruneCommand(entry.command, _to_refs(entry.deleted)) for entry in response.commands]
+        return set(response.idle_digests) - {ref.digest for ref in self._list_task_refs()}, commands
+
+    async def _report(self, grace_s: float) -> None:
+        async with self._reporting:
+            requested_at_s = self._clock.wall_ms() / 1000
+            stored = await self._store.list_complete()
+            request = pb.ReportArtifactsRequest(
+                read=self._read_options,
+                node_id=self._node_id,
+                agent_id=self._gate.head.agent_id,
+                held=[pb.ArtifactRef(namespace=ref.namespace, digest=ref.digest) for ref in stored],
+            )
+            async with self._connect() as stub:
+                response = await stub.ReportArtifacts(request, timeout=REPORT_TIMEOUT_S)
+            unknown = _to_refs(response.unknown).intersection(stored)
+            unneeded = unknown.difference(self._list_task_refs())
+            await self._store.collect_garbage(
+                set(stored) - unknown, unneeded, response.store_id, requested_at_s, grace_s
+            )
+
+    def _list_task_refs(self) -> Iterator[ArtifactRef]:
+        """A finished task stays on the node for its logs, and no longer needs its image."""
+        for task in self._tasks.values():
+            digests = set(list_task_digests(task.desired))
+            if is_final(task.state):
+                digests.intersection_update(volume.folder_digest for volume in task.desired.spec.volumes)
+            yield from (ArtifactRef(task.desired.namespace, digest) for digest in digests)
+
+    @property
+    def _read_options(self) -> ReadOptions:
+        return ReadOptions(min_revision=self._gate.head.revision_seen)
+
+    @asynccontextmanager
+    async def _connect(self) -> AsyncIterator[Any]:
         if (primary := self._links.primary) is None:
             raise Unavailable("no coordinator is reachable")
-        request = pb.ListRegistryImagesRequest(read=ReadOptions(min_revision=self._gate.head.revision_seen))
         try:
             async with self._dialler.open(primary.address) as channel:
-                stub = ArtifactServiceStub(channel)  # type: ignore[no-untyped-call]
-                return list((await stub.ListRegistryImages(request, timeout=REPORT_TIMEOUT_S)).images)
+                yield ArtifactServiceStub(channel)  # type: ignore[no-untyped-call]
         except grpc.aio.AioRpcError as error:
             raise from_rpc_error(error) from error
 
-    async def _report(self, address: str) -> None:
-        requested_at_s, head = self._clock.wall_ms() / 1000, self._gate.head
-        stored = await self._store.list_complete()
-        request = pb.ReportArtifactsRequest(
-            read=ReadOptions(min_revision=head.revision_seen),
-            node_id=self._node_id,
-            agent_id=head.agent_id,
-            held=[pb.ArtifactRef(namespace=ref.namespace, digest=ref.digest) for ref in stored],
-        )
-        async with self._dialler.open(address) as channel:
-            stub = ArtifactServiceStub(channel)  # type: ignore[no-untyped-call]
-            response = await stub.ReportArtifacts(request, timeout=REPORT_TIMEOUT_S)
-        unknown = {ArtifactRef(ref.namespace, ref.digest) for ref in response.unknown}.intersection(stored)
-        desired = [task.desired for task in self._tasks.values()]
-        referenced = {ArtifactRef(task.namespace, digest) for task in desired for digest in list_task_digests(task)}
-        await self._store.collect_garbage(
-            set(stored) - unknown, unknown - referenced, response.store_id, requested_at_s
-        )
+
+def _to_refs(refs: Iterable[pb.ArtifactRef]) -> set[ArtifactRef]:
+    return {ArtifactRef(ref.namespace, ref.digest) for ref in refs}

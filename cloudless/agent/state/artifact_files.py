@@ -22,7 +22,7 @@ import os
 import shutil
 import tempfile
 import threading
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -204,6 +204,16 @@ class ArtifactFiles:
                     self._index_path(ref, SEEN).unlink(missing_ok=True)
                 return True
         return False
+
+    def measure_exclusive(self, refs: Collection[ArtifactRef]) -> int:
+        """Return the number of bytes that the deletion of these artifacts would free."""
+        deleted: set[Blob] = set()
+        kept: set[Blob] = set()
+        for suffix in ("", PART):
+            for ref in self.list_refs(suffix):
+                if (encoded := self.read_index(ref, suffix)) is not None:
+                    (deleted if ref in refs and not suffix else kept).update(list_blobs(decode_index(encoded)))
+        return sum(blob.size_bytes for blob in deleted - kept)
 
     def sweep(self) -> None:
         """Delete the blobs that no longer belong to any artifact."""

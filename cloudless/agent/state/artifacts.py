@@ -18,24 +18,23 @@ from pathlib import Path
 
 from loguru import logger
 
-from cloudless.adapters.host.disk_stats import measure_space
 from cloudless.adapters.host.malloc_tuning import reuse_large_buffers
 from cloudless.agent.state.artifact_files import PART, ArtifactFiles, ArtifactRef
+from cloudless.agent.state.artifact_space import ArtifactSpace
 from cloudless.agent.state.blob_writer import BlobWriter
+from cloudless.agent.state.image_stages import ImageStages
+from cloudless.core.artifacts.docker_save_archive import read_saved_image
 from cloudless.core.artifacts.file_index import Index
-from cloudless.core.artifacts.index_encoding import Blob, decode_index, digest_of, list_blobs, measure_index
+from cloudless.core.artifacts.index_encoding import Blob, decode_index, digest_of, list_blobs
 from cloudless.core.artifacts.names import shorten_digest
-from cloudless.errors import CloudlessError, ExecutorUnavailable, NoSpace, TemporaryError
+from cloudless.errors import CloudlessError, ExecutorUnavailable, ImageMissing, NoSpace, TemporaryError
 
 GRACE_S = 120.0
 """A newly received artifact is kept for at least this long, because its record is written after the transfer."""
+LOW_SPACE_GRACE_S = 10.0
 PARTIAL_RETENTION_S = 86_400.0
 IDLE_TIMEOUT_S = 120.0
-STAGE_RETENTION_S = 900.0
-"""The stages of an image have no record, but must last until the push has ended and its tasks have started."""
 PRELOADS_MAX = 32
-PRELOAD_SPACE_FACTOR = 8
-"""Docker briefly needs two unpacked copies of a layer, each of about three times its compressed size."""
 
 ProgressCallback = Callable[[str], None]
 Fetch = Callable[[ArtifactRef, Callable[[int, int], None]], Awaitable[Index]]
@@ -69,22 +68,27 @@ async def _fetch_nothing(ref: ArtifactRef, on_progress: Callable[[int, int], Non
     raise TemporaryError("the agent has not discovered a coordinator yet")
 
 
+async def _accept_load(namespace: str, index: Index) -> None:
+    return None
+
+
 class ArtifactStore:
     """Implements `ports.ArtifactProvider` in `data_dir`, keeping `reserve_mb` of disk space free.
 
     `fetch` is set once the agent can contact coordinators. `changed` is set when an artifact has been received or found
-    to be corrupt.
+    to be corrupt. `check_load` raises NoSpace if Docker has no space for an image.
     """
 
     def __init__(self, data_dir: Path, reserve_mb: int = 0) -> None:
         self.files = ArtifactFiles(data_dir / "artifacts")
         self.fetch: Fetch = _fetch_nothing
         self.changed = asyncio.Event()
-        self._reserve_bytes = reserve_mb << 20
+        self.space = ArtifactSpace(self.files, reserve_mb << 20)
+        self.check_load: Callable[[str, Index], Awaitable[None]] = _accept_load
         self._waiters: dict[ArtifactRef, _Waiters] = {}
         self._swept = False
         self._preloads: asyncio.Queue[ArtifactRef] = asyncio.Queue(PRELOADS_MAX)
-        self._stages_until_s: dict[ArtifactRef, float] = {}
+        self._stages = ImageStages()
 
     async def load(self) -> None:
         """Remove temporary files that a previous agent process left behind."""
@@ -149,14 +153,22 @@ class ArtifactStore:
     async def wait_for_preload(self) -> ArtifactRef:
         return await self._preloads.get()
 
+    async def require_space(
+        self, namespace: str, action: str, directory: Path, measure_need: Callable[[], int]
+    ) -> None:
+        await self.space.require(namespace, action, directory, measure_need)
+
     # --- receiving artifacts ---
 
     async def add_stage(self, stage: IncomingArtifact, *, preload: bool) -> None:
         """Keep a received stage of an image. If it is not preloaded, its layers are loaded when a task needs them."""
-        self._stages_until_s[stage.ref] = time.time() + STAGE_RETENTION_S
-        with suppress(OSError, asyncio.QueueFull):
-            space = await asyncio.to_thread(measure_space, self.files.root)
-            if preload and space.free_bytes - self._reserve_bytes > PRELOAD_SPACE_FACTOR * measure_index(stage.index):
+        layers = list_blobs(stage.index)
+        with suppress(OSError, ImageMissing):
+            image = await asyncio.to_thread(read_saved_image, stage.index, lambda blob: b"".join(self.read_blob(blob)))
+            layers = image.layers
+        self._stages.add(stage.ref, layers, time.time())
+        if preload:
+            with suppress(asyncio.QueueFull):
                 self._preloads.put_nowait(stage.ref)
 
     async def start_receiving(
@@ -167,11 +179,16 @@ class ArtifactStore:
         Raises InvalidSpec or TooLarge if the index is not acceptable. Also raises NoSpace and TemporaryError.
         """
         try:
-            return await asyncio.to_thread(self._start_receiving, ref, encoded, readable)
+            transfer = await self._register(ref, encoded, readable)
+            await self._require_transfer_space(ref, transfer.writer.measure_need)
+            await asyncio.to_thread(transfer.writer.require_space)
+            return transfer
         except (OSError, NoSpace) as error:
             raise await self._abort_transfer(ref, error) from error
 
-    async def finish(self, transfer: IncomingArtifact, chunks: AsyncIterator[bytes], store_id: str = "") -> None:
+    async def finish(
+        self, transfer: IncomingArtifact, chunks: AsyncIterator[bytes], store_id: str = "", *, must_load: bool = False
+    ) -> None:
         """Complete an artifact transfer by receiving the missing blobs and storing the artifact on disk. Raises
         NoSpace, TemporaryError.
         """
@@ -180,12 +197,27 @@ class ArtifactStore:
                 await _write_all(transfer.writer, chunks)
             finally:
                 await asyncio.shield(asyncio.to_thread(transfer.writer.close))
+            if must_load:
+                await self.check_load(transfer.ref.namespace, transfer.index)
             await asyncio.to_thread(self.files.finish, transfer.ref, transfer.encoded, list_blobs(transfer.index))
             if store_id:
                 await asyncio.to_thread(self.files.write_store_id, transfer.ref, store_id)
         except (OSError, NoSpace) as error:
             raise await self._abort_transfer(transfer.ref, error) from error
+        self._stages.supersede(transfer.ref.namespace, list_blobs(transfer.index), time.time())
         self.changed.set()
+
+    async def _register(self, ref: ArtifactRef, encoded: bytes, readable: Sequence[ArtifactRef]) -> IncomingArtifact:
+        try:
+            return await asyncio.to_thread(self._start_receiving, ref, encoded, readable)
+        except OSError as error:
+            if error.errno != errno.ENOSPC:
+                raise
+        await self._require_transfer_space(ref, lambda: len(encoded))
+        return await asyncio.to_thread(self._start_receiving, ref, encoded, readable)
+
+    async def _require_transfer_space(self, ref: ArtifactRef, measure_need: Callable[[], int]) -> None:
+        await self.space.require(ref.namespace, "the transfer", self.files.root.parent, measure_need)
 
     def _start_receiving(self, ref: ArtifactRef, encoded: bytes, readable: Sequence[ArtifactRef]) -> IncomingArtifact:
         if digest_of(encoded) != ref.digest:
@@ -195,8 +227,9 @@ class ArtifactStore:
         index = decode_index(encoded)
         blobs = list_blobs(index)
         missing = self.files.start_receiving(ref, encoded, blobs, readable)
-        writer = BlobWriter(self.files, ref.namespace, (blobs[position] for position in missing), self._reserve_bytes)
-        writer.require_space()
+        writer = BlobWriter(
+            self.files, ref.namespace, (blobs[position] for position in missing), self.space.reserve_bytes
+        )
         return IncomingArtifact(ref, encoded, index, missing, writer.remaining_bytes, writer)
 
     async def _abort_transfer(self, ref: ArtifactRef, error: OSError | NoSpace) -> CloudlessError:
@@ -207,7 +240,7 @@ class ArtifactStore:
         """
         if isinstance(error, OSError) and error.errno not in (errno.ENOSPC, errno.EDQUOT):
             return TemporaryError(f"cannot write to the node's disk: {error.strerror or error}")
-        self._stages_until_s.clear()
+        self._stages.clear()
         with suppress(OSError):
             await asyncio.to_thread(self.files.remove, ref, PART, math.inf)
             await asyncio.to_thread(self.files.sweep)
@@ -216,7 +249,12 @@ class ArtifactStore:
     # --- garbage collection ---
 
     async def collect_garbage(
-        self, known: Collection[ArtifactRef], unneeded: Collection[ArtifactRef], store_id: str, asked_at_s: float
+        self,
+        known: Collection[ArtifactRef],
+        unneeded: Collection[ArtifactRef],
+        store_id: str,
+        asked_at_s: float,
+        grace_s: float = GRACE_S,
     ) -> None:
         """Delete the `unneeded` artifacts from this node. The `known` artifacts are marked as recorded by the cluster
         store `store_id`.
@@ -224,18 +262,21 @@ class ArtifactStore:
         An artifact is unneeded if neither the store nor a local task references it. `asked_at_s` is the wall clock time
         just before the store was queried. Raises OSError.
         """
-        self._stages_until_s = {
-            ref: end_s for ref, end_s in self._stages_until_s.items() if end_s > asked_at_s and ref not in known
-        }
-        unneeded = [ref for ref in unneeded if ref not in self._stages_until_s]
-        await asyncio.to_thread(self._collect_garbage, known, unneeded, store_id, asked_at_s)
+        stages = self._stages.retain(asked_at_s - grace_s, known)
+        unneeded = [ref for ref in unneeded if ref not in stages]
+        await asyncio.to_thread(self._collect_garbage, known, unneeded, store_id, asked_at_s, grace_s)
 
     def _collect_garbage(
-        self, known: Collection[ArtifactRef], unneeded: Collection[ArtifactRef], store_id: str, asked_at_s: float
+        self,
+        known: Collection[ArtifactRef],
+        unneeded: Collection[ArtifactRef],
+        store_id: str,
+        asked_at_s: float,
+        grace_s: float,
     ) -> None:
         files = self.files
         for ref in unneeded:
-            if files.read_store_id(ref) == store_id and files.remove(ref, "", asked_at_s - GRACE_S):
+            if files.read_store_id(ref) == store_id and files.remove(ref, "", asked_at_s - grace_s):
                 logger.info(
                     "deleted the pushed image or folder {} in namespace {} because it is no longer needed",
                     shorten_digest(ref.digest),

@@ -47,10 +47,13 @@ class BlobWriter:
         self._verified: list[Path] = []
         self._unsynced_bytes = 0
 
+    def measure_need(self) -> int:
+        return self.remaining_bytes + len(self._pending) * BLOCK_BYTES
+
     def require_space(self) -> None:
         """Raise NoSpace if the remaining blobs do not fit on the disk."""
         space, count = measure_space(self._files.root), len(self._pending)
-        needed, free = self.remaining_bytes + count * BLOCK_BYTES, max(0, space.free_bytes - self._reserve_bytes)
+        needed, free = self.measure_need(), max(0, space.free_bytes - self._reserve_bytes)
         if needed > free:
             raise NoSpace(
                 f"the node does not have enough disk space: the transfer needs {-(-needed >> 20)}Mi, but only "

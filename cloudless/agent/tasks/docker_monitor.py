@@ -26,6 +26,7 @@ from cloudless.adapters.docker import DockerExecutor, Engine
 from cloudless.adapters.docker.container_restarts import ContainerRestarts
 from cloudless.adapters.docker.engine_info import EngineInfo
 from cloudless.adapters.docker.images.pulled_image_ledger import PulledImageLedger
+from cloudless.adapters.docker.images.pushed_images import PushedImages
 from cloudless.adapters.docker.running_container.container_id_files import ContainerIdFiles
 from cloudless.adapters.docker.volume_drivers import find_drivers
 from cloudless.adapters.host.durable_files import sync_filesystem
@@ -104,6 +105,9 @@ class DockerMonitor:
         """Return the Docker engine, or None if the engine is not available."""
         is_available = self._executor is not None and self._engine is not None and not self._engine.connection_error
         return self._engine if is_available else None
+
+    def find_pushed_images(self) -> PushedImages | None:
+        return self._executor.pushed_images if self._executor is not None and self.find_engine() else None
 
     async def find_pending_executors(self, tasks: Iterable[LocalTask]) -> frozenset[str]:
         """Return the names of the executors that may become available later. If Docker is disabled but its engine is

@@ -31,6 +31,8 @@ from cloudless.ports import ArtifactProvider
 
 LOAD_IDLE_TIMEOUT_S = 600.0
 """The engine sends no output while it unpacks a layer."""
+UNPACKED_FACTOR = 1.25
+"""A small file occupies more space on a disk than in a tar archive."""
 _UNPACK_ERROR = "Error unpacking image"
 """The containerd image store reports this as ordinary output, and keeps the tag of the unusable image."""
 _OCI = "application/vnd.oci.image"
@@ -52,6 +54,16 @@ async def load_image(
             raise
         # The engine has removed the omitted layers in the meantime, or cannot load a partial archive.
         await _send(engine, _ImageUpload(artifacts, image, tag, ()))
+
+
+def measure_load(artifacts: ArtifactProvider, image: SavedImage, loaded_digests: Collection[str]) -> int:
+    """Return the disk space that the engine needs for the layers that it lacks. Blocks, and raises OSError.
+
+    The engine writes each layer as it was sent, and then unpacks it. The containerd image store keeps both copies.
+    """
+    common = max((_count_common_layers(image, other) for other in _read_images(artifacts, loaded_digests)), default=0)
+    layers = (StoredLayer(artifacts, *key) for key in set(_list_layers(image)[common:]))
+    return sum(layer.content.size_bytes + round(layer.measure_unpacked() * UNPACKED_FACTOR) for layer in layers)
 
 
 def read_image(artifacts: ArtifactProvider, index: Index) -> SavedImage:

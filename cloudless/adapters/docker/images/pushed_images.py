@@ -9,28 +9,36 @@ from __future__ import annotations
 
 import asyncio
 import json
+import time
+from collections.abc import Collection
 from contextlib import suppress
 from weakref import WeakValueDictionary
 
 from loguru import logger
 
+from cloudless.adapters.docker.container_state import row_name
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_errors import EngineApiError
-from cloudless.adapters.docker.images.image_loader import load_image, read_image
+from cloudless.adapters.docker.images.image_loader import load_image, measure_load, read_image
 from cloudless.adapters.docker.images.image_puller import (
     PUSHED_TAG_PREFIX,
     ProgressCallback,
     find_intact_image,
     inspect_image,
 )
+from cloudless.adapters.docker.images.load_space import LoadSpace
+from cloudless.adapters.docker.lifecycle.inventory import ContainerInventory
 from cloudless.adapters.docker.query_schedule import QuerySchedule
 from cloudless.core.artifacts.docker_save_archive import SavedImage
+from cloudless.core.artifacts.file_index import Index
 from cloudless.core.artifacts.image_layout import ImageLayout, parse_image_layout
 from cloudless.core.artifacts.names import shorten_digest
-from cloudless.errors import TemporaryError
+from cloudless.errors import ExecutorError, NoSpace, TemporaryError
 from cloudless.ports import ArtifactProvider
 
 PRELOADS_MAX = 16
+USE_DELAY_S = 10.0
+"""How long an idle image is kept after `ensure`, so that the caller can create its container."""
 
 
 class PushedImages:
@@ -42,6 +50,8 @@ class PushedImages:
         self._artifacts = artifacts
         self._slots = asyncio.Semaphore(engine.limits.pulls_max)
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._space = LoadSpace(engine, artifacts)
+        self._ensured_at_s: dict[str, float] = {}
         self._loaded: set[str] = set()
         """The digests of the loaded images. The containerd image store lists them slowly, because it adds up sizes."""
 
@@ -53,6 +63,7 @@ class PushedImages:
         """
         tag = pushed_image_tag(self._agent_id, digest)
         index = await self._artifacts.ensure(namespace, digest, lambda message: report(f"image {image}: {message}"))
+        self._ensured_at_s[digest] = time.monotonic()
         if await find_intact_image(self._engine, tag) is not None:
             return
         report(f"loading image {image}")
@@ -64,8 +75,16 @@ class PushedImages:
         base_lock = self._locks.setdefault(f"{namespace}/{saved.diff_ids[:1]}", asyncio.Lock())
         async with base_lock, self._locks.setdefault(digest, asyncio.Lock()), self._slots:
             if digest not in self._loaded or await inspect_image(self._engine, tag) is None:
-                await self._load(saved, digest, image)
+                await self._load(namespace, saved, digest, image)
                 self._engine.on_image_added()
+            self._ensured_at_s[digest] = time.monotonic()
+
+    async def check_load(self, namespace: str, index: Index) -> None:
+        """Raise NoSpace if Docker has no space for a received image. The load reports other errors."""
+        with suppress(ExecutorError, OSError):
+            saved = await asyncio.to_thread(read_image, self._artifacts, index)
+            await self._get_loaded()
+            await self._space.check(namespace, lambda: measure_load(self._artifacts, saved, set(self._loaded)))
 
     def find_layout(self, digest: str) -> ImageLayout | None:
         """Read the layout of an image that this node stores, without loading the image. This blocks."""
@@ -113,8 +132,36 @@ class PushedImages:
         Return whether there were such images. Raises ExecutorError or OSError.
         """
         unused = await self._list_loaded() - await self._artifacts.list_digests()
-        await remove_tags(self._engine, [pushed_image_tag(self._agent_id, digest) for digest in sorted(unused)])
+        await self._remove(unused)
         return bool(unused)
+
+    async def remove_idle(self, digests: Collection[str]) -> None:
+        """Remove the unused images, and also these versions, which no unfinished task on this node may use.
+
+        Raises ExecutorError or OSError.
+        """
+        loaded, used_before_s = set(await self._get_loaded()), time.monotonic() - USE_DELAY_S
+        unused = loaded - await self._artifacts.list_digests()
+        idle = {digest for digest in digests if self._ensured_at_s.get(digest, used_before_s) <= used_before_s}
+        await self._remove(unused | loaded & idle)
+
+    async def _remove(self, digests: Collection[str]) -> None:
+        """Finished tasks keep their containers, which would keep the images. The node has archived their logs."""
+        if not digests:
+            return
+        tags = [pushed_image_tag(self._agent_id, digest) for digest in sorted(digests)]
+        containers = ContainerInventory(self._engine, self._agent_id, restarts=None)
+        for row in await containers.list_rows():
+            if row["State"] == "exited" and row["Image"] in tags:
+                with suppress(EngineApiError):
+                    await containers.remove(row_name(row), row["Id"], keep_volumes=True)
+        await remove_tags(self._engine, tags)
+        await self._list_loaded()
+        for digest in digests:
+            self._ensured_at_s.pop(digest, None)
+
+    async def _get_loaded(self) -> set[str]:
+        return self._loaded or await self._list_loaded()
 
     async def _list_loaded(self) -> set[str]:
         earlier = set(self._loaded)
@@ -122,13 +169,18 @@ class PushedImages:
         self._loaded = listed | (self._loaded - earlier)
         return listed
 
-    async def _load(self, saved: SavedImage, digest: str, image: str) -> None:
+    async def _load(self, namespace: str, saved: SavedImage, digest: str, image: str) -> None:
+        tag = pushed_image_tag(self._agent_id, digest)
         try:
-            loaded = (self._loaded or await self._list_loaded()) - {digest}
-            await load_image(self._engine, self._artifacts, saved, pushed_image_tag(self._agent_id, digest), loaded)
-            self._loaded.add(digest)
-        except EngineApiError as refused:
+            await self._get_loaded()
+            self._loaded.discard(digest)
+            async with self._space.reserve(namespace, lambda: measure_load(self._artifacts, saved, set(self._loaded))):
+                await load_image(self._engine, self._artifacts, saved, tag, set(self._loaded))
+                self._loaded.add(digest)
+        except (EngineApiError, NoSpace) as refused:
             raise TemporaryError(f"image {image} cannot be loaded: {refused.message}") from refused
+        except OSError as error:
+            raise TemporaryError(f"cannot read image {image} from the node's disk: {error.strerror}") from error
 
 
 def pushed_image_tag(agent_id: str, digest: str) -> str:

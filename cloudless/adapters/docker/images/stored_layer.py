@@ -21,6 +21,8 @@ from cloudless.errors import ImageMissing
 from cloudless.ports import ArtifactProvider
 
 _GZIP = 16 + zlib.MAX_WBITS
+_GZIP_SIZE_BYTES = 4
+_GZIP_RATIO_MAX = 1032
 _ZSTD_HEADER_BYTES_MAX = 18
 _ZSTD_WINDOW_BYTES_MAX = 8 << 20
 _PLAIN_CHUNK_BYTES = 256 << 10
@@ -50,6 +52,15 @@ class StoredLayer:
             if 0 <= size_bytes <= SIZE_BYTES_MAX and DIGEST_PATTERN.fullmatch(self._diff_id):
                 return Blob(self._diff_id, size_bytes)
         self._reject()
+
+    def measure_unpacked(self) -> int:
+        """Return the size of the tar archive. For gzip, this is an estimate from the last member's trailer."""
+        if self.content.sha256 == self._diff_id:
+            return self.content.size_bytes
+        with self._artifacts.blob_path(self._blob.sha256).open("rb") as file:
+            file.seek(max(0, self._blob.size_bytes - _GZIP_SIZE_BYTES))
+            size_bytes = int.from_bytes(file.read(), "little")
+        return max(self._blob.size_bytes, min(size_bytes, _GZIP_RATIO_MAX * self._blob.size_bytes))
 
     def read(self) -> Iterator[bytes]:
         """Yield the layer. Chunks can be empty. The layer is verified only when the iterator has ended."""

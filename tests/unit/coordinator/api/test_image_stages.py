@@ -11,7 +11,7 @@ import pytest
 from cloudless.adapters.docker.images.image_loader import read_image
 from cloudless.adapters.docker.images.stored_layer import StoredLayer
 from cloudless.agent.state.artifact_files import ArtifactRef
-from cloudless.agent.state.artifacts import GRACE_S, STAGE_RETENTION_S
+from cloudless.agent.state.artifacts import GRACE_S
 from cloudless.client.operations.artifacts import image_push, image_upload
 from cloudless.client.operations.artifacts.image_export import ExportedImage, LocalImage, save_blob
 from cloudless.client.operations.artifacts.image_push import ImagePusher
@@ -71,9 +71,9 @@ async def test_layers_are_uploaded_once_and_reach_every_node_that_will_run_them(
             assert (await store.wait_for_preload()).digest == pushed.digest
         for store in map(cluster.stores.get, pushed.node_ids):
             stages = [ref for ref in await store.list_complete() if ref.digest != pushed.digest]
-            await store.collect_garbage((), stages, "store-1", time.time() + GRACE_S + 1)
+            await store.collect_garbage((), stages, "store-1", time.time())
             assert len(await store.list_digests()) == 3
-            await store.collect_garbage((), stages, "store-1", time.time() + STAGE_RETENTION_S + 1)
+            await store.collect_garbage((), stages, "store-1", time.time() + GRACE_S + 1)
             assert await store.list_digests() == {pushed.digest}
             assert read_layers(store, pushed.digest) == [BASE, PACKAGES, CODE]
 
