@@ -5,22 +5,24 @@ import gzip
 import hashlib
 import io
 import json
+import math
 import tarfile
 import time
 from contextlib import closing
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import zstandard
 
 from cloudless.adapters.docker import Engine
+from cloudless.adapters.docker.engine_info import EngineInfo
 from cloudless.adapters.docker.images.image_puller import Images
 from cloudless.adapters.docker.images.pushed_images import PushedImages, list_tags, pushed_image_tag, remove_tags
 from cloudless.adapters.docker.images.stored_layer import StoredLayer
 from cloudless.agent.state.artifacts import GRACE_S, ArtifactStore
 from cloudless.client.operations.artifacts.docker_save import read_archive
 from cloudless.core.model import ImagePullPolicy
-from cloudless.errors import ImageMissing, TemporaryError
+from cloudless.errors import ImageMissing, NoSpace, TemporaryError
 from tests.docker_engine import IMAGE, image_layer
 from tests.unit.agent.artifacts_fixtures import give
 
@@ -105,3 +107,18 @@ async def test_a_disk_error_during_a_load_is_temporary(docker_daemon, tmp_path):
     images = PushedImages(Engine(docker_daemon.host), "a4", store)
     with pytest.raises(TemporaryError, match="cannot read image web from the node's disk: Input/output error"):
         await images.ensure(ref.namespace, "web", ref.digest, lambda message: None)
+
+
+async def test_an_image_is_not_loaded_into_the_disk_reserve(docker_daemon, tmp_path):
+    store, engine, layer = ArtifactStore(tmp_path), Engine(docker_daemon.host), image_layer("reserve")
+    images = PushedImages(engine, "a5", store)
+    images._space._features.describe = AsyncMock(return_value=EngineInfo(data_dirs=(tmp_path,)))
+    archive = write_oci(f"sha256:{hashlib.sha256(layer).hexdigest()}", zstandard.compress(layer))
+    ref, _ = await give(store, read_archive(io.BytesIO(archive), tmp_path))
+    store.space.reserve_bytes = 1 << 60
+    needed = f"loading the image needs {math.ceil(2.25 * len(layer) / 2**20)}Mi"
+    with pytest.raises(NoSpace, match=needed):
+        await images.check_load(ref.namespace, await store.ensure(*ref))
+    with pytest.raises(TemporaryError, match=f"image web cannot be loaded: .*{needed}"):
+        await images.ensure(ref.namespace, "web", ref.digest, lambda message: None)
+    assert await list_tags(engine, "a5") == []

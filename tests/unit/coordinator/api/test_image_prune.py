@@ -10,11 +10,20 @@ from click.testing import CliRunner
 
 from cloudless.adapters.grpc.channel import INSECURE
 from cloudless.agent.coordinators.artifacts import ArtifactReporter
+from cloudless.cli.commands import artifacts
 from cloudless.cli.main import cli
 from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import COUNT_MAX, list_artifacts, require_pushable
 from cloudless.core.artifacts.image_references import list_registry_images, list_unreferenced_images
-from cloudless.core.model import ArtifactKind, ArtifactRecord, ArtifactVersion, ExecutorKind, TaskDesired
+from cloudless.core.model import (
+    ArtifactKind,
+    ArtifactRecord,
+    ArtifactVersion,
+    BackupRepository,
+    ExecutorKind,
+    TaskDesired,
+    VolumeSnapshot,
+)
 from cloudless.errors import Conflict, Unavailable
 from tests.harness.builders import TestCluster, build_malformed, build_task_template, build_workload
 from tests.unit.coordinator.api.artifacts_fixtures import serving
@@ -30,8 +39,8 @@ def build_entry(name, namespace="default", kind=ArtifactKind.IMAGE, pushed_at_ms
     return keys.artifact(namespace, kind.value, name), record
 
 
-def list_names(artifacts):
-    return [f"{stored.record.namespace}/{stored.record.name}" for stored in artifacts]
+def list_names(images):
+    return [f"{stored.record.namespace}/{stored.record.name}" for stored in images]
 
 
 def test_a_workload_a_revision_and_a_task_each_reference_an_image_in_their_own_namespace():
@@ -152,3 +161,26 @@ async def test_an_agent_receives_the_referenced_registry_images_only_from_a_reac
     links.primary = None
     with pytest.raises(Unavailable):
         await reporter.fetch_registry_images()
+
+
+@pytest.mark.parametrize(
+    ("is_terminal", "arguments", "answer", "is_asked", "is_deleted"),
+    [
+        (True, ["shop:c1"], "n\n", True, False),
+        (True, ["shop:c1"], "y\n", True, True),
+        (True, ["shop:c1", "--yes"], "", False, True),
+        (True, ["shop:c2"], "", False, True),
+        (False, ["shop:c1"], "", False, True),
+    ],
+)
+async def test_delete_names_the_backups_that_need_an_image_and_asks_in_a_terminal(
+    pipeline, monkeypatch, is_terminal, arguments, answer, is_asked, is_deleted
+):
+    snapshots = (VolumeSnapshot(id="0123456789", images={"shop:c1": "digest-shop:c1"}),)
+    repository = BackupRepository(id="b1", namespace="default", volume="data", target="s3", snapshots=snapshots)
+    await pipeline.cluster.put(keys.backup_repository("default", "b1"), repository)
+    monkeypatch.setattr(artifacts, "is_interactive", lambda: is_terminal)
+    command = ["--coordinator", pipeline.address, "image", "delete", *arguments]
+    result = await asyncio.to_thread(CliRunner().invoke, cli, command, input=answer)
+    assert ("backup 01234567 of volume data in s3" in result.stderr) == is_asked
+    assert (result.exit_code == 0, len(list_tags(pipeline)) == 3) == (is_deleted, is_deleted)

@@ -5,6 +5,7 @@ import hashlib
 import json
 import os
 import time
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -19,7 +20,7 @@ from cloudless.coordinator.api.artifacts import image_stages
 from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import list_artifacts
 from cloudless.core.artifacts.docker_save_archive import SavedImage
-from cloudless.errors import TemporaryError
+from cloudless.errors import NoSpace, TemporaryError, Unavailable
 from tests.harness.builders import build_node
 from tests.unit.coordinator.api.artifacts_fixtures import FULL_MB, serving
 
@@ -137,3 +138,12 @@ async def test_a_layer_that_is_damaged_on_disk_is_fetched_again(tmp_path, push, 
             os.pwrite(file.fileno(), b"damaged", offset)
         with pytest.raises(TemporaryError, match="will be fetched again"):
             read_layers(cluster.stores["n1"], pushed.digest)
+
+
+@pytest.mark.parametrize("task_nodes", [(), ["n1"]])
+async def test_an_image_that_the_only_node_cannot_load_is_not_stored(tmp_path, push, task_nodes):
+    async with serving(tmp_path, "0.12", n1=0) as cluster:
+        cluster.stores["n1"].check_load = AsyncMock(side_effect=NoSpace("loading the image needs 5Mi"))
+        with pytest.raises(Unavailable, match="node n1: loading the image needs 5Mi"):
+            await push(cluster, task_nodes, layers=[CODE])
+        assert (await cluster.list(), await cluster.stores["n1"].list_digests()) == ((), set())
