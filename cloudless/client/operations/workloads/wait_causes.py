@@ -13,12 +13,14 @@ from cloudless.errors import WaitTimeout
 from cloudless.rpc.v1.workload_pb2 import GetRolloutResponse, RolloutWait
 
 SETTLE_S = 1.5
+_STAYS_PENDING = "the cluster continues by itself once you have removed the cause"
 
 
 class WaitCauses:
     """The causes in one wait, keyed by `namespace/name`. A coordinator that is older than 0.14 reports none."""
 
-    def __init__(self, timeout_s: float) -> None:
+    def __init__(self, timeout_s: float, *, outlook: str = _STAYS_PENDING) -> None:
+        self._outlook = outlook
         self._settle_s = min(SETTLE_S, timeout_s / 2)
         self._since_s: dict[str, tuple[str, float]] = {}
         self._causes: dict[str, RolloutWait] = {}
@@ -42,19 +44,19 @@ class WaitCauses:
         """Observe a workload that is not ready, and return `progress` with the cause. Raises WaitTimeout."""
         self.observe(response)
         if self.needs_user(response):
-            raise build_blocked_error([response])
+            raise build_blocked_error([response], self._outlook)
         return self.add_cause(progress, response)
 
     def _get_cause(self, response: GetRolloutResponse) -> RolloutWait:
         return self._causes.get(_get_name(response), RolloutWait())
 
 
-def build_blocked_error(responses: Iterable[GetRolloutResponse]) -> WaitTimeout:
+def build_blocked_error(responses: Iterable[GetRolloutResponse], outlook: str = _STAYS_PENDING) -> WaitTimeout:
     """The error is the same as for a timeout, because the operation has not failed and can still complete."""
     waits = {_get_name(response): response.wait for response in responses}
     lines = (f"workload {name} cannot continue: {wait.message}" for name, wait in waits.items())
     hints = dict.fromkeys(wait.hint for wait in waits.values() if wait.hint)
-    hint = "; ".join((*hints, "the cluster continues by itself once you have removed the cause"))
+    hint = "; ".join((*hints, outlook))
     return WaitTimeout("\n".join(lines), hint=hint).with_reason(next(iter(waits.values())).reason)
 
 
