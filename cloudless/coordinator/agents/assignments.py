@@ -11,6 +11,7 @@ from cloudless.core.keys import Kind
 from cloudless.core.model import Desired, TaskDesired
 from cloudless.core.state import Task, View
 from cloudless.core.state.cluster_view import feature_level_of
+from cloudless.core.state.reverted_folders import list_reverted_folders
 from cloudless.core.tasks.node_features import field_feature_of
 from cloudless.core.tasks.registry_digests import inline_digest
 from cloudless.core.versions import has_reached
@@ -77,7 +78,8 @@ def _to_assignment(view: View, task: Task) -> TaskDesired:
         desired = replace(desired, spec=isolate_task(desired.spec))
     if any(volume.folder and volume.persistent for volume in desired.spec.volumes):
         is_enabled = has_reached(feature_level_of(view), feature_gates.GENERATED_FILES)
-        desired = replace(desired, marks_generated_files=is_enabled)
+        reverted = list_reverted_folders(view, desired.namespace, desired.spec)
+        desired = replace(desired, marks_generated_files=is_enabled, reverted_folder_digests=reverted)
     workload = view.workloads.get((desired.namespace, desired.workload))
     if workload is None or not keeps_image_volumes(workload.record):
         return desired

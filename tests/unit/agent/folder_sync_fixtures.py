@@ -23,9 +23,9 @@ def index_of(files):
     return tuple(entries)
 
 
-def bring(volume, files, mounted=(), index=None):
+def bring(volume, files, mounted=(), index=None, reverts=None):
     wanted = SyncState(repr(files), 1, index or index_of(files))
-    return sync_folder(volume, wanted, lambda entry: [CONTENTS[entry.sha256]], mounted)
+    return sync_folder(volume, wanted, lambda entry: [CONTENTS[entry.sha256]], mounted, reverted=[repr(reverts)])
 
 
 def read(volume):

@@ -186,3 +186,35 @@ def test_a_converted_volume_does_not_get_the_local_database_of_the_old_version(v
     assert not read_sync_state(converted).needs_sync(repr(local), 2)
     for text in ("edited", "edited again"):
         assert (bring(converted, local | {"table": text}), read(converted)) == (["."], whole)
+
+
+def test_a_rollback_undoes_what_the_release_did_and_keeps_what_tasks_wrote(volume):
+    working = {"site.conf": "good", "old.conf": "1"}
+    plugin = {f"plugin/{number}.php": "broken" for number in range(8)}
+    failed = {"site.conf": "typo", "plugin": None, **plugin}
+    bring(volume, working)
+    bring(volume, failed)
+    written = {"plugin/0.php": "edited", "plugin/cache": "T", "upload": "T"}
+    for path, text in written.items():
+        (volume / path).write_text(text)
+    bring(volume, working, reverts=failed)
+    assert read(volume) == {**working, "plugin": None, **written}
+
+
+def test_only_a_rollback_may_delete_most_files_of_a_directory(volume):
+    filled = {str(number): "photo" for number in range(8)}
+    bring(volume, filled)
+    bring(volume, {}, reverts={"other": "version"})
+    assert read(volume) == filled
+
+
+@pytest.mark.parametrize("was_seeded", [False, True])
+def test_a_rollback_never_changes_a_database(volume, was_seeded):
+    database = {"PG_VERSION": "17", "base": None, **{f"base/{number}": "rows" for number in range(8)}}
+    failed = database | {"base/0": "local", "base/local": "local"}
+    working = database if was_seeded else {}
+    bring(volume, working)
+    bring(volume, failed)
+    before = read(volume)
+    bring(volume, working, reverts=failed)
+    assert read(volume) == before

@@ -36,8 +36,8 @@ class FolderChange:
 class VersionSelector:
     """Pin the specs of a release to available versions, and collect what cannot be restored.
 
-    Syncing a volume with an older folder version deletes the files that were added since. A coordinator cannot predict
-    this, so only the writable folders in `synced_folders` are restored.
+    Syncing a volume with an older folder version deletes the files that later versions have added, unless a task has
+    changed them. Only the writable folders in `synced_folders` are therefore restored.
     """
 
     view: View

@@ -269,7 +269,8 @@ def _restore(
         released = _defer_start(released)
     # A template that was used before gets its old generation back. Tasks of that generation that have exited would then
     # keep the service from running, so such a service needs a new generation.
-    if state is WorkloadState.FAILED or must_run or (is_updated and _has_exited_tasks(view, existing, released)):
+    is_unusable = is_updated and (_has_exited_tasks(view, existing, released) or _has_stale_files(view, released))
+    if state is WorkloadState.FAILED or must_run or is_unusable:
         update = renew_template(view, existing, now_ms, _REASON, released.spec)
     elif diff_services(existing, released):
         update = change_spec(view, existing, released.spec, now_ms, _REASON)
@@ -286,6 +287,26 @@ def _has_exited_tasks(view: View, existing: WorkloadRecord, released: WorkloadRe
     tasks = [task for task in tasks_of(view, existing.namespace, existing.name) if task.desired.spec == template]
     return any(task.ended and task.wanted and not task.desired.run for task in tasks) and not any(
         task.active for task in tasks
+    )
+
+
+def _has_stale_files(view: View, released: WorkloadRecord) -> bool:
+    """Return whether a task with the released template still runs, although a later task has changed its files.
+
+    Only the start of a task syncs a writable folder.
+    """
+    template = build_task_spec(released.spec)
+    restored = {volume.claim: volume.folder_digest for volume in template.volumes if volume.claim and volume.folder}
+    own = tasks_of(view, released.namespace, released.name) if restored else ()
+    running = [task.desired_create_revision for task in own if task.active and task.desired.spec == template]
+    if not running:
+        return False
+    started = (task for task in view.tasks.values() if task.desired.namespace == released.namespace and task.observed)
+    return any(
+        volume.claim in restored and volume.folder_digest not in ("", restored[volume.claim])
+        for task in started
+        if task.desired_create_revision > min(running)
+        for volume in task.desired.spec.volumes
     )
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from cloudless.core.compose.releases.auto_rollback.mounted_files import differs_only_in_contents, differs_only_in_files
 from cloudless.core.compose.releases.service_state import ServiceState
 from cloudless.core.compose.releases.services import Services
 from cloudless.core.model import ProtectedService, RestartCondition, RolloutPhase, TaskSpec, TaskState, WorkloadSpec
@@ -48,7 +49,7 @@ def may_be_running_job(state: ServiceState) -> bool:
     return may_exit and bool(state.new_occupants) and not state.find_failure()
 
 
-def explain_wait(state: ServiceState, now_ms: int) -> str:
+def explain_wait(state: ServiceState, target: Services, now_ms: int) -> str:
     """Return why a rollback must wait for a service, or "" if its tasks may be stopped."""
     if state.record.spec.schedule:
         return ""
@@ -61,6 +62,9 @@ def explain_wait(state: ServiceState, now_ms: int) -> str:
         is_running = starting or any(o.unknown or o.running for o in live)
         return f"the rollback waits until job {state.service} has finished" if is_running else ""
     if not (starting and has_writable_volume(state)):
+        return ""
+    restored = target.get(state.record.name)
+    if restored is not None and differs_only_in_files(state.record.spec, restored.spec):
         return ""
     deadline_s = state.record.spec.rollout.progress_deadline_s
     limit = f" until the progress deadline of {format_duration(deadline_s)}" if deadline_s else ""
@@ -102,7 +106,7 @@ def _explain_protection(state: ServiceState, restored: WorkloadSpec | None) -> s
     spec = state.record.spec
     if state.is_awaited or spec.schedule or not has_writable_volume(state):
         return ""
-    if restored is not None and same_task_template(spec, restored):
+    if restored is not None and differs_only_in_contents(spec, restored):
         return ""
     image = _identify_image(spec)
     started = (task.desired.spec for task in state.tasks if _may_have_started(state, task) and not task.desired.run)

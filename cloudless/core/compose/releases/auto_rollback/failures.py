@@ -13,6 +13,7 @@ import math
 from collections.abc import Mapping, Sequence
 
 from cloudless.core.compose.releases.auto_rollback.data_safety import is_database, is_overdue
+from cloudless.core.compose.releases.auto_rollback.mounted_files import find_slow_start
 from cloudless.core.compose.releases.service_state import DEADLINE_MISSED, Failure, ServiceState
 from cloudless.core.compose.releases.services import is_stopped, stays_stopped
 from cloudless.core.model import TaskState
@@ -29,9 +30,15 @@ LATE_ATTEMPT_MS = 300_000
 
 
 class FailureAnalysis:
-    """The failures among the `changed` services, keyed by workload name in `failures`."""
+    """The failures among the `changed` services, keyed by workload name in `failures`.
 
-    def __init__(self, states: Mapping[str, ServiceState], changed: Sequence[str], now_ms: int) -> None:
+    `startup_ms` is the time that the services are expected to need for their start, or 0 if that is unknown.
+    """
+
+    def __init__(
+        self, states: Mapping[str, ServiceState], changed: Sequence[str], startup_ms: int, now_ms: int
+    ) -> None:
+        self._startup_ms = startup_ms
         self._states = states
         self._changed = changed
         self._now_ms = now_ms
@@ -65,7 +72,7 @@ class FailureAnalysis:
         view, record = state.view, state.record
         if is_stopped(record):
             return None
-        if failure := state.find_failure():
+        if failure := state.find_failure() or self._find_slow_start(state):
             return failure
         if conflict := find_second_server(view, view.workloads[record.namespace, record.name], state.inventory):
             return Failure("cannot start", conflict)
@@ -80,6 +87,10 @@ class FailureAnalysis:
             return None
         explanation = explain_workload(view, record.namespace, record.name, self._now_ms)
         return Failure(DEADLINE_MISSED, "; ".join(explanation.hindrances))
+
+    def _find_slow_start(self, state: ServiceState) -> Failure | None:
+        is_comparable = self._startup_ms and state.record.name in self._changed
+        return find_slow_start(state, self._startup_ms, self._now_ms) if is_comparable else None
 
     def _awaits_stopped_service(self, state: ServiceState) -> bool:
         """A rollout has no deadline while it waits, but the release must not stay undecided indefinitely."""

@@ -15,7 +15,7 @@ from cloudless.core.compose.releases.auto_rollback.data_safety import (
     update_protections,
 )
 from cloudless.core.compose.releases.auto_rollback.failures import FailureAnalysis
-from cloudless.core.compose.releases.auto_rollback.selection import select_exceptions
+from cloudless.core.compose.releases.auto_rollback.selection import select_exceptions, select_folders
 from cloudless.core.compose.releases.rollback import RollbackOptions, RollbackPlan, plan_rollback
 from cloudless.core.compose.releases.service_state import Failure, ServiceState, observe_services
 from cloudless.core.compose.releases.services import as_started, map_released, stays_stopped
@@ -31,6 +31,7 @@ from cloudless.core.orchestration.task_transactions import build_task_id, newest
 from cloudless.core.plan import Precondition
 from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.text.control_characters import escape_controls
+from cloudless.core.text.folder_names import describe_volume_name
 from cloudless.errors import UserError
 
 ACTOR = "cluster"
@@ -62,7 +63,7 @@ def plan_auto_rollback(view: View, project: ComposeProjectRecord, now_ms: int, n
     target = map_released(view, project.namespace, rollback.target_number)
     protections = update_protections(rollback.protections, changed, target, summary.number)
     summary = replace(summary, auto_rollback=replace(rollback, protections=protections))
-    analysis = FailureAnalysis(states, rollback.workloads, now_ms)
+    analysis = FailureAnalysis(states, rollback.workloads, rollback.startup_ms, now_ms)
     paused = [name for name in analysis.failures if not _rolls_back(states[name])]
     triggers = [name for name in analysis.failures if name not in paused]
     if not triggers and not analysis.is_settled():
@@ -73,7 +74,7 @@ def plan_auto_rollback(view: View, project: ComposeProjectRecord, now_ms: int, n
     summary = _mark_failed(summary, states[failed], analysis.failures[failed])
     # `up --rollback-on-failure` rolls back a skipped release, so the decision to skip must wait too.
     affected = (state for state in changed if not (triggers and state.record.name in paused))
-    if waits := [wait for state in affected if (wait := explain_wait(state, now_ms))]:
+    if waits := [wait for state in affected if (wait := explain_wait(state, target, now_ms))]:
         return Decision(enter_state(summary, _State.WAITING, waits))
     if not triggers:
         note = f"the `failure_action` of {states[failed].service} is not `rollback`"
@@ -134,11 +135,18 @@ def _plan_restoration(
     exceptions = select_exceptions(view, project, rollback, states, paused)
     jobs = [name for name, state in states.items() if state.is_job]
     options = RollbackOptions(
-        number=rollback.target_number, jobs=jobs, substitutes={name: record for name, (record, _) in exceptions.items()}
+        number=rollback.target_number,
+        synced_folders=select_folders(view, project.namespace, rollback, exceptions),
+        jobs=jobs,
+        substitutes={name: record for name, (record, _) in exceptions.items()},
     )
     plan = plan_rollback(view, project, options, ACTOR, now_ms, new_uid)
     notes = [note for _, note in exceptions.values() if note]
-    notes += [f"volume {folder.name} keeps the files of the new version" for folder in plan.folder_changes]
+    notes += [
+        f"volume {describe_volume_name(folder.name)} keeps its new files, because a service on the new version uses it"
+        for folder in plan.folder_changes
+        if folder.name not in options.synced_folders
+    ]
     summary = replace(summary, auto_rollback=replace(rollback, is_partial=bool(notes)))
     if plan.history is None or not plan.changes:
         notes = notes or [f"the services already match release {rollback.target_number}"]

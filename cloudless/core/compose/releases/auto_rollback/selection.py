@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
 
 from cloudless.core.compose.releases.auto_rollback.data_safety import may_be_running_job
+from cloudless.core.compose.releases.auto_rollback.mounted_files import strip_added_files
 from cloudless.core.compose.releases.rollback_target import select_target
 from cloudless.core.compose.releases.service_state import ServiceState
 from cloudless.core.compose.releases.services import Services, as_started, get_service_name, list_services, map_released
 from cloudless.core.compose.releases.volume_changes import describe_volume_changes, list_data_sources
 from cloudless.core.identity.privileges import find_privileges
-from cloudless.core.model import AutoRollback, ComposeProjectRecord, WorkloadRecord
+from cloudless.core.model import AutoRollback, ComposeProjectRecord, ReleaseSummary, WorkloadRecord
 from cloudless.core.state.cluster_view import View
 
 Exceptions = Mapping[str, tuple[WorkloadRecord | None, str]]
@@ -33,7 +35,7 @@ def select_exceptions(
         exceptions[name] = _keep(deployed[name], "its `failure_action` is not `rollback`")
     for name, record in released.items():
         restored = exceptions[name][0] if name in exceptions else record
-        if restored and (changes := describe_volume_changes(view, deployed, {name: restored}, target)):
+        if restored and (changes := _describe_data_changes(view, deployed.get(name), restored, target)):
             reason = f"a rollback needs your confirmation: {changes[0]}"
             exceptions[name] = _keep(deployed[name], reason) if name in deployed else _omit(record, reason)
     kept = [record for record, note in exceptions.values() if record is not None and note]
@@ -45,6 +47,27 @@ def select_exceptions(
         if name not in deployed and name not in exceptions and (reason := _explain_omission(record, kept)):
             exceptions[name] = _omit(record, reason)
     return exceptions
+
+
+def select_folders(view: View, namespace: str, rollback: AutoRollback, exceptions: Exceptions) -> set[str]:
+    """Return the folders to restore. A service that stays on a newer version keeps the files that belong to it."""
+    released = map_released(view, namespace, rollback.target_number).values()
+    kept = [record for record, note in exceptions.values() if record is not None and note]
+    return _list_folders(released) - _list_folders(kept)
+
+
+def _list_folders(records: Iterable[WorkloadRecord]) -> set[str]:
+    return {volume.folder for record in records for volume in record.spec.volumes if volume.folder}
+
+
+def _describe_data_changes(
+    view: View, current: WorkloadRecord | None, restored: WorkloadRecord, target: ReleaseSummary
+) -> list[str]:
+    """A file that the failed release has mounted holds no data yet, or else the service would be protected."""
+    deployed = {}
+    if current is not None:
+        deployed[current.name] = replace(current, spec=strip_added_files(current.spec, restored.spec))
+    return describe_volume_changes(view, deployed, {restored.name: restored}, target)
 
 
 def _select_untouched(
