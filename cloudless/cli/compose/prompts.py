@@ -20,7 +20,7 @@ def confirm(client: Client, confirmation: Confirmation) -> None:
     """
     if not terminal.is_interactive():
         if confirmation.abandons_data:
-            raise Conflict(confirmation.problem, hint=f"{confirmation.remedy}; to continue without the data, add --yes")
+            raise Conflict(confirmation.problem, hint=f"{confirmation.remedy}; to {confirmation.action}, add --yes")
         return
     for line in confirmation.details:
         click.echo(line, err=True)

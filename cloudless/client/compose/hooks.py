@@ -18,9 +18,9 @@ class Confirmation:
     """A risky step that the user must confirm.
 
     A prompt shows `details`, the affected `volumes` and the `question`. A refusal shows `problem` and `remedy`.
-    `abandons_data` is true if a service would start without its existing data. `deletes_volumes` is true if `volumes`
-    are deleted, and `purge` makes the deletion permanent. A deletion has no `question`, because the wording depends on
-    whether the deletion can be undone.
+    `abandons_data` is true if a service would start without its existing data, and `action` then describes what `--yes`
+    does. `deletes_volumes` is true if `volumes` are deleted, and `purge` makes the deletion permanent. A deletion has
+    no `question`, because the wording depends on whether the deletion can be undone.
     """
 
     namespace: str
@@ -30,6 +30,7 @@ class Confirmation:
     details: Sequence[str] = ()
     volumes: Sequence[PersistentVolume] = ()
     abandons_data: bool = False
+    action: str = "continue without the data"
     deletes_volumes: bool = False
     purge: bool = False
 

@@ -23,6 +23,7 @@ from cloudless.core.artifacts.file_index import Index
 from cloudless.core.artifacts.index_encoding import decode_index
 from cloudless.core.compose.plan.project_workloads import get_service_name
 from cloudless.core.text.control_characters import escape_controls
+from cloudless.core.text.folder_names import describe_volume_name
 from cloudless.core.volumes.folder_safeguards import predict_deletions
 from cloudless.errors import CloudlessError, Conflict, RolloutFailed, UserError
 from cloudless.rpc.v1.artifact_pb2 import InspectArtifactRequest
@@ -71,13 +72,16 @@ def roll_back_project(client: Client, namespace: str, options: RollbackOptions, 
     if request.synced_folders:
         preview = client.call(RESTORE_RELEASE, request)
     problems = [*preview.volume_changes, *kept_folders]
-    _report_plan(preview, problems, dry_run=options.dry_run)
+    _report_plan(preview, dry_run=options.dry_run)
+    if options.dry_run or options.assume_yes:
+        for problem in (*preview.risks, *problems):
+            warn(problem)
+    elif problems:
+        hooks.confirm(client, _build_confirmation(namespace, [*preview.risks, *problems]))
+    elif preview.risks:
+        _confirm_risks(client, namespace, preview.risks, hooks)
     if options.dry_run:
         return preview
-    if problems and not options.assume_yes:
-        hooks.confirm(client, _build_confirmation(namespace, problems))
-    if preview.risks and not options.assume_yes:
-        _confirm_risks(client, namespace, preview.risks, hooks)
     request.dry_run = False
     request.accepted_volume_changes.extend(preview.volume_changes)
     result = client.call(RESTORE_RELEASE, request)
@@ -134,7 +138,7 @@ def _select_folders(client: Client, request: RestoreReleaseRequest, changes: Seq
         if paths := predict_deletions(current, restored, lambda path: False):
             more = f" and {len(paths) - LISTED_FILES_MAX} more" if len(paths) > LISTED_FILES_MAX else ""
             kept.append(
-                f"volume {change.name} is not rolled back and keeps its current files, because restoring the earlier "
+                f"volume {describe_volume_name(change.name)} keeps its current files, because restoring the earlier "
                 f"directory would delete {escape_controls(', '.join(paths[:LISTED_FILES_MAX]))}{more}"
             )
         else:
@@ -148,7 +152,7 @@ def _read_index(client: Client, namespace: str, digest: str) -> Index:
     return decode_index(b"".join(part.data for part in parts))
 
 
-def _report_plan(plan: RestoreReleaseResponse, problems: Sequence[str], *, dry_run: bool) -> None:
+def _report_plan(plan: RestoreReleaseResponse, *, dry_run: bool) -> None:
     if plan.number:
         verb = "would roll back" if dry_run else "rolling back"
         report(f"{verb} from release {plan.replaced_number} to release {plan.restored_number}")
@@ -157,26 +161,28 @@ def _report_plan(plan: RestoreReleaseResponse, problems: Sequence[str], *, dry_r
     for note in plan.notes:
         if note not in plan.risks:
             report(f"note: {note}")
-    for problem in (*plan.risks, *problems):
-        warn(problem)
 
 
 def _confirm_risks(client: Client, namespace: str, risks: Sequence[str], hooks: Hooks) -> None:
     """As in `up`, a command without a terminal stops only in a project with `confirmRisks`."""
     problem = "\n".join(risks)
+    if not hooks.is_interactive() and read_record(client, namespace).confirm_risks:
+        raise Conflict(problem, hint="follow this advice, or add --yes to roll back anyway")
+    for risk in risks:
+        warn(risk)
     if hooks.is_interactive():
         hooks.confirm(client, Confirmation(namespace=namespace, problem=problem, question="Roll back anyway?"))
-    elif read_record(client, namespace).confirm_risks:
-        raise Conflict(problem, hint="follow this advice, or add --yes to roll back anyway")
 
 
 def _build_confirmation(namespace: str, problems: Sequence[str]) -> Confirmation:
     return Confirmation(
         namespace=namespace,
         problem="\n".join(problems),
-        remedy="select another release, or revert the other services in the Compose file and run `cloudless up`",
+        remedy="select another release with --to, or revert your files and run `cloudless up`",
+        details=[f"warning: {problem}" for problem in problems],
         question="Roll back anyway? No data will be deleted.",
         abandons_data=True,
+        action="roll back anyway, which deletes no data",
     )
 
 

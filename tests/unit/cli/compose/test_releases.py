@@ -44,7 +44,9 @@ def test_a_rollback_commits_the_release_that_it_has_previewed(coordinator, compo
 
 def test_a_volume_change_requires_a_confirmation(coordinator, compose):
     answer_rollback(coordinator, volume_changes=["service db would use volume old"])
-    assert "--yes" in compose("-p", "shop", "rollback", code=5).stderr
+    refusal = compose("-p", "shop", "rollback", code=5).stderr
+    assert refusal.count("service db would use volume old") == 1
+    assert "to roll back anyway, which deletes no data, add --yes" in refusal
     compose("-p", "shop", "rollback", "--yes")
     assert list(list_committed(coordinator)[0].accepted_volume_changes) == ["service db would use volume old"]
 
@@ -53,7 +55,7 @@ def test_a_volume_change_requires_a_confirmation(coordinator, compose):
 def test_a_database_downgrade_stops_only_with_confirm_risks(coordinator, compose, monkeypatch, confirm_risks, code):
     monkeypatch.setattr(rollback, "read_record", lambda client, namespace: ProjectRecord(confirm_risks=confirm_risks))
     answer_rollback(coordinator, notes=["db would run MySQL 8.0"], risks=["db would run MySQL 8.0"])
-    assert "warning: db would run MySQL 8.0" in compose("-p", "shop", "rollback", code=code).stderr
+    assert compose("-p", "shop", "rollback", code=code).stderr.count("db would run MySQL 8.0") == 1
     assert bool(list_committed(coordinator)) != confirm_risks
     compose("-p", "shop", "rollback", "--yes")
 
@@ -171,7 +173,7 @@ def test_only_down_with_volumes_for_the_whole_project_deletes_the_history(coordi
     assert ("deleted the project's history of 2 releases" in done.stderr) is is_deleted
 
 
-@pytest.mark.parametrize(("step", "continues"), [("push_folders", False), ("run_services", True)])
+@pytest.mark.parametrize(("step", "continues"), [("upload_folders", False), ("run_services", True)])
 def test_an_interrupted_up_reports_whether_the_deployment_continues(coordinator, cluster, monkeypatch, step, continues):
     def interrupt(*_):
         raise KeyboardInterrupt
