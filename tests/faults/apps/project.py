@@ -85,9 +85,10 @@ class Project:
         assert volumes, "the cluster lists no volumes"
         return sorted((volume for volume in volumes if volume["state"] != "COPY"), key=lambda volume: volume["name"])
 
-    def list_processes(self) -> set[tuple[Host, str]]:
+    def list_processes(self, service: str = "") -> set[tuple[Host, str]]:
         """Return the host and the main PID of each running container, according to Docker."""
         command = f"docker ps -q --filter label=cloudless.namespace={self.name} --filter label=cloudless.workload"
+        command += f"={service}" if service else ""
         command += " | xargs -r docker inspect -f '{{if .State.Pid}}{{.State.Pid}}{{end}}'"
         return {(host, pid) for host in self._testbed.cluster.hosts.values() for pid in host.run(command).split()}
 

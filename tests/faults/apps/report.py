@@ -36,6 +36,8 @@ images were not tested. Each row is a single run.
 | `protect` | The volumes get backups on an SFTP server, and standbys if there are three hosts. |
 | `crash` | Every container is killed with SIGKILL. |
 | `release` | A changed variable replaces every container. |
+| `typo` | Two releases have a typo in a writable mounted file: one stops Apache, and one breaks every page. Each \
+time, the site must be back within two minutes without a command, and the database must keep running. |
 | `power-cut` | The host with the volumes and the leader loses power and its unflushed writes. With three hosts, every \
 replicated record must be available while it is off. A single host boots again, and must have every flushed record. |
 | `restore` | `backup restore` restores every volume. A record from after the backup must be gone. |
@@ -51,7 +53,8 @@ A Celery job that a fault interrupts need not run again. |
 | `errors` | A release answers with 500. It must fail, and no visitor's request may fail. |
 | `advice` | With the printed options, an older commit is deployed, and a new password repairs a site that is down. |
 
-`shop` is the quick start's Compose file with PostgreSQL 15. Its image for version 16 differs only in `PG_MAJOR`.
+`wordpress-folders` mounts only relative paths. `shop` is the quick start's Compose file with PostgreSQL 15.
+Its image for version 16 differs only in `PG_MAJOR`.
 
 A file that an application has not flushed can be empty after the power cut. Synapse never completes the download of
 such an upload, so the client skips that record. On one host, the cut can damage the append-only file of Redis in

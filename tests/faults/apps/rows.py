@@ -29,6 +29,7 @@ class Row:
 
 ROWS = (
     *(Row(f"{name}-{count}", examples, count) for count in (3, 1) for name, examples in _GROUPS.items()),
+    *(Row(f"folders-{count}", ("wordpress-folders",), count, (*STEPS[:4], "typo", *STEPS[4:])) for count in (3, 1)),
     Row("upgrade", ("rabbitmq",), 3, ("up", "upgrade", "protect", "power-cut"), installed_release="0.12.0"),
     Row("lost-key", ("node-red",), 1, ("up", "protect", "login", "upgrade", "new-key", "total-loss"), "0.12.0"),
     Row("old-backups", ("node-red",), 1, ("up", "protect", "total-loss"), "0.12.0"),

@@ -39,6 +39,7 @@ _APPLICATIONS = {
     "rabbitmq": RabbitMq,
     "synapse": Synapse,
     "wordpress": WordPress,
+    "wordpress-folders": WordPress,
 }
 _SCENARIO = Scenario((), needs=(Need.HOSTS, Need.LOOP, Need.CGROUP, Need.DOCKER))
 _PROGRAMS = ("docker-registry", "git", "micromamba", "restic", "sshd")

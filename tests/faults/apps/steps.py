@@ -15,6 +15,7 @@ from tests.faults.apps.checkouts import release_from_each_checkout
 from tests.faults.apps.mistakes import follow_advice, make_mistakes, release_errors
 from tests.faults.apps.project import COMMAND_TIMEOUT_S, Project, run_logged
 from tests.faults.apps.random_faults import RandomFaults
+from tests.faults.apps.typos import release_typos
 from tests.faults.hosts.cluster import SSH_OPTIONS
 from tests.faults.scorecard.testbed import Testbed
 from tests.waiting import wait_until
@@ -95,6 +96,9 @@ class Steps:
 
     def release(self) -> None:
         self._for_each(lambda application: _release(application.project))
+
+    def typo(self) -> None:
+        self._for_each(lambda application: release_typos(application.project))
 
     def checkouts(self) -> None:
         self._for_each(lambda application: release_from_each_checkout(application.project))
