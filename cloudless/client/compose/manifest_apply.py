@@ -69,7 +69,7 @@ def apply_project(
     """Apply all manifests atomically, with the other fields from `options`. Raises the errors of `apply_manifests`."""
     request = ApplyWorkloadRequest(manifest=dump_manifests(manifests.values()))
     request.MergeFrom(options)
-    with _map_errors_to_lines(client, conversion, manifests):
+    with _map_errors_to_lines(client, conversion, manifests, may_search=not request.uploads):
         return client.call(APPLY_WORKLOAD, request)
 
 
@@ -85,14 +85,17 @@ def plan_manifests(
 
 
 @contextmanager
-def _map_errors_to_lines(client: Client, conversion: Conversion, manifests: Manifests) -> Iterator[None]:
+def _map_errors_to_lines(
+    client: Client, conversion: Conversion, manifests: Manifests, *, may_search: bool = True
+) -> Iterator[None]:
+    """The dry runs of the search lack the pending uploads, so they must not run for a request that has any."""
     try:
         yield
     except _REJECTION_ERRORS as error:
         first: UserError = error
         if any(problem.workload for problem in error.problems):
             problems, hints = _locate_problems(conversion, manifests, error)
-        elif rejections := list(_find_rejections(client, manifests)):
+        elif may_search and (rejections := list(_find_rejections(client, manifests))):
             first = rejections[0].error
             problems, hints = _locate_rejections(conversion, rejections)
         else:

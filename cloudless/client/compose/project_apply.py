@@ -10,11 +10,13 @@ from collections.abc import Collection, Mapping, Sequence
 
 from cloudless.client.compose.conversion_notes import warn_about_services
 from cloudless.client.compose.deployment import Deployment
-from cloudless.client.compose.manifest_apply import Manifests, apply_manifests, apply_project
+from cloudless.client.compose.manifest_apply import Manifests, apply_project
 from cloudless.client.compose.observation import read_observed_project
-from cloudless.client.compose.project_resources import Values, list_outdated
+from cloudless.client.compose.project_resources import Values, list_outdated, store_values
+from cloudless.client.compose.releases.uploads import list_uploads, upload_values
 from cloudless.client.compose.service_startup import execute_restarts, report_reruns
 from cloudless.client.progress import report, warn
+from cloudless.core import feature_gates
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.observed_state import ObservedProject
@@ -29,8 +31,10 @@ from cloudless.core.compose.plan.up import (
     plan_startup,
 )
 from cloudless.core.reason_codes import ReasonCode
+from cloudless.core.secrets.references import list_references
 from cloudless.rpc import codec
 from cloudless.rpc.compose_startup import build_startup
+from cloudless.rpc.v1.common_pb2 import Upload
 from cloudless.rpc.v1.objects_pb2 import ReleaseSource
 from cloudless.rpc.v1.workload_pb2 import (
     ApplyResult,
@@ -53,9 +57,11 @@ def apply_with_startup(
     """Send the manifests, the restarts and the starts in one request. The cluster then needs no further requests."""
     client, namespace, conversion = deployment.client, deployment.namespace, desired.conversion
     before = read_observed_project(client, namespace)  # A job may have exited while the images were being built.
-    outdated = list_outdated(client, namespace, values)
+    new_values = upload_values(deployment, values)
+    outdated = list_outdated(client, namespace, values) | _list_users(before, new_values)
     applies = plan_apply(desired, before, outdated)
-    preview = apply_manifests(client, conversion, conversion.manifests, dry_run=True)
+    uploads = [*list_uploads(deployment), *new_values]
+    preview = _preview(deployment, conversion, uploads)
     updated = list_updated(deployment.observed, before)
     updated.update(
         service for service, result in zip(conversion.manifests, preview, strict=True) if result.starts_rollout
@@ -66,7 +72,9 @@ def apply_with_startup(
     manifests = build_manifests(desired, applies)
     startup = build_startup(before, plan)
     startup.removed.extend(orphan.record.name for orphan in list_removals(desired, deployment.observed))
-    response = _submit(deployment, conversion, manifests, startup, images)
+    response = _submit(deployment, conversion, manifests, startup, images, uploads)
+    for value in new_values:
+        report(f"{value.kind} {value.name} replaced (version {value.version})")
     results = dict(zip(manifests, response.results, strict=True))
     _report_results(results, plan, dry_run, outdated)
     reruns = (step.service for step in plan.restarts if step.reason is RestartReason.EXITED)
@@ -75,22 +83,38 @@ def apply_with_startup(
     return results, plan
 
 
+def _list_users(project: ObservedProject, values: Sequence[Upload]) -> set[str]:
+    names = {(value.kind, value.name) for value in values}
+    return {
+        workload.record.name
+        for workload in project.services.values()
+        if any((use.kind.value, use.name) in names for use in list_references(workload.record.spec))
+    }
+
+
+def _preview(deployment: Deployment, conversion: Conversion, uploads: Sequence[Upload]) -> Sequence[ApplyResult]:
+    options = ApplyWorkloadRequest(dry_run=True, uploads=uploads)
+    return apply_project(deployment.client, conversion, conversion.manifests, options).results
+
+
 def _submit(
     deployment: Deployment,
     conversion: Conversion,
     manifests: Manifests,
     startup: ComposeStartup | None,
     images: ResolvedImages | None,
+    uploads: Sequence[Upload],
 ) -> ApplyWorkloadResponse:
-    """Apply the manifests. Raises Conflict if another deployment has interfered."""
+    """Apply the manifests. Raises Conflict if another deployment has interfered, or NotFound if an upload is gone."""
     options = ApplyWorkloadRequest(
         compose=startup,
         images=images,
         source=codec.to_message(deployment.source, ReleaseSource),
         if_newest_release=deployment.reviewed_release,
         upgrade_orders=deployment.data_upgrades.orders,
+        uploads=uploads,
     )
-    if deployment.reviewed_release is not None:
+    if deployment.reviewed_release is not None and not uploads:
         options.if_newest_digests.extend(upload.digest for upload in deployment.uploads)
     return apply_project(deployment.client, conversion, manifests, options)
 
@@ -113,6 +137,8 @@ def apply_then_restart(
     """Send the manifests and then each restart. The caller does the starts."""
     client, namespace = deployment.client, deployment.namespace
     before = read_observed_project(client, namespace)  # A job may have exited while the images were being built.
+    if deployment.supports(feature_gates.PENDING_UPLOADS):  # Large values may not fit in the apply's transaction.
+        store_values(client, namespace, values, deployment.inventory)
     applies = plan_apply(desired, before, list_outdated(client, namespace, values))
     results = _apply(deployment, desired, applies, images)
     current = read_observed_project(client, namespace)
@@ -131,10 +157,12 @@ def _apply(
     deployment: Deployment, desired: DesiredProject, applies: Sequence[ApplyStep], images: ResolvedImages | None
 ) -> dict[str, ApplyResult]:
     """Apply all manifests in a single request. Stopping a deferred service is not reported as a change."""
-    client, conversion, deferred = deployment.client, desired.conversion, list_deferred(applies)
-    dry_run = apply_manifests(client, conversion, conversion.manifests, dry_run=True) if deferred else ()
+    conversion, deferred, uploads = desired.conversion, list_deferred(applies), list_uploads(deployment)
+    dry_run = _preview(deployment, conversion, uploads) if deferred else ()
     manifests = build_manifests(desired, applies)
-    response = _submit(deployment, conversion, manifests, None, images) if manifests else ApplyWorkloadResponse()
+    response = (
+        _submit(deployment, conversion, manifests, None, images, uploads) if manifests else ApplyWorkloadResponse()
+    )
     _record_release(deployment, response)
     results = dict(zip(manifests, response.results, strict=True))
     for service, planned in zip(conversion.manifests, dry_run, strict=False):

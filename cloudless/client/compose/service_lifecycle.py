@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 
@@ -9,10 +10,11 @@ from cloudless.adapters.yaml_documents import load_documents
 from cloudless.client.compose.deployed_project import list_tasks, list_workloads
 from cloudless.client.compose.manifest_text import dump_manifests
 from cloudless.client.compose.service_tasks.stop_timeout import StopTimeout, send_stop_timeout
+from cloudless.client.operations.artifacts.stored_artifacts import list_artifacts
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.operations.volumes.volume_lifecycle import describe_deletion
-from cloudless.client.progress import warn
+from cloudless.client.progress import report, warn
 from cloudless.client.transport.pagination import pages
 from cloudless.client.transport.rpc_catalog import (
     APPLY_WORKLOAD,
@@ -23,10 +25,12 @@ from cloudless.client.transport.rpc_catalog import (
     UPDATE_ROLLOUT,
 )
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.artifacts.names import get_image_tag, shorten_digest
 from cloudless.core.compose.plan.lifecycle import plan_stop
 from cloudless.core.compose.plan.manifests import Manifest, as_started, as_stopped
-from cloudless.core.compose.plan.project_workloads import AnyWorkload, has_pending_start, is_stopped
+from cloudless.core.compose.plan.project_workloads import AnyWorkload, get_service_name, has_pending_start, is_stopped
 from cloudless.core.reason_codes import ReasonCode
+from cloudless.core.text.durations import format_age
 from cloudless.errors import Conflict, NotFound
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
@@ -73,7 +77,8 @@ def start_workload(client: Client, workload: AnyWorkload) -> None:
     # A task that had exited on its own before the stop would still occupy its slot.
     if any(task.desired.desired == DESIRED_RUNNING for task in tasks):
         restart_workload(client, workload)
-    _update_manifest(client, workload, as_started)
+    if "image (pushed)" in _update_manifest(client, workload, as_started):
+        _report_pushed_image(client, workload)
 
 
 def restart_workload(
@@ -96,6 +101,20 @@ def restart_workload(
     response = client.call(UPDATE_ROLLOUT, request)
     for warning in ReasonCode.IMAGE_NOT_UPDATED.select(response.warnings, response.reason_codes):
         warn(f"{record.name}: {warning}")
+    if response.workload.record.spec.image_digest not in ("", record.spec.image_digest) and not recreate:
+        _report_pushed_image(client, workload)
+
+
+def _report_pushed_image(client: Client, workload: AnyWorkload) -> None:
+    """Name the newest version of a service's image, which its start or restart has just selected."""
+    record = workload.record
+    for image in list_artifacts(client, "image", record.namespace):
+        if image.name == get_image_tag(record.spec.image):
+            age = format_age(image.pushed_at_ms, round(time.time() * 1000))
+            report(
+                f"{get_service_name(workload)}: deploying a new version of image {image.name} "
+                f"({shorten_digest(image.digest)}), which {image.pushed_by or 'a user'} pushed {age} ago"
+            )
 
 
 def remove_workloads(
@@ -171,15 +190,13 @@ def _cancel_start(client: Client, workload: AnyWorkload) -> None:
         _apply_change(client, _get_with_manifest(client, workload), as_stopped)
 
 
-def _update_manifest(client: Client, workload: AnyWorkload, change: Callable[[Manifest], Manifest]) -> None:
-    """Update a workload's manifest to stop or start the workload. Nothing is changed if another command has already
-    done so.
+def _update_manifest(client: Client, workload: AnyWorkload, change: Callable[[Manifest], Manifest]) -> Sequence[str]:
+    """Stop or start a workload unless another command has already done so, and return the changed fields.
 
     Raises Conflict if the workload is modified concurrently.
     """
     current = _get_with_manifest(client, workload)
-    if is_stopped(current.workload) == is_stopped(workload):
-        _apply_change(client, current, change)
+    return _apply_change(client, current, change) if is_stopped(current.workload) == is_stopped(workload) else ()
 
 
 def _get_with_manifest(client: Client, workload: AnyWorkload) -> GetWorkloadResponse:
@@ -187,9 +204,10 @@ def _get_with_manifest(client: Client, workload: AnyWorkload) -> GetWorkloadResp
     return client.call(GET_WORKLOAD, request)
 
 
-def _apply_change(client: Client, current: GetWorkloadResponse, change: Callable[[Manifest], Manifest]) -> None:
+def _apply_change(client: Client, current: GetWorkloadResponse, change: Callable[[Manifest], Manifest]) -> list[str]:
     (manifest,) = load_documents(current.manifest)
     assert isinstance(manifest, dict)
     options = WriteOptions(if_revision=current.workload.revision)
     text = dump_manifests([change(manifest)])
-    client.call(APPLY_WORKLOAD, ApplyWorkloadRequest(options=options, manifest=text, images=ResolvedImages()))
+    request = ApplyWorkloadRequest(options=options, manifest=text, images=ResolvedImages())
+    return [field for result in client.call(APPLY_WORKLOAD, request).results for field in result.changed_fields]

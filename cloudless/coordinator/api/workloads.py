@@ -25,6 +25,7 @@ from cloudless.coordinator.api.releases.deployments import (
     plan_data_switches,
     read_source,
 )
+from cloudless.coordinator.api.releases.uploads import select_uploads
 from cloudless.coordinator.api.state_access import (
     StateAccess,
     WriteDecision,
@@ -243,6 +244,7 @@ class WorkloadHandlers:
             content = b"apply\0" + request.manifest.encode() + str(request.options.if_revision).encode()
             content += b"\0new defaults" if request.new_defaults else b""
             content += b"\0" + request.compose.SerializeToString() if request.HasField("compose") else b""
+            content += b"".join(b"\0" + upload.SerializeToString() for upload in request.uploads)
             async with self._exposure_lock.acquire(manifests, deadline_s(context)):
                 written = await self._access.write(request.options, content, decide, context)
             answer, revision = written.answer, written.revision
@@ -291,6 +293,7 @@ class WorkloadHandlers:
         self, view: View, manifests: tuple[WorkloadManifest, ...], request: pb.ApplyWorkloadRequest
     ) -> tuple[WriteDecision, _Changes]:
         _check_planned_revisions(view, manifests, request)
+        view, promotions = select_uploads(view, manifests, request.uploads)
         is_up = request.HasField("compose")
         origin = ApplyOrigin.UP if is_up else _get_origin(request)
         validated, guard = self._validate(view, manifests, request.new_defaults, request.options, origin=origin)
@@ -304,6 +307,8 @@ class WorkloadHandlers:
         pairs = pair_records(view, updates)
         events = [self._build_applied_event(before, after) for before, after in pairs]
         change, release = build_write(view, updates, events, "apply", guard), dict[str, Any]()
+        if promotions.puts:
+            change = merge_changes(change, promotions)
         projects = sorted({manifest.namespace for manifest in manifests if PROJECT_LABEL in manifest.labels})
         for namespace in projects:
             check_preconditions(view, namespace, request)

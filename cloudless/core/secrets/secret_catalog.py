@@ -100,7 +100,10 @@ def add_version(
 
     The versions in `needed` are always retained. The versions in `optional` are retained while they fit within the size
     limit. Raises Conflict if the needed versions do not fit, or if a new record would exceed the namespace limit.
+    A pending version is inserted before the newest version.
     """
+    if version.pending:
+        needed = {*needed, record.versions[-1].number}
     if not record.versions and sum(1 for _ in list_secrets(view, record.namespace, kind)) >= COUNT_MAX:
         raise Conflict(
             f"cannot create another {kind.value}: the limit for namespace {record.namespace} is {COUNT_MAX}",
@@ -120,7 +123,10 @@ def add_version(
                     )
                 if free_bytes >= 0:
                     kept.append(existing)
-    return replace(record, versions=(*sorted(kept, key=lambda existing: existing.number), version))
+    versions = (*sorted(kept, key=lambda existing: existing.number), version)
+    if version.pending:
+        versions = (*(other for other in versions if other is not record.versions[-1]), record.versions[-1])
+    return replace(record, versions=versions)
 
 
 def may_read(view: View, node_id: str, namespace: str, name: str, number: int, kind: Kind = Kind.SECRET) -> bool:

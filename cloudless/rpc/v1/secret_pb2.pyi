@@ -37,6 +37,7 @@ class SetSecretRequest(_message.Message):
     NO_ROLLOUT_FIELD_NUMBER: _builtins.int
     FROM_COMPOSE_FIELD_NUMBER: _builtins.int
     IF_ABSENT_FIELD_NUMBER: _builtins.int
+    PENDING_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     """Default: "default"."""
     name: _builtins.str
@@ -49,6 +50,8 @@ class SetSecretRequest(_message.Message):
     """The value comes from the files of a Compose project, so a project rollback may restore the value that it replaces."""
     if_absent: _builtins.bool
     """Reject the request if the secret already exists. Coordinators before 0.11 do not support this field."""
+    pending: _builtins.bool
+    """If the secret exists, store the value without making it the newest version. See Upload. Since 0.14."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     def __init__(
@@ -61,10 +64,11 @@ class SetSecretRequest(_message.Message):
         no_rollout: _builtins.bool = ...,
         from_compose: _builtins.bool = ...,
         if_absent: _builtins.bool = ...,
+        pending: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["from_compose", b"from_compose", "if_absent", b"if_absent", "name", b"name", "namespace", b"namespace", "no_rollout", b"no_rollout", "options", b"options", "value", b"value"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["from_compose", b"from_compose", "if_absent", b"if_absent", "name", b"name", "namespace", b"namespace", "no_rollout", b"no_rollout", "options", b"options", "pending", b"pending", "value", b"value"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -79,9 +83,12 @@ class SetSecretResponse(_message.Message):
     CREATED_FIELD_NUMBER: _builtins.int
     WORKLOADS_FIELD_NUMBER: _builtins.int
     OUTDATED_FIELD_NUMBER: _builtins.int
+    PENDING_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     created: _builtins.bool
     """False if the latest version already had this value."""
+    pending: _builtins.bool
+    """Whether `version` is pending. Since 0.14."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -100,10 +107,11 @@ class SetSecretResponse(_message.Message):
         created: _builtins.bool = ...,
         workloads: _abc.Iterable[_builtins.str] | None = ...,
         outdated: _abc.Iterable[_builtins.str] | None = ...,
+        pending: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created", b"created", "header", b"header", "outdated", b"outdated", "version", b"version", "workloads", b"workloads"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created", b"created", "header", b"header", "outdated", b"outdated", "pending", b"pending", "version", b"version", "workloads", b"workloads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -537,6 +545,7 @@ class SetConfigRequest(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     VALUE_FIELD_NUMBER: _builtins.int
     NO_ROLLOUT_FIELD_NUMBER: _builtins.int
+    PENDING_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     """Default: "default"."""
     name: _builtins.str
@@ -544,6 +553,8 @@ class SetConfigRequest(_message.Message):
     value: _builtins.bytes
     """The content, from 1 byte to 256 KiB."""
     no_rollout: _builtins.bool
+    pending: _builtins.bool
+    """As in SetSecretRequest."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     def __init__(
@@ -554,10 +565,11 @@ class SetConfigRequest(_message.Message):
         name: _builtins.str = ...,
         value: _builtins.bytes = ...,
         no_rollout: _builtins.bool = ...,
+        pending: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "namespace", b"namespace", "no_rollout", b"no_rollout", "options", b"options", "value", b"value"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "namespace", b"namespace", "no_rollout", b"no_rollout", "options", b"options", "pending", b"pending", "value", b"value"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -572,9 +584,12 @@ class SetConfigResponse(_message.Message):
     CREATED_FIELD_NUMBER: _builtins.int
     WORKLOADS_FIELD_NUMBER: _builtins.int
     OUTDATED_FIELD_NUMBER: _builtins.int
+    PENDING_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     created: _builtins.bool
     """False if the latest version already had this value."""
+    pending: _builtins.bool
+    """Whether `version` is pending. Since 0.14."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -593,10 +608,11 @@ class SetConfigResponse(_message.Message):
         created: _builtins.bool = ...,
         workloads: _abc.Iterable[_builtins.str] | None = ...,
         outdated: _abc.Iterable[_builtins.str] | None = ...,
+        pending: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created", b"created", "header", b"header", "outdated", b"outdated", "version", b"version", "workloads", b"workloads"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created", b"created", "header", b"header", "outdated", b"outdated", "pending", b"pending", "version", b"version", "workloads", b"workloads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -8,6 +8,7 @@ from contextlib import contextmanager, suppress
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.hooks import Confirmation
 from cloudless.client.compose.manifest_text import dump_manifests
+from cloudless.client.compose.releases.uploads import list_uploads
 from cloudless.client.compose.safeguards.database_changes import CHECK_TIMEOUT_S
 from cloudless.client.operations.backups.volumes.restores import cancel_restore
 from cloudless.client.operations.polling import wait_for
@@ -59,7 +60,9 @@ def upgrade_data(deployment: Deployment, *, assume_yes: bool) -> Iterator[None]:
 
 def _start(deployment: Deployment) -> dict[str, str]:
     manifests = strip_missing_references(deployment.conversion, deployment.inventory)
-    request = pb.StartDataUpgradesRequest(manifest=dump_manifests(manifests.values()), pull=deployment.selection.pull)
+    request = pb.StartDataUpgradesRequest(
+        manifest=dump_manifests(manifests.values()), pull=deployment.selection.pull, uploads=list_uploads(deployment)
+    )
     with require_version("0.13", "upgrade the data of a database"):
         return dict(deployment.client.call(START_DATA_UPGRADES, request, timeout_s=CHECK_TIMEOUT_S).orders)
 

@@ -8,10 +8,13 @@ from contextlib import ExitStack
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.manifest_apply import apply_manifests
 from cloudless.client.compose.pull import build_pull, has_pull_failed, wait_for_pulls
+from cloudless.client.compose.releases.uploads import list_uploads
 from cloudless.client.compose.service_tasks.temporary_workloads import remove_on_exit, with_unique_name
 from cloudless.client.progress import report, warn
+from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.compose.convert.placement import NODE_LABEL, select_volumes
 from cloudless.core.compose.plan.manifests import Manifest, copy_manifest, list_values
+from cloudless.core.model import ArtifactKind
 from cloudless.errors import RolloutFailed, WaitTimeout
 from cloudless.rpc.v1.workload_pb2 import ResolvedImages
 
@@ -41,12 +44,21 @@ def _plan_pulls(deployment: Deployment, volume_nodes: Mapping[str, str]) -> Iter
         nodes = set(select_volumes(manifest["metadata"]["name"], spec, volume_nodes).values())
         for image in (spec["image"], *list_values([manifest], "preDeploy", "image")):
             pull = build_pull(copy_manifest(manifest))
-            pull["spec"].update(image=image, imagePullPolicy=spec.get("imagePullPolicy", "IF_NOT_PRESENT"))
+            pull["spec"].update(
+                image=_pin_upload(deployment, image), imagePullPolicy=spec.get("imagePullPolicy", "IF_NOT_PRESENT")
+            )
             if len(nodes) == 1:
                 pull["spec"]["placement"].setdefault("nodeSelector", {})[NODE_LABEL] = min(nodes)
             if pull["spec"] not in planned:
                 planned.append(pull["spec"])
                 yield service, with_unique_name(pull, "pull")
+
+
+def _pin_upload(deployment: Deployment, image: str) -> str:
+    """Only its digest selects a version that is still pending."""
+    uploads = (upload for upload in list_uploads(deployment) if upload.kind == ArtifactKind.IMAGE.value)
+    digests = {upload.name: upload.version for upload in uploads}
+    return f"{image}@sha256:{digest}" if (digest := digests.get(normalize_image(image))) else image
 
 
 def _wait_until_loaded(deployment: Deployment, service: str, pull: Manifest, timeout_s: float) -> None:
@@ -63,4 +75,4 @@ def _wait_until_loaded(deployment: Deployment, service: str, pull: Manifest, tim
     for message in errors:
         warn(message)
     if nodes:
-        report(f"loaded image {pull['spec']['image']} on {', '.join(nodes)}")
+        report(f"loaded image {pull['spec']['image'].partition('@')[0]} on {', '.join(nodes)}")

@@ -42,6 +42,7 @@ from cloudless.core.artifacts.replica_placement import (
     rank_targets,
     with_holder,
 )
+from cloudless.core.compose.releases.uploads import add_pending_version
 from cloudless.core.model import ArtifactHolder, ArtifactKind, ArtifactRecord, ArtifactVersion
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import feature_level_of, require_level
@@ -68,6 +69,7 @@ class _Push:
     digest: str
     image_id: str
     built: bool = False
+    pending: bool = False
 
     def find(self, view: View) -> StoredArtifact:
         """Look up the existing record of this image or folder in the cluster state. For the first push, return a record
@@ -168,14 +170,16 @@ class ArtifactPushHandler:
         version = stored.find(push.digest)
         may_expire = version.built if version else has_reached(feature_level_of(view), feature_gates.IMAGE_EXPIRY)
         expires = push.built and may_expire
-        if version is not None and version is stored.newest:
+        if version is not None and version is stored.newest and not version.pending:
             # A container engine may assign a new ID to the same content. The next push compares this ID.
             updated = replace(with_holder(view, version, holder), image_id=push.image_id, built=expires)
             versions, reason = (*stored.record.versions[:-1], updated), f"{stored.title} was pushed again"
             return WriteDecision(with_versions(stored, versions, reason) if updated != version else None, {})
+        awaits_release = push.pending and has_reached(feature_level_of(view), feature_gates.PENDING_UPLOADS)
         version = replace(
             version or ArtifactVersion(digest=push.digest, size_bytes=received.size_bytes, files=received.files),
             built=expires,
+            pending=awaits_release and (version is None or version.pending),  # A rollback may need an earlier version.
             pushed_at_ms=self._access.clock.wall_ms(),
             pushed_by=current_actor(),
             image_id=push.image_id,
@@ -183,7 +187,8 @@ class ArtifactPushHandler:
         uses = find_uses(map_uses(view), stored)
         # Old backups must not block a deployment.
         needed = {use.digest for use in uses if not use.by_backup}
-        change = add_version(stored, with_holder(view, version, holder), needed, preferred={use.digest for use in uses})
+        add = add_pending_version if awaits_release else add_version
+        change = add(stored, with_holder(view, version, holder), needed, {use.digest for use in uses})
         subject = f"{push.kind.value}/{push.namespace}/{push.name}"
         event = self._access.event(
             f"{push.kind.value.title()}Pushed", subject, f"pushed as {shorten_digest(push.digest)}"
@@ -219,9 +224,8 @@ class ArtifactPushHandler:
                 f"{stored.title} is stored only on node {source} ({reason}); a second copy will be created as soon "
                 "as another node is available"
             )
-        yield PushResponse(
-            pushed=PushResponse.Pushed(artifact=to_artifact(view, stored, map_uses(view)), warning=warning)
-        )
+        artifact = to_artifact(view, stored, map_uses(view), version)
+        yield PushResponse(pushed=PushResponse.Pushed(artifact=artifact, warning=warning))
 
 
 def _to_fault(error: CloudlessError) -> PushResponse:
@@ -266,7 +270,8 @@ def _validate_push(begin: pb.PushArtifactRequest.Begin) -> _Push:
     if problems := [FieldViolation(field, message) for is_valid, field, message in checks if not is_valid]:
         raise InvalidSpec(problems)
     check_index_limits(0, begin.index_bytes)
-    return _Push(namespace, kind, name, begin.digest, begin.image_id, built=begin.built and kind is ArtifactKind.IMAGE)
+    built = begin.built and kind is ArtifactKind.IMAGE
+    return _Push(namespace, kind, name, begin.digest, begin.image_id, built=built, pending=begin.pending)
 
 
 def _list_nodes_to_search(view: View, push: _Push) -> list[str]:
@@ -317,5 +322,5 @@ def _select_stage_targets(
 
 def _accept(view: View, push: _Push, targets: Sequence[str]) -> PushResponse.Accepted:
     stored = push.find(view)
-    previous = stored.newest.digest if stored.record.versions else ""
+    previous = stored.newest.digest if stored.record.versions and not stored.newest.pending else ""
     return PushResponse.Accepted(node_id=targets[0], previous_digest=previous, has_others=len(targets) > 1)

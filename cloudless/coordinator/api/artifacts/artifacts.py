@@ -33,7 +33,7 @@ from cloudless.core.artifacts.replica_placement import (
     list_sources,
     plan_holder_updates,
 )
-from cloudless.core.model import ArtifactHolder, ArtifactKind
+from cloudless.core.model import ArtifactHolder, ArtifactKind, ArtifactVersion
 from cloudless.core.plan import Change, Precondition
 from cloudless.core.standbys.downloads import list_standby_downloads
 from cloudless.core.state import View
@@ -68,7 +68,8 @@ class ArtifactHandlers:
     async def ListArtifacts(self, request: pb.ListArtifactsRequest, context: Any) -> pb.ListArtifactsResponse:
         kind = parse_artifact_kind(request.kind) if request.kind else None
         view = await self._access.read_view(request.read, context)
-        matches = [stored for stored in list_artifacts(view, request.namespace) if kind in (None, stored.record.kind)]
+        published = (stored for stored in list_artifacts(view, request.namespace) if not stored.newest.pending)
+        matches = [stored for stored in published if kind in (None, stored.record.kind)]
         uses = map_uses(view) if matches else {}
         artifacts = [to_artifact(view, stored, uses) for stored in matches]
         return pb.ListArtifactsResponse(header=self._access.header(), artifacts=artifacts)
@@ -204,8 +205,9 @@ def parse_artifact_kind(number: int) -> ArtifactKind:
     return kind
 
 
-def to_artifact(view: View, stored: StoredArtifact, uses: Uses) -> pb.Artifact:
-    record, newest = stored.record, stored.newest
+def to_artifact(view: View, stored: StoredArtifact, uses: Uses, version: ArtifactVersion | None = None) -> pb.Artifact:
+    """Describe an artifact by its newest version, or by the given one."""
+    record, newest = stored.record, version or stored.newest
     return pb.Artifact(
         namespace=record.namespace,
         kind=_KINDS[record.kind],

@@ -42,6 +42,7 @@ class ConfigHandlers:
             created=result.created,
             workloads=result.workloads,
             outdated=result.outdated,
+            pending=result.pending,
         )
 
     async def ListConfigs(self, request: pb.ListConfigsRequest, context: Any) -> pb.ListConfigsResponse:

@@ -15,6 +15,7 @@ from typing import Any
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, check_revision
 from cloudless.coordinator.api.workload_admission import authorize_change, build_write
 from cloudless.coordinator.identity.caller import current_actor
+from cloudless.core import feature_gates
 from cloudless.core.keys import Kind
 from cloudless.core.manifest import DEFAULT_NAMESPACE
 from cloudless.core.model import ConfigRecord, SecretRecord, SecretVersion
@@ -35,7 +36,9 @@ from cloudless.core.secrets import (
     require_valid_name,
 )
 from cloudless.core.state import View, Workload
+from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.state.releases import stores_releases
+from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
 from cloudless.rpc.codec import encode_record
 from cloudless.rpc.v1.common_pb2 import WriteOptions
@@ -61,6 +64,7 @@ class SetValueResult:
     created: bool
     workloads: list[str]
     outdated: list[str]
+    pending: bool
 
 
 Ref = tuple[str, str]
@@ -118,7 +122,8 @@ class VersionedValues:
             if isinstance(request, SetSecretRequest) and request.if_absent and self._find(view, ref) is not None:
                 raise Conflict(f"cannot create secret {name}, because it already exists in namespace {namespace}")
             from_compose = isinstance(request, SetSecretRequest) and request.from_compose and stores_releases(view)
-            return self.decide_set(view, ref, value, options, from_compose=from_compose)
+            pending = request.pending and has_reached(feature_level_of(view), feature_gates.PENDING_UPLOADS)
+            return self.decide_set(view, ref, value, options, from_compose=from_compose, pending=pending)
 
         written = await self._access.write(options, content, decide, context)
         changed = [] if request.no_rollout else await self._roll_out(ref, context)
@@ -129,10 +134,18 @@ class VersionedValues:
             created=written.answer["created"],
             workloads=changed,
             outdated=[workload.record.name for workload in outdated],
+            pending=written.answer.get("pending", False),
         )
 
     def decide_set(
-        self, view: View, ref: Ref, value: bytes, options: WriteOptions, *, from_compose: bool = False
+        self,
+        view: View,
+        ref: Ref,
+        value: bytes,
+        options: WriteOptions,
+        *,
+        from_compose: bool = False,
+        pending: bool = False,
     ) -> WriteDecision:
         """Authorize a new value, and return the change that stores it. No workload is updated."""
         namespace, name = ref
@@ -147,7 +160,9 @@ class VersionedValues:
             self._require_allowed(view, workload, name)
         if existing is not None and unchanged:
             return WriteDecision(None, {"version": existing.newest.number, "created": False})
-        return self._decide_version(view, existing, ref, value, from_compose=from_compose)
+        return self._decide_version(
+            view, existing, ref, value, from_compose=from_compose, pending=pending and existing is not None
+        )
 
     async def delete(self, ref: Ref, options: WriteOptions, content: bytes, context: Any) -> int:
         """Delete all versions of a secret or config, and return the store revision of the deletion.
@@ -217,7 +232,7 @@ class VersionedValues:
             )
 
     def _decide_version(
-        self, view: View, existing: StoredSecret | None, ref: Ref, value: bytes, *, from_compose: bool
+        self, view: View, existing: StoredSecret | None, ref: Ref, value: bytes, *, from_compose: bool, pending: bool
     ) -> WriteDecision:
         namespace, name = ref
         replaced = existing.newest if existing is not None and from_compose else None
@@ -235,9 +250,10 @@ class VersionedValues:
             created_by=current_actor(),
             id=self._access.ids.new(),
             restorable_from=(replaced.restorable_from or replaced.number) if replaced is not None else 0,
+            pending=pending,
         )
         store_key = key_of(self._kind, namespace, name)
-        message = f"version {number}"
+        message = f"version {number}{', pending until its release' if pending else ''}"
         change = Change(
             puts=(
                 PutRecord(store_key, add_version(view, record, version, uses.needed, uses.wished, self._kind)),
@@ -246,7 +262,7 @@ class VersionedValues:
             preconditions=(Precondition(store_key, existing.mod_revision if existing else 0),),
             reason=f"{self._kind_name} {namespace}/{name}: {message}",
         )
-        return WriteDecision(change, {"version": number, "created": True})
+        return WriteDecision(change, {"version": number, "created": True, "pending": pending})
 
     def _event(self, action: str, ref: Ref, message: str) -> PutRecord:
         return self._access.event(f"{self._kind_name.capitalize()}{action}", "/".join((self._kind_name, *ref)), message)

@@ -50,6 +50,7 @@ class SecretHandlers:
             created=result.created,
             workloads=result.workloads,
             outdated=result.outdated,
+            pending=result.pending,
         )
 
     async def CompareSecret(self, request: pb.CompareSecretRequest, context: Any) -> pb.CompareSecretResponse:

@@ -50,7 +50,7 @@ def list_retained_versions(view: View) -> dict[str, list[RetainedVersion]]:
             continue
         for version in artifact.record.versions:
             uses = [use for use in find_uses(all_uses, artifact) if use.digest == version.digest]
-            if uses or version is artifact.newest:
+            if uses or (version is artifact.newest and not version.pending):
                 entry = RetainedVersion(artifact, version, live=any(use.live for use in uses))
                 retained.setdefault(artifact.record.namespace, []).append(entry)
     return retained

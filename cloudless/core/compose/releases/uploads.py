@@ -7,13 +7,13 @@ expires like any unused version, and the next version of a secret or config repl
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 from typing import NamedTuple
 
-from cloudless.core.artifacts.artifact_catalog import find_artifact, with_versions
+from cloudless.core.artifacts.artifact_catalog import StoredArtifact, add_version, find_artifact, with_versions
 from cloudless.core.keys import Kind
-from cloudless.core.model import ArtifactKind
+from cloudless.core.model import ArtifactKind, ArtifactRecord, ArtifactVersion
 from cloudless.core.plan import Change, Precondition, PutRecord, merge_changes
 from cloudless.core.secrets import find_secret, key_of
 from cloudless.core.state.cluster_view import View
@@ -26,6 +26,19 @@ class Upload(NamedTuple):
     kind: str
     name: str
     version: str
+
+
+def add_pending_version(
+    stored: StoredArtifact, version: ArtifactVersion, needed: Collection[str], preferred: Collection[str]
+) -> Change:
+    """Like `add_version`, but the newest version stays the newest."""
+    if not stored.record.versions or stored.newest.pending:
+        return add_version(stored, version, needed, preferred)
+    change = add_version(stored, version, {*needed, stored.newest.digest}, preferred)
+    record = change.puts[0].record
+    assert isinstance(record, ArtifactRecord)
+    *older, newest, added = record.versions
+    return with_versions(stored, (*older, added, newest), change.reason)
 
 
 def plan_upload_promotions(view: View, namespace: str, uploads: Iterable[Upload]) -> Change:
@@ -55,7 +68,7 @@ def _promote_artifact(view: View, namespace: str, upload: Upload) -> Change:
 
 def _promote_value(view: View, namespace: str, upload: Upload) -> Change:
     """Only a pending version is accepted, because an earlier value may have been rotated."""
-    kind = Kind(upload.kind)
+    kind = Kind.SECRET if upload.kind == Kind.SECRET.value else Kind.CONFIG
     stored = find_secret(view, namespace, upload.name, kind)
     versions = stored.record.versions if stored is not None else ()
     version = next((entry for entry in versions if entry.pending and str(entry.number) == upload.version), None)

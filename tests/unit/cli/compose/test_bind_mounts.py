@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.client.compose import up
 from cloudless.client.compose.placement import mount_choice
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.compose.convert.placement import NODE_LABEL
@@ -22,8 +21,7 @@ def project(cluster, coordinator, folder, monkeypatch):
     monkeypatch.setenv("HOME", str(folder.parent / "home"))
     (folder.parent / "home/Movies").mkdir(parents=True)
     (folder.parent / "home/Movies/film").write_bytes(bytes(3_000))
-    monkeypatch.setattr(up, "push_folders", lambda *_: [])
-    monkeypatch.setattr("cloudless.client.compose.releases.uploads.push_folders", lambda *_: [])
+    monkeypatch.setattr("cloudless.client.compose.releases.uploads.push_folders", lambda *_, **__: [])
     set_level(coordinator, "0.7")
     set_local_node(coordinator, "n1")
     write({"archive": ARCHIVE})

@@ -33,7 +33,7 @@ def steps(coordinator, monkeypatch):
     monkeypatch.setattr(project_resources, "detect_origin", lambda *_: project_resources.ImageOrigin.REGISTRY)
     monkeypatch.setattr(pending_uploads, "inspect_local_image", lambda image: SimpleNamespace(id="id"))
     monkeypatch.setattr(
-        uploads, "push_images", lambda _, images, built: steps.extend(f"push {name}" for name in images) or []
+        uploads, "push_images", lambda _, images, built, pending: steps.extend(f"push {name}" for name in images) or []
     )
     return steps
 

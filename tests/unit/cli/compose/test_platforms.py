@@ -33,7 +33,7 @@ def steps(coordinator, cluster, monkeypatch):
     monkeypatch.setattr(docker_cli, "build", build)
     monkeypatch.setattr(docker_cli, "find_image", images.get)
     monkeypatch.setattr(ImagePusher, "select_architecture", lambda _, image: images[image]["Architecture"])
-    monkeypatch.setattr(ImagePusher, "push", lambda *_, built: steps.append("push") or to_pushed(Artifact()))
+    monkeypatch.setattr(ImagePusher, "push", lambda *_, **__: steps.append("push") or to_pushed(Artifact()))
     return steps
 
 

@@ -17,7 +17,9 @@ from tests.unit.cli.compose.projects import hold, service, write
 def pushed(monkeypatch):
     paths = {}
     for module in (uploads, run_volumes):
-        monkeypatch.setattr(module, "push_folders", lambda *args: paths.update({f.name: f.path for f in args[2]}) or [])
+        monkeypatch.setattr(
+            module, "push_folders", lambda *args, **_: paths.update({f.name: f.path for f in args[2]}) or []
+        )
     return paths
 
 

@@ -300,7 +300,7 @@ def test_a_selected_service_is_compared_only_with_its_own_releases(up, git, rele
 def test_an_upload_that_was_replaced_is_pushed_again(up, cluster, coordinator, monkeypatch):
     digests = ["second", "replaced"]
 
-    def push(client, namespace, name, tree):
+    def push(client, namespace, name, tree, pending):
         return PushedArtifact(kind=ArtifactKind.FOLDER, namespace=namespace, name=name, digest=digests.pop())
 
     def apply(request):

@@ -54,7 +54,7 @@ def test_only_the_short_form_rebuilds_an_image_that_the_cluster_has(
     image = {"kind": "ARTIFACT_KIND_IMAGE", "name": "app:latest"}
     coordinator.answer(rpc_catalog.LIST_ARTIFACTS, rpc_catalog.LIST_ARTIFACTS.response(artifacts=[image]))
     monkeypatch.setattr(docker_cli, "build", lambda service, *_: built.append(service))
-    monkeypatch.setattr(uploads, "push_images", lambda *_: [])
+    monkeypatch.setattr(uploads, "push_images", lambda *_, **__: [])
     write({"web": {"image": "app", "build": "."}})
     cloudless(command)
     assert built == expected

@@ -165,7 +165,7 @@ def test_a_folder_that_only_docker_may_read_is_taken_over_and_then_left_alone(co
     def import_volume(client, namespace, claim, archive, node_id, say):
         hold(coordinator, volumes=[claim])
 
-    def push_folder(client, namespace, name, tree):
+    def push_folder(client, namespace, name, tree, pending):
         pushed.append(tree.paths)
         return PushedArtifact(kind=None, namespace=namespace, name=name, digest="")
 

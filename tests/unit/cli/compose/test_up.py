@@ -174,7 +174,7 @@ def test_kept_files_are_listed_once_in_every_task_state(coordinator, folder, mon
 
     tasks = [task("old")]
     coordinator.answer(rpc_catalog.LIST_TASKS, lambda _: workload_pb2.ListTasksResponse(tasks=tasks))
-    monkeypatch.setattr(up, "push_folders", lambda *_: [])
+    monkeypatch.setattr(up, "upload_folders", lambda *_: None)
     monkeypatch.setattr(up, "apply_and_start", start)
     write({"web": {"image": "x", "volumes": ["./data:/data"]}})
     done = run(coordinator, "compose", "up", "-d")

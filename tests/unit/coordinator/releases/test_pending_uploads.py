@@ -1,0 +1,129 @@
+"""The uploads of `up` take effect only with its release."""
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from cloudless.client.operations.artifacts.artifact_index import read_folder
+from cloudless.client.operations.artifacts.artifact_push import push_folder_tree
+from cloudless.core import keys
+from cloudless.core.artifacts.artifact_catalog import find_artifact
+from cloudless.core.artifacts.replication import GRACE_MS, plan_replication
+from cloudless.core.compose.releases.uploads import add_pending_version
+from cloudless.core.keys import Kind
+from cloudless.core.model import ArtifactKind, ArtifactRecord, ArtifactVersion
+from cloudless.core.secrets import find_secret
+from cloudless.errors import Conflict, InvalidSpec, NotFound
+from cloudless.rpc.v1 import secret_pb2, workload_pb2
+from cloudless.rpc.v1.common_pb2 import Upload
+from tests.harness.virtual_time import virtually
+from tests.unit.coordinator.api.artifacts_fixtures import serving
+from tests.unit.coordinator.identity.serving import context
+from tests.unit.coordinator.releases.registry_images_fixtures import restart
+from tests.unit.coordinator.releases.shop import build_manifest, run_shop
+
+WEB = build_manifest("web", secrets=[{"name": "key", "env": "KEY"}], files=[{"path": "/a", "config": "settings"}])
+
+
+async def upload(shop):
+    stored = find_artifact(shop.view, "shop", ArtifactKind.IMAGE, "app:1")
+    (put,) = add_pending_version(stored, replace(stored.newest, digest="v2", pending=True), (), ()).puts
+    await shop.put(put.key, put.record)
+    fields = {"namespace": "shop", "value": b"new", "no_rollout": True, "pending": True}
+    secret = await shop.secrets.SetSecret(secret_pb2.SetSecretRequest(name="key", **fields), context())
+    config = await shop.configs.SetConfig(secret_pb2.SetConfigRequest(name="settings", **fields), context())
+    return [
+        Upload(kind="image", name="app:1", version="v2"),
+        Upload(kind="secret", name="key", version=str(secret.version)),
+        Upload(kind="config", name="settings", version=str(config.version)),
+    ]
+
+
+async def deploy_and_upload(shop):
+    await shop.set_secret(b"old", from_compose=True)
+    await shop.set_config(b"old")
+    await shop.up(WEB)
+    return await upload(shop)
+
+
+async def release(shop, uploads, **fields):
+    return await shop.apply(WEB, compose=workload_pb2.ComposeStartup(), uploads=uploads, **fields)
+
+
+def read_versions(shop):
+    spec = shop.get_record("web").spec
+    return spec.image_digest, spec.secrets[0].version, spec.files[0].version
+
+
+@virtually
+async def test_only_the_release_deploys_its_uploads(tmp_path):
+    async with run_shop(tmp_path, "0.14") as shop:
+        uploads = await deploy_and_upload(shop)
+        await release(shop, uploads, dry_run=True)
+        await restart(shop)
+        await shop.up({**WEB, "spec": {**WEB["spec"], "env": {"A": "1"}}})
+        with pytest.raises(Conflict):
+            await release(shop, uploads, if_newest_release=1)
+        await restart(shop)
+        assert read_versions(shop) == ("v1", 1, 1)
+        await release(shop, uploads)
+        assert read_versions(shop) == ("v2", 2, 2)
+        await restart(shop)
+        assert read_versions(shop) == ("v2", 2, 2)
+
+
+@virtually
+async def test_a_later_value_replaces_a_pending_value(tmp_path):
+    async with run_shop(tmp_path, "0.14") as shop:
+        uploads = await deploy_and_upload(shop)
+        await shop.set_secret(b"rotated", from_compose=False)
+        assert [version.number for version in find_secret(shop.view, "shop", "key", Kind.SECRET).record.versions] == [
+            1,
+            3,
+        ]
+        with pytest.raises(NotFound, match="secret key is no longer stored"):
+            await release(shop, uploads)
+        with pytest.raises(NotFound):
+            await release(shop, [Upload(kind="secret", name="key", version="1")])
+        with pytest.raises(InvalidSpec):
+            await release(shop, [Upload(kind="volume", name="key")])
+        assert read_versions(shop) == ("v1", 3, 1)
+
+
+@virtually
+async def test_a_pending_image_does_not_replace_the_registry_image_and_expires(tmp_path):
+    key = keys.artifact("shop", "image", "nginx:1")
+    version = ArtifactVersion(digest="local", pending=True)
+    record = ArtifactRecord(namespace="shop", kind=ArtifactKind.IMAGE, name="nginx:1", versions=(version,))
+    async with run_shop(tmp_path, "0.14") as shop:
+        await shop.put(key, record)
+        await shop.up(build_manifest("web", image="nginx:1"))
+        assert shop.get_record("web").spec.image_digest == ""
+        assert not plan_replication(shop.view, GRACE_MS - 1).changes
+        assert [change.deletes for change in plan_replication(shop.view, GRACE_MS).changes] == [(key,)]
+
+
+@pytest.mark.parametrize("level", ["0.13", "0.14"])
+async def test_a_pending_push_leaves_the_newest_version_unchanged(tmp_path, level):
+    path = tmp_path / "site.conf"
+
+    async def push(text, *, pending):
+        path.write_text(text)
+        tree = read_folder(path)
+        return (await asyncio.to_thread(push_folder_tree, made.client, "default", "site", tree, pending=pending)).digest
+
+    async def list_newest():
+        return [artifact.digest for artifact in await made.list()]
+
+    async with serving(tmp_path, level, n1=0, n2=0) as made:
+        first = await push("first", pending=True)
+        assert await list_newest() == ([] if level == "0.14" else [first])
+        assert await push("first", pending=False) == first
+        second = await push("second", pending=True)
+        assert await list_newest() == [first if level == "0.14" else second]
+        third = await push("third", pending=False)
+        await push("first", pending=True)
+        assert await list_newest() == [third if level == "0.14" else first]
+        stored = find_artifact(made.cluster.replica.machine, "default", ArtifactKind.FOLDER, "site")
+        assert not stored.find(first).pending
