@@ -44,6 +44,7 @@ from cloudless.core.scheduling import (
 )
 from cloudless.core.scheduling.required_features import needed_devices, needed_features
 from cloudless.core.state.cluster_view import Task, View
+from cloudless.core.waits import WaitReason
 
 
 @dataclass(frozen=True, slots=True)
@@ -201,7 +202,7 @@ class PerNodeReconciler(SlotReconciler):
                 return
             self._stop_all(replaceable, "outdated")
             if any(o.outdated and o.absent_s is None for o in (*self.inventory.stopping, *self._stopped.values())):
-                self.waiting.append("new tasks will start after all old tasks have terminated")
+                self._wait(WaitReason.TASKS_STOPPING, "new tasks will start after all old tasks have terminated")
                 return
         else:
             self._stop_outdated(kept)
@@ -213,8 +214,9 @@ class PerNodeReconciler(SlotReconciler):
                 f"node {node_id} was removed" if occupant.absent_s == REMOVED_S else self.node_slots.unfit.get(node_id)
             )
             if reason is None:
-                self.waiting.append(
-                    f"task {occupant.task.id} is left unchanged because the record of node {node_id} cannot be read"
+                self._wait(
+                    WaitReason.RECORD_UNREADABLE,
+                    f"task {occupant.task.id} is left unchanged because the record of node {node_id} cannot be read",
                 )
             else:
                 self._stop(occupant, reason)

@@ -17,6 +17,7 @@ from cloudless.core.scheduling import FreeCapacity, PlacementRequest
 from cloudless.core.scheduling.filters import find_obstacle
 from cloudless.core.state.cluster_view import Node, View
 from cloudless.core.tasks.node_features import START
+from cloudless.core.waits import Wait, WaitReason
 
 
 def has_last_resort(capacity: FreeCapacity) -> bool:
@@ -43,6 +44,7 @@ def describe_full_disk(node: Node) -> str:
     return f"node {node.id} cannot start tasks ({node.info.unable[START]})" if START in node.info.unable else ""
 
 
-def describe_full_disk_of(view: View, occupant: Occupant) -> str:
+def describe_full_disk_of(view: View, occupant: Occupant) -> Wait:
     """Describe the disk problem of the node on which a task is running. Return "" for a task that is not running."""
-    return describe_full_disk(view.nodes[occupant.task.desired.node_id]) if occupant.running else ""
+    full_disk = describe_full_disk(view.nodes[occupant.task.desired.node_id]) if occupant.running else ""
+    return WaitReason.NODE_CONDITION.describe(full_disk)

@@ -125,6 +125,7 @@ from cloudless.core.volumes.drive_fencing import find_wait, find_writers
 from cloudless.core.volumes.standby_state import suggest_failover
 from cloudless.core.volumes.task_binding import Binding, bind, describe_blocking_task, find_stop_reason
 from cloudless.core.volumes.volume_lookup import list_stale_nodes
+from cloudless.core.waits import NO_WAIT, Wait, WaitReason
 
 PREEMPTIONS_MAX = 10
 """The maximum number of a workload's tasks that may trigger preemption in one plan. The rest wait for later plans."""
@@ -164,7 +165,8 @@ class SlotReconciler(StopPlanner):
         self._stop_tasks_with_lost_volumes(kept)
         self._stop_sidecars_with_lost_owners(kept)
         self._wait_for_conditions(kept)
-        self.waiting.extend(list_stop_first_notices(self.view, self.workload.record))
+        for notice in list_stop_first_notices(self.view, self.workload.record):
+            self._wait(WaitReason.REMAINING_WORK, notice)
         if (
             not (self.inventory.stopping or self._stopped)
             and len(kept) == len(self.inventory.slots) == spec.replicas
@@ -246,8 +248,9 @@ class SlotReconciler(StopPlanner):
             if _is_drain_move(outgoing.occupant) and outgoing.occupant.drain_deadline_in_s
         ]
         if busy:
-            self.waiting.append(
-                f"{len(busy)} tasks on draining nodes may keep running until they finish or the drain deadline passes"
+            self._wait(
+                WaitReason.TASKS_STOPPING,
+                f"{len(busy)} tasks on draining nodes may keep running until they finish or the drain deadline passes",
             )
         return [outgoing for outgoing in outgoing_tasks if outgoing not in busy]
 
@@ -258,7 +261,10 @@ class SlotReconciler(StopPlanner):
         """
         stopping = [o for o in (*self.inventory.stopping, *self._stopped.values()) if o.outdated and not o.lost]
         if stopping:
-            self.waiting.append(f"new tasks will start after all old tasks have terminated ({len(stopping)} remaining)")
+            self._wait(
+                WaitReason.TASKS_STOPPING,
+                f"new tasks will start after all old tasks have terminated ({len(stopping)} remaining)",
+            )
             self._wait_for_loss(stopping)
             return
         self._start([request_replacement(outgoing) for outgoing in outgoing_tasks if outgoing.occupant.lost])
@@ -274,8 +280,9 @@ class SlotReconciler(StopPlanner):
         occupied = {occupant.task.desired.slot for occupant in stopping}
         later = [slot for slot in vacant if slot.number in occupied]
         if later:
-            self.waiting.append(
-                f"new tasks will start in slots {format_slot_numbers(later)} after the current tasks have terminated"
+            self._wait(
+                WaitReason.TASKS_STOPPING,
+                f"new tasks will start in slots {format_slot_numbers(later)} after the current tasks have terminated",
             )
             self._wait_for_loss(stopping)
         return [slot for slot in vacant if slot.number not in occupied]
@@ -346,8 +353,9 @@ class SlotReconciler(StopPlanner):
         now, later = ready[: max(0, budget)], ready[max(0, budget) :]
         budget -= len(self._start([request_for_vacant_slot(slot) for slot in now]))
         if later:
-            self.waiting.append(
-                f"slots {format_slot_numbers(later)} will get new tasks after the old tasks have terminated"
+            self._wait(
+                WaitReason.REMAINING_WORK,
+                f"slots {format_slot_numbers(later)} will get new tasks after the old tasks have terminated",
             )
 
         if any(slot.keeps_outdated and slot.outcome.done and slot.target == record.task_generation for slot in kept):
@@ -416,26 +424,28 @@ class SlotReconciler(StopPlanner):
             blocker = self._find_disk_blocker(outgoing.slot, blocker)
         return self._replace_unless_blocked(outgoing, blocker)
 
-    def _find_disk_blocker(self, slot: Slot, full_disk: str) -> str:
+    def _find_disk_blocker(self, slot: Slot, full_disk: Wait) -> Wait:
         """Return why a task on a node with a full disk cannot be replaced on another node, or "" if it can."""
         template = self._template(slot.target)
         if find_previous_node(self.view, self.workload.record, template, slot.number, self._binding(slot)):
-            return f"{full_disk} and may store the task's data"
+            return full_disk.reason.describe(f"{full_disk} and may store the task's data")
         request = replace(self._build_request(StartRequest(slot, "")), accepts_last_resort=True)
-        return "" if fits_any_node(request, self.capacity) else f"{full_disk}, and no other node fits"
+        if fits_any_node(request, self.capacity):
+            return NO_WAIT
+        return full_disk.reason.describe(f"{full_disk}, and no other node fits")
 
-    def _replace_unless_blocked(self, outgoing: OutgoingTask, reason: str) -> bool:
+    def _replace_unless_blocked(self, outgoing: OutgoingTask, reason: Wait) -> bool:
         """Return True if `reason` is empty. Otherwise record why the task cannot be replaced, and return False."""
-        message = reason and f"cannot replace task {outgoing.occupant.task.id}: {reason}"
+        message = reason.with_prefix(f"cannot replace task {outgoing.occupant.task.id}: ")
         self.blockers += [message] if message else []
         return self._proceed_unless_blocked(outgoing.slot, message)
 
-    def _proceed_unless_blocked(self, slot: Slot, reason: str) -> bool:
+    def _proceed_unless_blocked(self, slot: Slot, reason: Wait) -> bool:
         """Return True if `reason` is empty. Otherwise record it as the reason why the replica slot must wait, and
         return False.
         """
         if reason:
-            self.waiting.append(f"slot {slot.number}: {reason}")
+            self.waiting.append(reason.with_prefix(f"slot {slot.number}: "))
         return not reason
 
     def _count_toward_surge(self, kept: Sequence[Slot]) -> int:
@@ -461,9 +471,10 @@ class SlotReconciler(StopPlanner):
             outcome = slot.outcome
             if outcome.resume_in_s > 0 and outcome.last is not None:
                 self.deadlines.append(outcome.resume_in_s)
-                self.waiting.append(
+                self._wait(
+                    WaitReason.RESTART_BACKOFF,
                     f"task {outcome.last.id} terminated ({describe_exit(outcome.last)}); slot {slot.number} gets a "
-                    f"new task in {outcome.resume_in_s:.0f} s (consecutive exits: {outcome.consecutive_exits})"
+                    f"new task in {outcome.resume_in_s:.0f} s (consecutive exits: {outcome.consecutive_exits})",
                 )
         return ready, len(slots) - len(ready)
 
@@ -538,7 +549,9 @@ class SlotReconciler(StopPlanner):
         """
         binding = self._binding(start_request.slot)
         being_created = sorted(self._volumes_being_created.intersection(binding.new_volumes))
-        reason = binding.wait_reason or (f"volume {being_created[0]} is being created" if being_created else "")
+        reason = binding.wait_reason
+        if not reason and being_created:
+            reason = WaitReason.VOLUME_BUSY.describe(f"volume {being_created[0]} is being created")
         if not reason and any(volume.exclusive for volume in self._template(start_request.slot.target).spec.volumes):
             reason = describe_blocking_task(self.view, binding)
         self.volume_conflict = self.volume_conflict or binding.conflict
@@ -552,11 +565,11 @@ class SlotReconciler(StopPlanner):
         self._volumes_being_created.update(binding.new_volumes if allowed else ())
         return allowed and self._may_write(start_request.slot)
 
-    def _bind_to_owner(self, slot: Slot, binding: Binding) -> str:
+    def _bind_to_owner(self, slot: Slot, binding: Binding) -> Wait:
         """Choose the owner if a slot's next task is a sidecar. Return why the task must wait, or ""."""
         sidecar = self._template(slot.target).spec.container.sidecar_of
         if not sidecar.workload:
-            return ""
+            return NO_WAIT
         choice = choose_owner(self.view, self.workload.record, sidecar, binding.place, self._owners.values())
         if choice.task is not None:
             self._owners[slot.number] = choice.task
@@ -575,21 +588,20 @@ class SlotReconciler(StopPlanner):
         if wait is not None:
             self.deadlines.extend([] if wait.remaining_s is None else [wait.remaining_s])
             self.volume_conflict = self.volume_conflict or (wait.message if wait.needs_release else "")
-            return self._proceed_unless_blocked(slot, wait.message)
+            reason = WaitReason.VOLUME_LOST if wait.needs_release else WaitReason.VOLUME_BUSY
+            return self._proceed_unless_blocked(slot, reason.describe(wait.message))
         places = find_exclusive_locations(spec, slot.number)
         if places and (unreported := list_stale_nodes(self.view)):
             nodes = ", ".join(unreported[:5])
-            return self._proceed_unless_blocked(
-                slot,
+            message = (
                 f"waiting for node {nodes} to report its state after the cluster restore: a newer task on that node "
                 "may be writing to the same network drive. If the node is permanently lost, run `cloudless node "
-                "remove`",
+                "remove`"
             )
+            return self._proceed_unless_blocked(slot, WaitReason.NODE_UNAVAILABLE.describe(message))
         if not self._reserved_drive_paths.isdisjoint(places):
-            return self._proceed_unless_blocked(
-                slot,
-                "the network drive allows only one writer, and another task is about to write to it",
-            )
+            message = "the network drive allows only one writer, and another task is about to write to it"
+            return self._proceed_unless_blocked(slot, WaitReason.VOLUME_BUSY.describe(message))
         self._reserved_drive_paths |= places
         return True
 
@@ -607,15 +619,14 @@ class SlotReconciler(StopPlanner):
             release = f"{restore}, or {release}"
         release = suggest_failover(self.view, self.workload.record.namespace, location.volume) or release
         if node is None or not node.reachable:
-            reason = (
+            reason = (WaitReason.VOLUME_LOST if node is None else WaitReason.NODE_UNAVAILABLE).describe(
                 f"waiting for node {location.node_id}, which stores volume {location.volume}; if the node is "
                 f"permanently lost, {release}"
             )
             self._proceed_unless_blocked(slot, reason)
         elif node.info is not None and node.info.agent_id != location.agent_id:
-            self._proceed_unless_blocked(
-                slot, f"node {location.node_id} has lost the disk that stored volume {location.volume}; {release}"
-            )
+            message = f"node {location.node_id} has lost the disk that stored volume {location.volume}; {release}"
+            self._proceed_unless_blocked(slot, WaitReason.VOLUME_LOST.describe(message))
 
     def _try_preemption(self, number: int, request: PlacementRequest) -> bool:
         """Try to free and reserve capacity for a request by preempting lower-priority tasks.
@@ -633,9 +644,10 @@ class SlotReconciler(StopPlanner):
             self.capacity.mark_stopping(victim)
             self.changes.append(stop_task(victim, self.stamp, describe_preemption(request, self.view, victim)))
         count = len(preemption.victims) + preemption.stopping
-        self.waiting.append(
+        self._wait(
+            WaitReason.TASKS_STOPPING,
             f"waiting for {count} tasks on node {preemption.node.id} to terminate before scheduling the task for "
-            f"slot {number} there"
+            f"slot {number} there",
         )
         return True
 
@@ -649,9 +661,10 @@ class SlotReconciler(StopPlanner):
             self._stop(old, describe_loss(old))
         else:
             node_id = old.task.desired.node_id
-            self.waiting.append(
+            self._wait(
+                WaitReason.NODE_UNAVAILABLE,
                 f"no other node can run task {old.task.id}, so the task remains assigned to node {node_id} in case "
-                "the node reconnects"
+                "the node reconnects",
             )
 
     def _build_request(self, start_request: StartRequest) -> PlacementRequest:
@@ -735,11 +748,11 @@ def _must_not_overlap(occupant: Occupant) -> bool:
     return bool(occupant.task.desired.spec.stop_after_s) and (occupant.runtime_failed or occupant.displaced)
 
 
-def _describe_unstoppable(occupant: Occupant) -> str:
+def _describe_unstoppable(occupant: Occupant) -> Wait:
     """Return why a task keeps running although it would have to stop before its replacement starts, or ""."""
     if not (occupant.displaced and occupant.runtime_failed and occupant.running):
-        return ""
-    return (
+        return NO_WAIT
+    return WaitReason.NODE_CONDITION.describe(
         f"{occupant.eviction_reason}; task {occupant.task.id} is not replaced because it still serves and must not "
         "run at the same time as its replacement"
     )

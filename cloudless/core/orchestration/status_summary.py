@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from cloudless.core.model import NodePhase, Resources, TaskState
-from cloudless.core.orchestration.current_wait import CurrentWait
+from cloudless.core.orchestration.current_wait import CurrentWait, WaitAnalysis
 from cloudless.core.orchestration.node_downtime import node_downtime_s, runtime_key
 from cloudless.core.orchestration.per_node_planner import count_desired_tasks, count_surplus_tasks
 from cloudless.core.orchestration.prefetch.prefetch_status import list_prefetch_failures
@@ -274,7 +274,7 @@ def explain_workload(
         second_server=find_second_server(view, _get_workload(view, namespace, name), inventory),
         reason_codes=awaited | dict.fromkeys(map(escape_controls, notices), ReasonCode.STOPS_FIRST.value),
         prefetch_error=escape_controls(next(iter(list_prefetch_failures(view, inventory)), "")),
-        wait=CurrentWait(),
+        wait=WaitAnalysis(view, now_ms, downtimes_s).find_wait(plan, inventory),
     )
 
 

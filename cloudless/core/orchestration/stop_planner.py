@@ -40,6 +40,7 @@ from cloudless.core.reason_codes import ReasonCode, to_stored_code
 from cloudless.core.scheduling import FreeCapacity
 from cloudless.core.state.cluster_view import Task, View, Workload, feature_level_of
 from cloudless.core.tasks.task_template import build_task_spec
+from cloudless.core.waits import Wait, WaitReason
 
 
 @dataclass(slots=True)
@@ -56,7 +57,7 @@ class StopPlanner:
     capacity: FreeCapacity
     limits: RolloutLimits = NO_LIMITS
     changes: list[Change] = field(default_factory=list)
-    waiting: list[str] = field(default_factory=list)
+    waiting: list[Wait] = field(default_factory=list)
     blockers: list[str] = field(default_factory=list)
     deadlines: list[float] = field(default_factory=list)
     _stopped: dict[str, Occupant] = field(default_factory=dict)
@@ -79,6 +80,9 @@ class StopPlanner:
         )
         self.changes.extend(self._prefetch.plan_changes(remaining, self.stamp))
 
+    def _wait(self, reason: WaitReason, message: str) -> None:
+        self.waiting.append(reason.describe(message))
+
     def _template(self, generation: int) -> Template:
         return self._prefetch.get_template(generation)
 
@@ -86,11 +90,10 @@ class StopPlanner:
         """Request the new image for the tasks that need it before they can stop. Return these tasks."""
         waiting = [occupant for occupant in outdated if self._prefetch.must_wait(occupant)]
         self._prefetch.request(waiting)
-        self.waiting.extend(
-            f"task {o.task.id} keeps running until node {o.task.desired.node_id} has fetched image "
-            f"{self._template(o.target).spec.image}"
-            for o in waiting
-        )
+        for occupant in waiting:
+            task, image = occupant.task.desired, self._template(occupant.target).spec.image
+            message = f"task {task.id} keeps running until node {task.node_id} has fetched image {image}"
+            self._wait(WaitReason.TASKS_STARTING, message)
         return waiting
 
     def _remaining_tasks(self, slot: Slot) -> list[Occupant]:
@@ -144,7 +147,7 @@ class StopPlanner:
                 f"{first.task.id}`"
             )
             self.blockers.append(message)
-            self.waiting.append(f"slot {slot.number}: {message}")
+            self._wait(WaitReason.NODE_CONDITION, f"slot {slot.number}: {message}")
             return None
         if self._is_idle(first) and not self.limits.side_by_side:
             self._stop(first, "outdated and not running")
@@ -173,8 +176,9 @@ class StopPlanner:
         settling_s = remaining_grace_s(self.view, staying, self.stamp.now_ms)
         if may_keep_original(self.workload.record) and settling_s > 0:
             self.deadlines.append(settling_s)
-            self.waiting.append(
-                f"slot {staying[0].task.desired.slot} is waiting for task status from a node that has just reconnected"
+            self._wait(
+                WaitReason.NODE_UNAVAILABLE,
+                f"slot {staying[0].task.desired.slot} is waiting for task status from a node that has just reconnected",
             )
             return staying
         staying = rank_duplicates(self.view, self.workload.record.spec.reconcile, staying)
@@ -210,10 +214,11 @@ class StopPlanner:
             )
         else:
             self.deadlines.extend([] if deadline_s is None else [deadline_s])
-            self.waiting.append(
+            self._wait(
+                WaitReason.TASKS_STARTING,
                 f"task {old.task.id} keeps running until task {new.task.id} has been ready for long enough"
                 if new.available_in_s
-                else f"task {old.task.id} keeps running until task {new.task.id} is running and ready"
+                else f"task {old.task.id} keeps running until task {new.task.id} is running and ready",
             )
 
     def _successor_deadline_in_s(self, old: Occupant, new: Occupant) -> float | None:
@@ -234,21 +239,23 @@ class StopPlanner:
             if occupant.lost_in_s is not None:
                 self.deadlines.append(occupant.lost_in_s)
                 recovery = "can run containers again" if occupant.runtime_failed else "reconnects"
-                self.waiting.append(
+                self._wait(
+                    WaitReason.NODE_UNAVAILABLE,
                     f"task {task.id} will be considered lost in {occupant.lost_in_s:.0f} s unless node {task.node_id} "
-                    f"{recovery}"
+                    f"{recovery}",
                 )
             elif occupant.runtime_failed and not occupant.task.wanted and not occupant.lost:
-                self.waiting.append(
+                self._wait(
+                    WaitReason.NODE_CONDITION,
                     f"task {task.id} cannot be stopped until Docker is available on node {task.node_id}, and "
-                    "`stopAfter` forbids starting its replacement before that"
+                    "`stopAfter` forbids starting its replacement before that",
                 )
 
     def _wait_for_conditions(self, kept: Iterable[Slot]) -> None:
         """Report the tasks that stay on a node despite its condition, and plan again when a grace period ends."""
         for occupant in (o for slot in kept for o in self._remaining_tasks(slot)):
             if occupant.condition.waiting:
-                self.waiting.append(occupant.condition.waiting)
+                self._wait(WaitReason.NODE_CONDITION, occupant.condition.waiting)
             if occupant.condition.due_s is not None:
                 self.deadlines.append(occupant.condition.due_s)
 
@@ -276,9 +283,9 @@ class StopPlanner:
         to_stop = self._select_stoppable(kept, unbound, self.workload.record.spec.rollout)
         self._stop_all(to_stop, "the task's node is being drained, and enough other replicas are available")
         if len(to_stop) < len(evicted):
-            self.waiting.append(
-                f"{len(evicted) - len(to_stop)} tasks remain on draining nodes until another node has capacity for them"
-            )
+            count = len(evicted) - len(to_stop)
+            message = f"{count} tasks remain on draining nodes until another node has capacity for them"
+            self._wait(WaitReason.REMAINING_WORK, message)
 
     def _select_stoppable(self, kept: Sequence[Slot], evicted: Sequence[Occupant], rollout: Rollout) -> list[Occupant]:
         """Return the tasks that can be stopped without violating the minimum availability.
@@ -317,8 +324,9 @@ class StopPlanner:
                 self._stop(occupant, "the task is outdated and must terminate before its replacement starts")
         if len(outdated) > len(to_stop):
             count = len(outdated) - len(to_stop)
-            self.waiting.append(
-                f"the rollout has not yet replaced {count} outdated {'task' if count == 1 else 'tasks'}"
+            self._wait(
+                WaitReason.REMAINING_WORK,
+                f"the rollout has not yet replaced {count} outdated {'task' if count == 1 else 'tasks'}",
             )
 
     def _count_available(self, kept: Sequence[Slot]) -> int:

@@ -50,7 +50,7 @@ from cloudless.core.scheduling.pending_failovers import has_failed_over
 from cloudless.core.state.cluster_view import View, Workload, find_runtime_failure
 from cloudless.core.volumes.drive_fencing import find_wait_for_task
 from cloudless.core.volumes.recovery_state import describe_recovery_wait
-from cloudless.core.waits import Wait, WaitReason
+from cloudless.core.waits import Wait, WaitEnd, WaitReason
 
 WAITING_LINES_MAX = 20
 
@@ -376,4 +376,5 @@ def _truncate_lines(lines: Sequence[Wait]) -> tuple[Wait, ...]:
     if len(lines) <= WAITING_LINES_MAX:
         return tuple(lines)
     shown, omitted = lines[: WAITING_LINES_MAX - 1], lines[WAITING_LINES_MAX - 1 :]
-    return (*shown, WaitReason.REMAINING_WORK.describe(f"and {len(omitted)} more"))
+    transient = (wait.reason for wait in omitted if wait.reason.end is WaitEnd.ITSELF)
+    return (*shown, next(transient, WaitReason.REMAINING_WORK).describe(f"and {len(omitted)} more"))
