@@ -81,6 +81,7 @@ from cloudless.agent.tasks.image_volumes.local_volume_store import ImageVolumeSt
 from cloudless.agent.tasks.image_volumes.mounts import ImageVolumeMounts
 from cloudless.agent.tasks.image_volumes.reconciler import ImageVolumeReconciler
 from cloudless.agent.tasks.images.collector import ImageCollector
+from cloudless.agent.tasks.images.space_reclaimer import SpaceReclaimer
 from cloudless.agent.tasks.images.standby_downloader import StandbyDownloader
 from cloudless.agent.tasks.mount_sources import TaskMounts
 from cloudless.agent.tasks.preview_usage import PreviewUsage
@@ -419,6 +420,15 @@ class Components:
             self.clock,
             find_engine=self.docker.find_engine,
             fetch_references=self.artifact_reporter.fetch_registry_images,
+            is_low_on_space=lambda: bool(self.disk_space.list_conditions()),
+        )
+
+    def build_space_reclaimer(self) -> SpaceReclaimer:
+        return SpaceReclaimer(
+            self.artifacts,
+            self.clock,
+            find_images=self.docker.find_pushed_images,
+            release_space=self.artifact_reporter.release_space,
             is_low_on_space=lambda: bool(self.disk_space.list_conditions()),
         )
 

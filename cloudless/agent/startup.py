@@ -62,6 +62,7 @@ def list_loops(agent: Components) -> list[Coroutine[Any, Any, None]]:
         agent.memory.run(),
         agent.self_check.run(),
         agent.build_image_collector().run(),
+        agent.build_space_reclaimer().run(),
         agent.logs.run(),
         agent.usage.run(),
         agent.disk_surveyor.run(),

@@ -19,6 +19,7 @@ from cloudless.coordinator.agents.secrets import DecryptSecret
 from cloudless.coordinator.agents.sessions import Sessions
 from cloudless.coordinator.api.artifacts.artifact_pushes import ArtifactPushHandler
 from cloudless.coordinator.api.artifacts.artifacts import ArtifactHandlers
+from cloudless.coordinator.api.artifacts.image_cleanup import ImageCleanupHandlers
 from cloudless.coordinator.api.backups.recovery.handlers import RecoveryHandlers
 from cloudless.coordinator.api.backups.state import BackupHandlers
 from cloudless.coordinator.api.backups.volumes.backups import VolumeBackupHandlers
@@ -247,6 +248,7 @@ class HandlerTable:
             "artifacts": (
                 ArtifactHandlers(access, context.artifact_transfers),
                 ArtifactPushHandler(access, context.artifact_transfers),
+                ImageCleanupHandlers(access),
             ),
             "node_storage": (self.node_storage, RelocationHandler(context)),
             "repository_steps": (repository_steps,),

@@ -147,8 +147,11 @@ class ArtifactPushHandler:
         ref = pb.ArtifactRef(namespace=push.namespace, digest=push.digest)
         chunks = (request.data async for request in requests)
         readable_images = push.list_readable_images(view, accepted.node_id)
+        must_load = push.kind is ArtifactKind.IMAGE and len(view.nodes) == 1
         try:
-            async with self._transfers.deliver(accepted.node_id, ref, begin.index_bytes, readable_images) as delivery:
+            async with self._transfers.deliver(
+                accepted.node_id, ref, begin.index_bytes, readable_images, must_load=must_load
+            ) as delivery:
                 missing = await delivery.send_index(chunks)
                 yield PushResponse(missing=missing.blobs)
                 stored = await delivery.send_blobs(chunks, missing.size_bytes)

@@ -24,7 +24,7 @@ from cloudless.core.artifacts.artifact_catalog import StoredArtifact, find_artif
 from cloudless.core.artifacts.backup_access import is_needed_for_commands
 from cloudless.core.artifacts.image_references import list_registry_images, list_unreferenced_images
 from cloudless.core.artifacts.names import parse_artifact_name
-from cloudless.core.artifacts.references import Uses, list_users, map_uses, may_fetch
+from cloudless.core.artifacts.references import Uses, list_backups, list_users, map_uses, may_fetch
 from cloudless.core.artifacts.replica_placement import (
     is_lost,
     is_replicated,
@@ -223,6 +223,7 @@ def to_artifact(view: View, stored: StoredArtifact, uses: Uses, version: Artifac
         required_node_ids=list_required_holders(view, stored),
         versions=len(record.versions),
         used_by=list_users(uses, stored),
+        needed_by_backups=list_backups(uses, stored),
         image_id=newest.image_id,
         built=newest.built,
         revision=stored.mod_revision,
