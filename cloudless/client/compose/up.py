@@ -122,7 +122,8 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
     images = select_images(deployment, options.timeout_s)
     options = replace(options, outdated_services=images.outdated_services)
     claims = list_values(deployment.conversion.manifests.values(), "volumes", "claim")
-    upload_resources(deployment, values, claims, partial(predict_image_nodes, deployment), review.confirm_after_build)
+    predict_nodes = partial(predict_image_nodes, deployment)
+    upload_resources(deployment, values, claims, predict_nodes, review.confirm_after_build, is_release=True)
     if orphans or renewed:  # Once services are removed or stopped, a refusal would leave the project incomplete.
         review_concurrent_releases(deployment)
         deployment.review.accept(RiskKind.CONCURRENT_RELEASE, RiskKind.OLDER_COMMIT)
