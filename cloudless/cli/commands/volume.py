@@ -340,7 +340,7 @@ def release(name: str, yes: bool, if_revision: int, request_id: str) -> None:
                     f"If the node is still running, its task and a new task may both write to {existing.drive} and "
                     "corrupt the data."
                 )
-            # Without a record there are only copies, and the coordinator rejects the request.
+            # Without a record there are only copies, which remain.
             confirm(build_prompt(client, [existing] if existing.name else [], question))
         release_volume(client, namespace, name, request_id=request_id, if_revision=if_revision)
     show_done(options, "volume", qualified(namespace, name), "released")

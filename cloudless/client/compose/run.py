@@ -31,6 +31,7 @@ from cloudless.client.operations.tasks.exec import execute_command
 from cloudless.client.operations.tasks.logs import read_logs
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.operations.workloads.rollouts import raise_if_blocked
+from cloudless.client.operations.workloads.wait_causes import WaitCauses
 from cloudless.client.progress import warn
 from cloudless.client.transport.rpc_catalog import GET_ROLLOUT, GET_TASK
 from cloudless.client.transport.sync_client import Client
@@ -216,6 +217,7 @@ def start_one_off(deployment: Deployment, options: RunOptions, manifest: Manifes
     """Start a temporary workload and yield its task. The task is yielded as soon as it is running or has exited."""
     client, namespace, manifest = deployment.client, deployment.namespace, with_unique_name(manifest, "run")
     name = manifest["metadata"]["name"]
+    causes = WaitCauses(options.timeout_s, outlook="repeat the command once you have removed the cause")
 
     def poll() -> tuple[bool, Task, str]:
         task = next(iter(list_tasks(client, namespace, name)), Task())
@@ -223,7 +225,7 @@ def start_one_off(deployment: Deployment, options: RunOptions, manifest: Manifes
             return True, task, ""
         response = client.call(GET_ROLLOUT, GetRolloutRequest(namespace=namespace, name=name))
         raise_if_blocked(response)
-        return False, task, "; ".join(response.hindrances) or f"{name} is starting"
+        return False, task, causes.check(response, "; ".join(response.hindrances) or f"{name} is starting")
 
     with remove_on_exit(client, manifest, deployment.hooks):
         apply_manifests(client, deployment.conversion, {options.service: manifest}, images=ResolvedImages())

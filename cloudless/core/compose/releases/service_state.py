@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from cloudless.core.compose.releases.services import get_service_name, list_awaited_jobs, list_services, map_released
 from cloudless.core.model import RestartCondition, RolloutPhase, RolloutRecord, TaskState, WorkloadRecord
 from cloudless.core.orchestration.prefetch.prefetch_status import list_prefetch_failures
-from cloudless.core.orchestration.restart_backoff import describe_exit
+from cloudless.core.orchestration.restart_backoff import describe_exit, has_failed_to_start
 from cloudless.core.orchestration.revisions import find_rollout, is_rollout_complete
 from cloudless.core.orchestration.runs.status import find_pre_deploy_error
 from cloudless.core.orchestration.start_order.conditions import find_snapshot_error
@@ -124,7 +124,7 @@ class ServiceState:
             if slot.outcome.consecutive_exits >= CRASHES_MIN and not any(
                 o.running and not o.outdated for o in slot.occupants
             ):
-                return Failure("keeps failing", describe_exit(last))
+                return Failure("cannot start" if has_failed_to_start(last) else "keeps failing", describe_exit(last))
         return None
 
     def _find_failing_task(self) -> Failure | None:
@@ -132,7 +132,8 @@ class ServiceState:
             if self.record.spec.rollout.rollback_release and task.observed and task.observed.readiness_failure:
                 return Failure("is not ready", task.observed.readiness_failure, task)
             if task.crashes >= CRASHES_MIN:
-                return Failure("keeps crashing", describe_exit(task).partition(";")[0], task)  # omit the next restart
+                summary = "cannot start" if has_failed_to_start(task) else "keeps crashing"
+                return Failure(summary, describe_exit(task).partition(";")[0], task)  # omit the next restart
         return None
 
 

@@ -199,8 +199,8 @@ _WORKLOADS = (
         "A task has exited or failed to start three times in a row. The problem ends at the latest when the task has "
         "run for a minute."),
     ProblemKind("workload-restarting", ERROR,
-        "Tasks that had started successfully have crashed three times within an hour. The problem ends after an hour "
-        "without a crash, or when you update or restart the workload."),
+        "Tasks that had started successfully have crashed three times within an hour. The problem ends when you "
+        "update or restart the workload, or after 10 to 60 minutes without a crash, depending on their interval."),
     ProblemKind("workload-failed", ERROR,
         "A task has failed or a server has exited, and the restart policy forbids another attempt."),
     ProblemKind("workload-degraded", ERROR,
