@@ -73,11 +73,18 @@ def list_uncovered(view: View, namespace: str, name: str, now_ms: int) -> Iterat
         if (not name or volume.name in related) and not (is_enabled and assignment.repository):
             reason = placement.NO_DESTINATION if is_enabled else "backups are not enabled for this volume"
             yield Uncovered(volume.namespace, f"volume {volume.name}", reason)
+    yield from _list_uncovered_copies(view, namespace, name)
+    yield from _list_uncovered_mounts(view, namespace, name)
+
+
+def _list_uncovered_copies(view: View, namespace: str, name: str) -> Iterator[Uncovered]:
+    copies: dict[tuple[str, str], list[str]] = {}
     for copy in list_volumes(view):
         if copy.state == COPY and namespace in ("", copy.namespace) and name in ("", copy.name):
-            subject = f"the copy of volume {copy.name} on node {copy.node_id}"
-            yield Uncovered(copy.namespace, subject, "only the current data of a volume is backed up")
-    yield from _list_uncovered_mounts(view, namespace, name)
+            copies.setdefault((copy.namespace, copy.name), []).append(f"{copy.id} on node {copy.node_id}")
+    for (volume_namespace, volume), locations in copies.items():
+        subject = f"the {'copy' if len(locations) == 1 else 'copies'} {', '.join(locations)} of volume {volume}"
+        yield Uncovered(volume_namespace, subject, "only the current data of a volume is backed up")
 
 
 def _list_uncovered_mounts(view: View, namespace: str, name: str) -> Iterator[Uncovered]:
