@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from cloudless.core.backups.wal.failover import expects_replay
@@ -67,6 +67,8 @@ def assess_hosts(
     for loss, host in losses.items():
         report = predict_loss(view, loss, voters, now_ms, resolved)
         findings = list(_assess_report(view, namespace, report, shows_reasons))
+        if any(result != YES for result, _ in findings) and (outages := _describe_outages(view, voters, loss)):
+            findings.append((YES if report.quorum.survives else PARTLY, outages))
         outcome = build_outcome(HOST, "", findings or [(YES, "no service is interrupted")])
         outcomes.setdefault(outcome, []).append(host)
     for outcome, hosts in outcomes.items():
@@ -99,6 +101,17 @@ def _assess_report(view: View, namespace: str, report: LossReport, shows_reasons
     volumes = [volume for volume in report.volumes if volume.namespace == namespace]
     yield from (_assess_volume(view, volume) for volume in volumes if volume.outcome in _VOLUME_FINDINGS)
     yield from _describe_failovers(view, [v for v in volumes if v.outcome == loss_report.AUTOMATIC_FAILOVER])
+
+
+def _describe_outages(view: View, voters: Mapping[str, bool], loss: Loss) -> str:
+    """A prediction starts from the current state, so the result may be better once the other hosts have returned."""
+    nodes = {node.id for node in view.nodes.values() if node.info and not node.reachable} - set(loss.node_ids)
+    coordinators = {name for name, is_healthy in voters.items() if not is_healthy} - set(loss.coordinator_ids)
+    down = [f"host {name}" for name in sorted(nodes & coordinators)]
+    down += [f"coordinator {name}" for name in sorted(coordinators - nodes)]
+    down += [f"node {name}" for name in sorted(nodes - coordinators)]
+    verb = "is" if len(down) == 1 else "are"
+    return f"{', '.join(down)} {verb} already down, so this would be an additional failure" if down else ""
 
 
 def _has_remaining_proxy(view: View, report: LossReport) -> bool:
