@@ -28,7 +28,7 @@ def _check_protection(value: object, *, is_persistent: bool) -> str:
     if not isinstance(value, Mapping):
         return "must be a mapping such as {failover: auto} or {failover: manual}"
     if not is_persistent:
-        return "only volumes that the cluster manages can be protected, not host paths, tmpfs or external volumes"
+        return "cannot protect an absolute or read-only path, a tmpfs or an external volume"
     problems = FieldViolations()
     read_record(PROTECTION, Fields(dict(value), "", problems))
     return "; ".join(map(str, problems.found()))

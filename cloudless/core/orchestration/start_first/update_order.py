@@ -88,7 +88,7 @@ def _list_conflicts(record: WorkloadRecord, old: Task, template: Template) -> It
 def _list_exclusive_resources(spec: TaskSpec) -> Iterator[str]:
     for volume in spec.volumes:
         if not volume.read_only and (volume.persistent or volume.host_path or volume.on_drive):
-            kind = "bind mount" if volume.host_path or volume.folder else "volume"
+            kind = "bind mount" if volume.host_path else "volume"
             yield f"it has a writable {kind} at {volume.mount_path}"
     if spec.container.host_network:
         yield "it uses the network of the host"
