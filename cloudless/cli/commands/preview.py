@@ -70,12 +70,14 @@ def enable(project: str | None, yes: bool, **fields: Any) -> None:
     from cloudless.cli.output.previews import describe_settings
     from cloudless.cli.output.serialization import to_plain
     from cloudless.client.operations.previews import configure_previews, create_login, list_previews
+    from cloudless.client.operations.volumes.volume_paths import resolve_project_volume
     from cloudless.rpc.v1.objects_pb2 import PreviewSettings
 
     if fields["ttl_s"] == 0:
         raise click.BadParameter("must be at least 1s", param_hint="--ttl")
     project, login = select_namespace(project), ""
     with current().client() as client:
+        fields["volumes"] = [resolve_project_volume(client, project, text) for text in fields["volumes"]]
         requested = PreviewSettings(project=project, enabled=True, **fields)
         settings = configure_previews(client, requested, dry_run=True)
         for line in describe_settings(settings):

@@ -16,14 +16,23 @@ from cloudless.cli.options.confirmation import accepts_yes, yes_option
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NODE, VOLUME
-from cloudless.cli.options.volume_names import resolve_if_attended, resolve_volume, resolve_with_prompt
+from cloudless.cli.options.volume_names import (
+    is_path,
+    resolve_if_attended,
+    resolve_new_volume,
+    resolve_volume,
+    resolve_with_prompt,
+)
 from cloudless.cli.options.write_options import dry_run_option, if_revision_option, request_id_option, validate_dry_run
 from cloudless.errors import Denied, InvalidSpec, NotFound
 
 
 @click.group(cls=LazyGroup)
 def volume() -> None:
-    """Manage persistent volumes. A persistent volume keeps its data when tasks are replaced."""
+    """Manage persistent volumes. A persistent volume keeps its data when tasks are replaced.
+
+    For a relative bind mount, pass the path instead of a name: ./db in the project's directory, or PROJECT/./db.
+    """
 
 
 @volume.command("list", cls=Command)
@@ -62,14 +71,12 @@ def get(name: str) -> None:
     from cloudless.client.operations.volumes.volume_lookup import get_volume
 
     options = current()
-    literal = options.target(name)
     with options.client() as client:
-        try:
-            response = get_volume(client, *literal, read=options.read())
-        except (NotFound, InvalidSpec, Denied):  # Only this case needs the Compose loader, which is slow to import.
-            if (selected := resolve_volume(name)) == literal:
-                raise
-            response = get_volume(client, *selected, read=options.read())
+        response = None
+        with suppress(NotFound, InvalidSpec, Denied):  # A literal name avoids the slow import of the Compose loader.
+            response = None if is_path(name) else get_volume(client, *options.target(name), read=options.read())
+        if response is None:
+            response = get_volume(client, *resolve_volume(name), read=options.read())
     if options.output in ("json", "yaml"):
         return show_plain(options, to_plain(response))
     show_list(options, VOLUMES, [*([response.volume] if response.HasField("volume") else []), *response.copies])
@@ -115,8 +122,8 @@ volume.add_command(volume_undo.revert)
 def import_(name: str, source: str, node_id: str, request_id: str) -> None:
     """Create volume NAME from an archive or a directory, preserving file ownership and permissions.
 
-    NAME is a claim or WORKLOAD.VOLUME.SLOT. The command fails if the volume already exists. Stop any program that
-    writes to the source files first.
+    NAME is a claim, the path of a relative bind mount, or WORKLOAD.VOLUME.SLOT. The command fails if the volume already
+    exists. Stop any program that writes to the source files first.
     """
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.object_views import qualified
@@ -124,7 +131,7 @@ def import_(name: str, source: str, node_id: str, request_id: str) -> None:
     from cloudless.client.operations.volumes.volume_import import import_volume
 
     options = current()
-    namespace, name = options.target(name)
+    namespace, name = resolve_new_volume(name)
     with options.client() as client:
         archive = read_archive_descriptor(sys.stdin.fileno(), source) if source == "-" else read_archive(source)
         node_id = import_volume(client, namespace, name, archive, node_id, request_id=request_id, warn_if_empty=True)
@@ -313,12 +320,12 @@ def release(name: str, yes: bool, if_revision: int, request_id: str) -> None:
     """Detach volume NAME from a node that is permanently lost. The next task starts with an empty volume.
 
     The next task can start on any node. No data is deleted: if the node comes back, you can recover the data with
-    `volume adopt`.
+    `volume adopt`. The volume of a relative bind mount starts with the files that `up` last uploaded.
 
     A volume on a network drive keeps its data. Release such a volume only when the unresponsive node is powered off, so
     that its task can no longer write to the drive.
     """
-    from cloudless.cli.interaction.volume_prompts import build_prompt, confirm, describe_remaining_data
+    from cloudless.cli.interaction.volume_prompts import build_prompt, confirm, describe_refill, describe_remaining_data
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.object_views import qualified
     from cloudless.client.operations.volumes.volume_lifecycle import release_volume
@@ -331,6 +338,7 @@ def release(name: str, yes: bool, if_revision: int, request_id: str) -> None:
             response = get_volume(client, namespace, name, read=options.read())
             existing, note = response.volume, describe_remaining_data(response)
             question = f"Recreate volume {qualified(namespace, name)} without its data? {note}".rstrip()
+            question = f"{describe_refill(name)}\n{question}".lstrip()
             if existing.last_backup_at_ms:
                 command = f"cloudless backup restore {qualified(namespace, name)}"
                 question = f"The volume has a backup. To use the backup instead, run `{command}`.\n{question}"
@@ -456,10 +464,11 @@ def undelete(name: str, new_name: str, node_id: str, volume_id: str, request_id:
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.object_views import qualified
     from cloudless.client.operations.volumes.volume_lifecycle import undelete_volume
+    from cloudless.client.operations.volumes.volume_paths import build_new_name
 
     options = current()
     namespace, name = resolve_volume(name)
-    new_name = new_name.removeprefix(f"{namespace}/")
+    new_name = build_new_name(new_name.removeprefix(f"{namespace}/"), name)
     if "/" in new_name:
         raise click.UsageError(f"--as cannot move the volume out of namespace {namespace}; specify only the new name")
     with options.client() as client:

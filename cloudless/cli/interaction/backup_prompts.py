@@ -15,6 +15,7 @@ from cloudless.client.operations.volumes.volume_lookup import get_volume
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.text.backup_labels import describe_backup, format_backup_time, format_replay_time
+from cloudless.core.text.folder_names import describe_volume_name
 from cloudless.core.text.qualified_names import qualified
 from cloudless.errors import NotFound
 from cloudless.rpc.v1.volume_backup_pb2 import ListVolumeBackupsResponse
@@ -36,7 +37,7 @@ def confirm_restore(plan: RestoreVolumeBackupResponse) -> None:
 
 def _describe_restore(volumes: Sequence[PersistentVolume]) -> list[str]:
     lines = [f"Cluster:   {describe_cluster()}", f"Namespace: {volumes[0].namespace}"]
-    lines += [f"  {volume.name}: {_describe_source(volume)}" for volume in volumes]
+    lines += [f"  {describe_volume_name(volume.name)}: {_describe_source(volume)}" for volume in volumes]
     lines += _describe_tasks(volumes)
     if any(volume.state in ("IN_USE", "FREE") for volume in volumes):
         lines.append("The current data is kept as a copy until you delete it.")
@@ -83,7 +84,9 @@ def confirm_undo(volumes: Sequence[PersistentVolume]) -> None:
 def _describe_undo(volumes: Sequence[PersistentVolume]) -> list[str]:
     lines = [f"Cluster:   {describe_cluster()}", f"Namespace: {volumes[0].namespace}"]
     for volume in volumes:
-        lines.append(f"  {volume.name}: restored at {format_backup_time(volume.restore.ordered_at_ms)}")
+        lines.append(
+            f"  {describe_volume_name(volume.name)}: restored at {format_backup_time(volume.restore.ordered_at_ms)}"
+        )
     lines += _describe_tasks(volumes)
     lines.append("The current data, with all writes since the restore, is kept as a copy until you delete it.")
     return lines

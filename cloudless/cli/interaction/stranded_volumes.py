@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-import click
-
 from cloudless.cli.interaction.volume_prompts import build_prompt, confirm
 from cloudless.cli.options import confirmation
 from cloudless.client.operations.node_drain import list_drain_warnings
 from cloudless.client.operations.volumes.backup_locations import has_backup_elsewhere
 from cloudless.client.operations.volumes.volume_lookup import list_volumes_on_node
+from cloudless.client.progress import warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.text.qualified_names import qualified
 from cloudless.rpc.v1.node_pb2 import BoundTask
@@ -31,7 +30,7 @@ def confirm_drain(client: Client, node_id: str, *, assume_yes: bool) -> None:
     """
     warnings = list_drain_warnings(client, node_id)
     for warning in warnings:
-        click.echo(f"warning: node/{node_id}: {warning}", err=True)
+        warn(f"node/{node_id}: {warning}")
     if warnings and not assume_yes and confirmation.is_interactive():
         confirm(build_prompt(client, [], f"Drain node {node_id} and restart these tasks without their data?"))
 
@@ -42,10 +41,9 @@ def warn_stopped(client: Client, node_id: str, bound: Iterable[BoundTask]) -> No
     """
     used = {qualified(task.namespace, task.volume) for task in bound}
     for name in sorted(used.intersection(list_stranded_volumes(client, node_id)) if used else ()):
-        click.echo(
-            f"warning: the task that uses volume {name} cannot run, because the volume is still on the drained node. "
-            f"To start the task, run `cloudless node uncordon {node_id}` or `cloudless volume move {name} --to NODE`",
-            err=True,
+        warn(
+            f"the task that uses volume {name} cannot run, because the volume is still on the drained node. "
+            f"To start the task, run `cloudless node uncordon {node_id}` or `cloudless volume move {name} --to NODE`"
         )
 
 
@@ -62,24 +60,21 @@ def confirm_removal(client: Client, node_id: str, volumes: Sequence[PersistentVo
 def warn_removed(node_id: str, volumes: Sequence[PersistentVolume], backups: Sequence[str]) -> None:
     """Warn about the volumes and backups that remain on a removed node, and explain how to continue without them."""
     if names := _format_names(volume for volume in volumes if not has_backup_elsewhere(volume)):
-        click.echo(
-            f"warning: node {node_id} has the only copy of these volumes: {names}. Tasks that use "
+        warn(
+            f"node {node_id} has the only copy of these volumes: {names}. Tasks that use "
             "them will wait until the node's agent runs again, or until you abandon the data with `cloudless volume "
-            "release`",
-            err=True,
+            "release`"
         )
     if names := _format_names(filter(has_backup_elsewhere, volumes)):
-        click.echo(
-            f"warning: node {node_id} has the current data of these volumes: {names}. Tasks that use them will wait "
-            "until the node's agent runs again, or until you run `cloudless backup restore VOLUME`",
-            err=True,
+        warn(
+            f"node {node_id} has the current data of these volumes: {names}. Tasks that use them will wait "
+            "until the node's agent runs again, or until you run `cloudless backup restore VOLUME`"
         )
     if backups:
-        click.echo(
-            f"warning: node {node_id} stores backups of these volumes: {', '.join(backups)}. The cluster cannot "
+        warn(
+            f"node {node_id} stores backups of these volumes: {', '.join(backups)}. The cluster cannot "
             "restore these backups unless the node's agent runs again. Keep its disk until `cloudless backup list` "
-            "shows other backups",
-            err=True,
+            "shows other backups"
         )
 
 

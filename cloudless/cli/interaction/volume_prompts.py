@@ -15,6 +15,7 @@ from cloudless.cli.output.object_views import now_ms
 from cloudless.cli.output.standby_views import describe_loss
 from cloudless.client.operations.volumes.volume_lookup import inspect_volumes
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.text.folder_names import add_folder_paths, find_folder_path, is_folder_name
 from cloudless.core.text.quantities import format_size
 from cloudless.core.volumes.data_directory_selection import describe_data
 from cloudless.rpc.v1.volume_pb2 import GetVolumeResponse, PersistentVolume, VolumeDetails
@@ -35,7 +36,7 @@ def confirm(prompt: str) -> None:
     """Show a multi-line confirmation prompt. Raises Abort unless the user confirms."""
     *details, question = prompt.split("\n")
     for line in details:  # separately, because the terminal guard indents the continuation lines of a write
-        click.echo(line, err=True)
+        click.echo(add_folder_paths(line), err=True)
     click.confirm(question, abort=True, err=True)
 
 
@@ -85,6 +86,13 @@ def describe_remaining_data(response: GetVolumeResponse) -> str:
     return f"A copy of the data remains on node {volume.node_id}." if volume.node_id else ""
 
 
+def describe_refill(name: str) -> str:
+    """Unlike a named volume, a folder's volume does not start empty, but with files that can be long outdated."""
+    if not is_folder_name(name):
+        return ""
+    return f"The new volume gets the files that `up` last uploaded from {find_folder_path(name) or 'the local folder'}."
+
+
 def build_prompt(client: Client, volumes: Sequence[PersistentVolume], question: str) -> str:
     """Return a confirmation prompt that describes the affected volumes and ends with `question`.
 
@@ -98,7 +106,7 @@ def _format_prompt(volumes: Sequence[PersistentVolume], details: Sequence[Volume
     for namespace in sorted({volume.namespace for volume in volumes}):
         lines.append(f"Namespace: {namespace}")
         lines += [
-            f"  {_describe_volume(volume, detail)}"
+            f"  {add_folder_paths(_describe_volume(volume, detail))}"
             for volume, detail in zip(volumes, details, strict=True)
             if volume.namespace == namespace
         ]

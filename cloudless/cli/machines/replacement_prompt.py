@@ -16,12 +16,13 @@ from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.operations.workloads.queries import list_workloads
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.model.node_condition import SHUTTING_DOWN
+from cloudless.core.text.folder_names import describe_volume_name
 from cloudless.errors import Conflict
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 
 RELEASE, KEEP = "release", "keep"
 _CHOICES = """\
-  release  The workloads start with EMPTY volumes.
+  release  The workloads start with EMPTY volumes, or with the files that `up` last uploaded from a folder.
   keep     The workloads keep waiting. Choose this to run `cloudless backup restore` or to recover the disk."""
 
 
@@ -82,7 +83,7 @@ def _describe_volumes(client: Client, plan: ReplacementPlan) -> list[str]:
     on_drives: list[str] = []
     for volume in plan.volumes:
         workloads = ", ".join(users[volume.namespace, volume.name]) or "no workload"
-        line = f"  {qualified(volume.namespace, volume.name)} (used by {workloads})"
+        line = f"  {describe_volume_name(qualified(volume.namespace, volume.name))} (used by {workloads})"
         (on_drives if volume.drive else on_disk).append(line)
     if on_disk:
         backed_up = [f"{volume.namespace}/{volume.name}" for volume in plan.volumes if volume.last_backup_at_ms]

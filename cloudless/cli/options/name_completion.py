@@ -108,13 +108,15 @@ def suggest(ctx: click.Context, message: str) -> str:
     """Return a "did you mean" hint for a name that is misspelled or belongs to another namespace, or else ""."""
     import difflib
 
+    from cloudless.core.text.folder_names import split_path_argument
+
     for param in ctx.command.params:
         value = ctx.params.get(param.name or "")
         if not isinstance(param.type, Name) or not value:
             continue
         for name in (value,) if isinstance(value, str) else value:
-            if name.rpartition("/")[2] not in message:
-                continue
+            if name.rpartition("/")[2] not in message or (param.type is VOLUME and split_path_argument(name)):
+                continue  # The error about a path has its own suggestions.
             existing = list_names(ctx, param.type.kind)
             if name in existing:
                 continue  # The object exists, so something else was not found, such as a version.

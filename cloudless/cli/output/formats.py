@@ -66,12 +66,13 @@ _STYLES = {
 class Column(Generic[T]):
     """A table column with a heading and a function that formats each cell.
 
-    If `wide` is true, the column is shown only with `-o wide`.
+    If `wide` is true, the column is shown only with `-o wide`. An `optional` column is omitted if all cells are "-".
     """
 
     heading: str
     cell: Callable[[T], str]
     wide: bool = False
+    optional: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,6 +104,7 @@ def show_list(options: Options, listing: Listing[T], objects: Iterable[T], empty
         click.echo(empty or f"no {listing.kind}s", err=True)
     else:
         columns = [c for c in listing.columns if options.output == "wide" or not c.wide]
+        columns = [c for c in columns if not c.optional or any(c.cell(item) != "-" for item in items)]
         show_table(options, [c.heading for c in columns], [[c.cell(item) for c in columns] for item in items])
 
 

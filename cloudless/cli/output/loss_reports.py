@@ -22,6 +22,7 @@ from cloudless.core.monitoring.loss_report import (
     describe_damage,
     format_names,
 )
+from cloudless.core.text.folder_names import describe_volume_name
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.unit_formatting import duration
 from cloudless.rpc.loss_reports import encode_report
@@ -73,7 +74,10 @@ def show_drain(options: Options, node_id: str, drain: pb.PredictDrainResponse) -
         show_table(options, ("TASK", "OUTCOME", "FROM", "TO", "NOTE"), [_build_task_row(t) for t in drain.tasks])
     if drain.volumes:
         click.echo()
-        rows = [(qualified(v.namespace, v.name), v.outcome, v.to_node_id or "-", v.reason) for v in drain.volumes]
+        rows = [
+            (describe_volume_name(qualified(v.namespace, v.name)), v.outcome, v.to_node_id or "-", v.reason)
+            for v in drain.volumes
+        ]
         show_table(options, ("VOLUME", "OUTCOME", "TO", "NOTE"), rows)
     for warning in (
         *(f"{name} would have no running task" for name in drain.unavailable_workloads),
@@ -121,7 +125,7 @@ def _build_task_row(task: TaskOutcome | pb.TaskOutcome) -> tuple[str, ...]:
 
 
 def _build_volume_row(volume: VolumeOutcome) -> tuple[str, ...]:
-    name = qualified(volume.namespace, volume.name)
+    name = describe_volume_name(qualified(volume.namespace, volume.name))
     return name, volume.outcome, volume.to_node_id or "-", _describe_data_loss(volume), volume.reason
 
 

@@ -15,6 +15,7 @@ from cloudless.cli.output.formats import Column, Listing
 from cloudless.cli.output.serialization import format_enum, to_plain
 from cloudless.client.operations.volumes.move_progress import describe_move
 from cloudless.core.cluster.seeds.addresses import join_address
+from cloudless.core.text.folder_names import find_folder_path
 from cloudless.core.text.qualified_names import qualified as qualified
 from cloudless.core.text.workload_state import display_state
 from cloudless.rpc.v1.objects_pb2 import (
@@ -122,6 +123,7 @@ VOLUMES: Listing[PersistentVolume] = Listing(
     columns=[
         Column("NAMESPACE", lambda v: v.namespace),
         Column("NAME", lambda v: v.name),
+        Column("FOLDER", lambda v: find_folder_path(v.name) or "-", optional=True),
         Column("STATE", lambda v: v.state),
         Column("NODE", lambda v: v.node_id or "-"),
         Column("TASK", lambda v: ",".join(v.task_ids) or "-"),
@@ -156,6 +158,7 @@ DELETED_VOLUMES: Listing[PersistentVolume] = Listing(
     columns=[
         Column("NAMESPACE", lambda v: v.namespace),
         Column("NAME", lambda v: v.name),
+        Column("FOLDER", lambda v: find_folder_path(v.name) or "-", optional=True),
         Column("NODE", lambda v: v.node_id),
         Column("AGE", lambda v: format_age(v.created_at_ms, now_ms())),
         Column("DELETED", lambda v: f"{format_age(v.deleted_at_ms, now_ms())} ago" if v.deleted_at_ms else "-"),

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.client.progress import ProgressEvent, ProgressKind
+from cloudless.core.text.folder_names import add_folder_paths
 
 if TYPE_CHECKING:
     from cloudless.etcd.progress import ProgressReporter
@@ -62,7 +63,8 @@ class Progress:
             case ProgressKind.STEP_FAILED:
                 self._fail_step(event.message)
             case _:
-                text = event.message if event.kind is ProgressKind.INFO else f"{event.kind}: {event.message}"
+                is_info = event.kind is ProgressKind.INFO
+                text = event.message if is_info else f"{event.kind}: {add_folder_paths(event.message)}"
                 if self._goal:
                     self._end(text)
                 else:

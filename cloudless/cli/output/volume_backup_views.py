@@ -13,8 +13,10 @@ from cloudless.cli.output.serialization import to_plain
 from cloudless.client.operations.backups.volumes.backup_rows import BackupRow, build_row
 from cloudless.client.progress import warn
 from cloudless.core.text.backup_labels import SHORT_ID_LENGTH, format_backup_time
+from cloudless.core.text.folder_names import add_folder_paths, describe_volume_name, find_folder_path
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.text.quantities import format_size
+from cloudless.core.text.schedules import describe_cron
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
 from cloudless.rpc.v1.objects_pb2 import BackupOperation, BackupPolicy, BackupRepository, VolumeSnapshot
 from cloudless.rpc.v1.volume_restore_pb2 import BackedUpFile
@@ -69,7 +71,7 @@ def describe_periods(response: pb.ListVolumeBackupsResponse) -> list[str]:
 
 
 def _format_period(info: pb.BackupRepositoryInfo, period: pb.RestorablePeriod) -> str:
-    name = qualified(info.repository.namespace, info.repository.volume)
+    name = describe_volume_name(qualified(info.repository.namespace, info.repository.volume))
     return f"  {name}  {format_backup_time(period.from_ms)} to {format_backup_time(period.until_ms)}"
 
 
@@ -98,7 +100,7 @@ def describe_enabled(response: pb.EnableVolumeBackupsResponse) -> list[str]:
     if response.uncovered:
         lines.append("Not covered:")
         lines += [f"  {data.subject} in namespace {data.namespace}: {data.reason}" for data in response.uncovered]
-    return lines
+    return [add_folder_paths(line) for line in lines]
 
 
 def describe_test_restore(volume: pb.CoveredVolume, verified: VolumeSnapshot | None) -> str:
@@ -136,7 +138,12 @@ def _format_verify_interval(policy: BackupPolicy) -> str:
 
 
 def _format_schedule(policy: BackupPolicy) -> str:
-    return f"{'hourly where possible, else ' * policy.hourly}{policy.schedule} ({policy.time_zone or 'UTC'})"
+    schedule = f"{policy.schedule} ({policy.time_zone or 'UTC'})"
+    return f"{schedule}; hourly if no copy or dump is needed" if policy.hourly else schedule
+
+
+def _format_volume_schedule(info: pb.BackupRepositoryInfo) -> str:
+    return describe_cron(info.schedule, info.time_zone) if info.schedule else "-"
 
 
 def _format_retention(policy: BackupPolicy) -> str:
@@ -212,6 +219,7 @@ BACKUPS: Listing[BackupRow] = Listing(
     plain=_to_document,
     columns=[
         Column("VOLUME", lambda row: qualified(row.repository.namespace, row.repository.volume)),
+        Column("FOLDER", lambda row: find_folder_path(row.repository.volume) or "-", optional=True),
         Column("ID", lambda row: row.snapshot.id[:SHORT_ID_LENGTH]),
         Column("TIME", lambda row: format_backup_time(row.snapshot.captured_at_ms)),
         Column("SIZE", lambda row: format_size(row.snapshot.size_bytes)),
@@ -233,11 +241,13 @@ REPOSITORIES: Listing[pb.BackupRepositoryInfo] = Listing(
     plain=to_plain,
     columns=[
         Column("VOLUME", lambda info: qualified(info.repository.namespace, info.repository.volume)),
+        Column("FOLDER", lambda info: find_folder_path(info.repository.volume) or "-", optional=True),
         Column("TARGET", lambda info: info.repository.target),
         Column("STATE", lambda info: info.state),
         Column("BACKUPS", lambda info: str(len(info.repository.snapshots))),
         Column("LAST", lambda info: _format_newest(info, "captured_at_ms", "VERIFIED", "UNVERIFIED", "CHECK_FAILED")),
         Column("VERIFIED", lambda info: _format_newest(info, "verified_at_ms", "VERIFIED")),
+        Column("SCHEDULE", _format_volume_schedule, optional=True),
         Column("NEXT", _format_next),
         Column("STATUS", _format_activity),
         Column("PATH", lambda info: info.path, wide=True),
@@ -250,6 +260,7 @@ POLICIES: Listing[BackupPolicy] = Listing(
     plain=to_plain,
     columns=[
         Column("POLICY", lambda policy: format_scope(policy.namespace, policy.volume)),
+        Column("FOLDER", lambda policy: find_folder_path(policy.volume) or "-", optional=True),
         Column("ENABLED", lambda policy: "yes" if policy.enabled else "no"),
         Column("SCHEDULE", _format_schedule),
         Column("RETENTION", _format_retention),

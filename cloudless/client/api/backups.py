@@ -10,6 +10,7 @@ from cloudless.client.api.timestamps import to_datetime
 from cloudless.client.api.volumes import Volume, to_volume
 from cloudless.client.operations.backups.volumes import backups, restores
 from cloudless.client.operations.backups.volumes.backup_rows import BackupRow, list_backup_rows
+from cloudless.client.operations.volumes.volume_paths import build_new_name
 from cloudless.client.progress import warn
 from cloudless.core.text.backup_labels import split_time, to_microseconds
 from cloudless.errors import FieldViolation, InvalidSpec
@@ -47,13 +48,13 @@ class Backup:
 
 
 class Backups(SessionBound):
-    """The backups of volumes. A `name` argument is the name of a volume. Targets and schedules require the CLI."""
+    """The backups of volumes. `name` is the name or path of a volume. Targets and schedules require the CLI."""
 
     def list(self, name: str | None = None, *, namespace: str | None = None) -> tuple[Backup, ...]:
         """Return the backups of one volume or of all volumes, including deleted volumes, sorted by volume and time."""
         with self._session.operation() as client:
             if name:
-                response = backups.list_backups(client, *self._session.split_name(name, namespace))
+                response = backups.list_backups(client, *self._session.resolve_volume(client, name, namespace))
             else:
                 response = backups.list_backups(client, self._session.select_namespace(namespace))
         return tuple(map(_to_backup, list_backup_rows(response)))
@@ -68,7 +69,7 @@ class Backups(SessionBound):
             WaitTimeout: The backup has not finished after `timeout`. It continues.
         """
         with self._session.operation() as client:
-            namespace, name = self._session.split_name(name, namespace)
+            namespace, name = self._session.resolve_volume(client, name, namespace)
             requested = backups.request_run(client, namespace, name)
             return _to_backup(backups.wait_for_run(client, namespace, name, requested, timeout, verify=False))
 
@@ -108,8 +109,9 @@ class Backups(SessionBound):
         """
         selection = _parse_selection(backup_id, at, new_name) | {"node_id": node_id, "only": only, "again": again}
         with self._session.operation() as client:
-            namespace, name = self._session.split_name(name, namespace)
-            response = restores.start_restore(client, namespace, name, selection)
+            namespace, name = self._session.resolve_volume(client, name, namespace)
+            new_name = new_name and build_new_name(new_name, name)
+            response = restores.start_restore(client, namespace, name, selection | {"new_name": new_name})
             for warning in response.warnings:
                 warn(warning)
             name, volumes = new_name or name, [*response.volumes]
@@ -129,7 +131,7 @@ def _parse_selection(backup_id: str | None, at: datetime | None, new_name: str |
         problems.append(FieldViolation("at", "cannot be combined with backup_id"))
     if problems:
         raise InvalidSpec(problems)
-    return {"id": backup_id, "new_name": new_name, **({} if at is None else split_time(to_microseconds(at)))}
+    return {"id": backup_id, **({} if at is None else split_time(to_microseconds(at)))}
 
 
 def _to_backup(row: BackupRow) -> Backup:

@@ -13,10 +13,12 @@ from cloudless.client.api.connection_refresh import create_refreshing_client
 from cloudless.client.api.stream import Stream
 from cloudless.client.connection import ConnectionSettings
 from cloudless.client.identity.namespace_source import NamespaceSource
+from cloudless.client.operations.volumes.volume_paths import resolve_path
 from cloudless.client.progress import ProgressHandler, reporting_to
 from cloudless.client.transport.cancellation import Canceled, CancelScope, on_cancel
 from cloudless.client.transport.grpc_startup import initialize_grpc
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.text.folder_names import split_path_argument
 from cloudless.errors import FieldViolation, InvalidSpec, UserError
 
 T = TypeVar("T")
@@ -71,6 +73,14 @@ class Session:
             )
             raise InvalidSpec([problem], hint=f"omit the namespace argument, or use the name {short_name}")
         return prefix, short_name
+
+    def resolve_volume(self, client: Client, name: str, namespace: str | None) -> tuple[str, str]:
+        """Like `split_name`, but also accept the path of a relative bind mount, such as `./db` or `wiki/./db`."""
+        if (argument := split_path_argument(name)) is None:
+            return self.split_name(name, namespace)
+        prefix, path = argument
+        selected, _ = self.split_name(f"{prefix}/PATH" if prefix else "PATH", namespace)
+        return selected, resolve_path(client, selected, path)
 
     def close(self) -> None:
         with self._lock:

@@ -17,6 +17,7 @@ from cloudless.client.operations.volumes import (
 )
 from cloudless.client.progress import warn
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.text.folder_names import find_folder_path
 from cloudless.core.volumes.data_directory_selection import COPY
 from cloudless.errors import Conflict, NotFound
 from cloudless.rpc.v1 import volume_pb2
@@ -35,6 +36,7 @@ class Volume:
         created_at: The time at which the volume was created, if it is known.
         standby: The copy on another node, or `None` if the volume is not protected or has no data.
         unacknowledged_failovers: The number of failovers that are still in the problem list.
+        path: The relative bind mount that the volume stores, such as `./db`, or `None`.
     """
 
     namespace: str
@@ -45,6 +47,7 @@ class Volume:
     created_at: datetime | None
     standby: Standby | None = None
     unacknowledged_failovers: int = 0
+    path: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,7 +66,10 @@ class UndoSnapshot:
 
 
 class Volumes(SessionBound):
-    """The persistent volumes of a cluster. To create a volume, declare it in the manifest of a workload."""
+    """The persistent volumes of a cluster. To create a volume, declare it in the manifest of a workload.
+
+    A `name` argument can also be the path of a relative bind mount, such as `./db` or `wiki/./db`.
+    """
 
     def list(self, *, namespace: str | None = None, deleted: bool = False) -> tuple[Volume, ...]:
         """Return the volumes. With `deleted`, return the deleted volumes that can still be restored instead."""
@@ -79,7 +85,7 @@ class Volumes(SessionBound):
             NotFound: The volume does not exist.
         """
         with self._session.operation() as client:
-            return to_volume(_get_volume(client, *self._session.split_name(name, namespace)))
+            return to_volume(_get_volume(client, *self._session.resolve_volume(client, name, namespace)))
 
     def protect(
         self,
@@ -119,7 +125,7 @@ class Volumes(SessionBound):
             "stop_grace_s": stop_grace,
         }
         with self._session.operation() as client:
-            namespace, name = self._session.split_name(name, namespace)
+            namespace, name = self._session.resolve_volume(client, name, namespace)
             volume_protection.protect_volume(client, namespace, name, settings)
             if timeout:
                 volume_protection.wait_protected(client, namespace, name, timeout)
@@ -133,7 +139,7 @@ class Volumes(SessionBound):
             Conflict: A manifest declares the protection, or a move, failover or revert is in progress.
         """
         with self._session.operation() as client:
-            volume_protection.unprotect_volume(client, *self._session.split_name(name, namespace))
+            volume_protection.unprotect_volume(client, *self._session.resolve_volume(client, name, namespace))
 
     def failover(
         self, name: str, *, namespace: str | None = None, host_is_off: bool = False, timeout: float = 600.0
@@ -151,7 +157,7 @@ class Volumes(SessionBound):
             WaitTimeout: The failover has not finished after `timeout`. It continues.
         """
         with self._session.operation() as client:
-            namespace, name = self._session.split_name(name, namespace)
+            namespace, name = self._session.resolve_volume(client, name, namespace)
             response = volume_protection.start_failover(client, namespace, name, host_is_off=host_is_off)
             for warning in response.warnings:
                 warn(warning)
@@ -166,7 +172,7 @@ class Volumes(SessionBound):
             NotFound: The volume does not exist.
         """
         with self._session.operation() as client:
-            volume_protection.acknowledge_failover(client, *self._session.split_name(name, namespace))
+            volume_protection.acknowledge_failover(client, *self._session.resolve_volume(client, name, namespace))
 
     def move(self, name: str, node_id: str, *, namespace: str | None = None, timeout: float = 3600.0) -> Volume:
         """Move a volume to another node, and wait until the data is there. Its task is stopped during the move.
@@ -179,7 +185,7 @@ class Volumes(SessionBound):
             WaitTimeout: The move has not finished after `timeout`. It continues.
         """
         with self._session.operation() as client:
-            namespace, name = self._session.split_name(name, namespace)
+            namespace, name = self._session.resolve_volume(client, name, namespace)
             volume_move.move_volume(client, namespace, name, node_id)
             if timeout:
                 volume_move.wait_moved(client, namespace, name, node_id, timeout)
@@ -193,7 +199,7 @@ class Volumes(SessionBound):
             Conflict: The volume is not protected, or its node is offline.
         """
         with self._session.operation() as client:
-            listed = volume_undo.list_undo_snapshots(client, *self._session.split_name(name, namespace))
+            listed = volume_undo.list_undo_snapshots(client, *self._session.resolve_volume(client, name, namespace))
         return tuple(
             UndoSnapshot(number=snapshot.number, label=snapshot.label, captured_at=to_datetime(snapshot.captured_at_ms))
             for snapshot in listed
@@ -210,7 +216,7 @@ class Volumes(SessionBound):
             WaitTimeout: The revert has not finished after `timeout`. It continues.
         """
         with self._session.operation() as client:
-            namespace, name = self._session.split_name(name, namespace)
+            namespace, name = self._session.resolve_volume(client, name, namespace)
             order = volume_undo.revert_volume(client, namespace, name, snapshot).order
             if timeout:
                 volume_undo.wait_reverted(client, namespace, name, order, timeout)
@@ -229,7 +235,7 @@ class Volumes(SessionBound):
             Conflict: A task uses the volume, or the deletion would be permanent and `force` is not set.
         """
         with self._session.operation() as client:
-            namespace, name = self._session.split_name(name, namespace)
+            namespace, name = self._session.resolve_volume(client, name, namespace)
             volume = _get_volume(client, namespace, name)
             target = volume_lifecycle.plan_volume_deletion(client, namespace, name, volume_id=volume.id)
             if volume.id and not force and not volume_lookup.inspect_volumes(client, [target])[0].undoable:
@@ -249,7 +255,9 @@ class Volumes(SessionBound):
             NotFound: The trash does not contain the volume.
         """
         with self._session.operation() as client:
-            return to_volume(volume_lifecycle.undelete_volume(client, *self._session.split_name(name, namespace)))
+            return to_volume(
+                volume_lifecycle.undelete_volume(client, *self._session.resolve_volume(client, name, namespace))
+            )
 
 
 def _get_volume(client: Client, namespace: str, name: str) -> volume_pb2.PersistentVolume:
@@ -272,4 +280,5 @@ def to_volume(volume: volume_pb2.PersistentVolume) -> Volume:
         created_at=to_datetime(volume.created_at_ms) if volume.created_at_ms else None,
         standby=to_standby(volume) if volume.HasField("standby") else None,
         unacknowledged_failovers=len(volume.failovers),
+        path=find_folder_path(volume.name) or None,
     )

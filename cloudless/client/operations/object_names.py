@@ -82,9 +82,10 @@ def _list_namespaces(client: Client, namespace: str) -> Iterable[str]:
 def _list_volumes(client: Client, namespace: str) -> Iterable[str]:
     from cloudless.client.operations.volumes.volume_lookup import list_volumes
 
-    return (
-        _qualify(volume.namespace, volume.name, namespace) for volume in list_volumes(client, namespace, read=_STALE)
-    )
+    for volume in list_volumes(client, namespace, read=_STALE):
+        yield _qualify(volume.namespace, volume.name, namespace)
+        if volume.path:
+            yield _qualify(volume.namespace, volume.path, namespace)
 
 
 def _list_backups(client: Client, namespace: str) -> Iterable[str]:

@@ -32,6 +32,7 @@ from cloudless.core.protection.services import list_services, list_unready
 from cloudless.core.protection.standby_plan import KEEP, check_cluster_size, plan_standbys
 from cloudless.core.protection.total_loss import assess_total_loss, assess_upload
 from cloudless.core.state.cluster_view import View
+from cloudless.core.text.folder_names import add_folder_paths
 from cloudless.core.volumes.inherited_protection import list_project_workloads
 
 
@@ -51,19 +52,20 @@ def summarize_protection(
 ) -> ProtectionSummary:
     findings = list(_assess_crashes(view, namespace)) or [(YES, "every service restarts automatically")]
     crash = build_outcome(CRASH, "Crash of a service", findings)
+    gaps = (
+        *_list_standby_gaps(view, namespace, voter_count),
+        *_list_backup_gaps(view, namespace, now_ms),
+        *list_database_gaps(view, namespace, now_ms),
+        *list_deletion_risks(view, namespace, now_ms),
+        *_list_notification_gaps(view, namespace),
+        *_list_dns_gaps(view, namespace),
+        *_list_encryption_gaps(view),
+        *_list_external_dependencies(list_project_workloads(view, namespace)),
+        "files that a container writes outside its volumes are lost with the container",
+    )
     return ProtectionSummary(
         failures=(crash, *hosts, assess_total_loss(view, namespace, now_ms)),
-        unprotected=(
-            *_list_standby_gaps(view, namespace, voter_count),
-            *_list_backup_gaps(view, namespace, now_ms),
-            *list_database_gaps(view, namespace, now_ms),
-            *list_deletion_risks(view, namespace, now_ms),
-            *_list_notification_gaps(view, namespace),
-            *_list_dns_gaps(view, namespace),
-            *_list_encryption_gaps(view),
-            *_list_external_dependencies(list_project_workloads(view, namespace)),
-            "files that a container writes outside its volumes are lost with the container",
-        ),
+        unprotected=tuple(map(add_folder_paths, gaps)),
         pending_streams=tuple(list_pending_streams(view, namespace, now_ms)),
         upload=assess_upload(view, namespace),
         unready_workloads=tuple(list_unready(view, namespace)),

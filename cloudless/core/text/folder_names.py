@@ -18,6 +18,8 @@ from cloudless.core.text.derived_names import compute_digest, to_hashed_name
 SPELLINGS_MAX = 5_000
 """The number of spellings to test for one name. The search then takes a few milliseconds at most."""
 _NAME = re.compile(r"(dir|file)-(?:([a-z0-9-]+)-)?([0-9a-f]{6})")
+_COMMAND_OR_NAME = re.compile(rf"`[^`]*`|cloudless .*|(?<![^\s(])(?:[a-z0-9-]+/)?{_NAME.pattern}(?=[,;:.)]?(?:\s|$))")
+_PATH_ARGUMENT = re.compile(r"(?:([a-z0-9][a-z0-9.-]*)/)??((?:\.\.?|~)(?:/.*)?)", re.DOTALL)
 _STARTS = ("", "../", ".", "~/", "~/.", "../../", "_")
 _SEPARATORS = ("/", "-", "_", ".", "/.", " ")
 _WITHOUT_LETTERS = (".", "..", "../..", "~/.")
@@ -32,6 +34,14 @@ def list_folder_names(path: str) -> tuple[str, str]:
     """Return the names that a path such as `./db/` has as a directory and as a file."""
     normalized = "~/." if normpath(path) == "~" else normpath(path)
     return build_folder_name(normalized, is_file=False), build_folder_name(normalized, is_file=True)
+
+
+def split_path_argument(text: str) -> tuple[str, str] | None:
+    """Split `./db` or `wiki/./db` into a namespace, which may be "", and a path. Return None for a name."""
+    if text.startswith("/"):
+        return "", text
+    match = _PATH_ARGUMENT.fullmatch(text)
+    return (match[1] or "", match[2]) if match else None
 
 
 def is_folder_name(name: str) -> bool:
@@ -55,6 +65,16 @@ def describe_volume_name(name: str) -> str:
     """Return a volume's name for a message, such as `dir-db-ac4780 (./db)`. The name may have a namespace prefix."""
     path = find_folder_path(name.rpartition("/")[2])
     return f"{name} ({path})" if path else name
+
+
+def add_folder_paths(message: str) -> str:
+    """Add the path to the first mention of each folder or folder volume. Commands in the message are left unchanged."""
+    for mention in dict.fromkeys(match[0] for match in _COMMAND_OR_NAME.finditer(message) if match[1]):
+        path = find_folder_path(mention.rpartition("/")[2])
+        if path and not re.search(rf"(?<![^\s(/]){re.escape(path)}(?![\w/-])", message):
+            end = next(match.end() for match in _COMMAND_OR_NAME.finditer(message) if match[0] == mention)
+            message = f"{message[:end]} ({path}){message[end:]}"
+    return message
 
 
 def _list_spellings(words: str) -> Iterator[str]:

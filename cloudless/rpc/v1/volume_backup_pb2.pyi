@@ -1023,6 +1023,8 @@ class BackupRepositoryInfo(_message.Message):
     TARGET_UPLOADING_FIELD_NUMBER: _builtins.int
     RESTORABLE_PERIODS_FIELD_NUMBER: _builtins.int
     WITHDRAWN_PERIODS_FIELD_NUMBER: _builtins.int
+    SCHEDULE_FIELD_NUMBER: _builtins.int
+    TIME_ZONE_FIELD_NUMBER: _builtins.int
     state: _builtins.str
     """ACTIVE, DISABLED (no backups to this target are scheduled), REPLACED (the volume now has other data), DELETED
     (the volume no longer exists) or LOST (the storage node is gone). Backups expire only in state ACTIVE.
@@ -1037,6 +1039,9 @@ class BackupRepositoryInfo(_message.Message):
     """
     target_uploading: _builtins.bool
     """Set while pushed images or folders are being uploaded to the repository's target. Since 0.12."""
+    schedule: _builtins.str
+    """The cron expression that applies to the volume in state ACTIVE, and its time zone. Since 0.14."""
+    time_zone: _builtins.str
     @_builtins.property
     def repository(self) -> _objects_pb2.BackupRepository: ...
     @_builtins.property
@@ -1058,12 +1063,21 @@ class BackupRepositoryInfo(_message.Message):
         target_uploading: _builtins.bool = ...,
         restorable_periods: _abc.Iterable[Global___RestorablePeriod] | None = ...,
         withdrawn_periods: _abc.Iterable[Global___RestorablePeriod] | None = ...,
+        schedule: _builtins.str | None = ...,
+        time_zone: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["repository", b"repository"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_schedule", b"_schedule", "_time_zone", b"_time_zone", "repository", b"repository", "schedule", b"schedule", "time_zone", b"time_zone"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_backup_at_ms", b"next_backup_at_ms", "path", b"path", "repository", b"repository", "restorable_periods", b"restorable_periods", "state", b"state", "target_uploading", b"target_uploading", "target_warning", b"target_warning", "withdrawn_periods", b"withdrawn_periods"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_schedule", b"_schedule", "_time_zone", b"_time_zone", "next_backup_at_ms", b"next_backup_at_ms", "path", b"path", "repository", b"repository", "restorable_periods", b"restorable_periods", "schedule", b"schedule", "state", b"state", "target_uploading", b"target_uploading", "target_warning", b"target_warning", "time_zone", b"time_zone", "withdrawn_periods", b"withdrawn_periods"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__schedule: _TypeAlias = _typing.Literal["schedule"]  # noqa: Y015
+    _WhichOneofArgType__schedule: _TypeAlias = _typing.Literal["_schedule", b"_schedule"]  # noqa: Y015
+    _WhichOneofReturnType__time_zone: _TypeAlias = _typing.Literal["time_zone"]  # noqa: Y015
+    _WhichOneofArgType__time_zone: _TypeAlias = _typing.Literal["_time_zone", b"_time_zone"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__schedule) -> _WhichOneofReturnType__schedule | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__time_zone) -> _WhichOneofReturnType__time_zone | None: ...
 
 Global___BackupRepositoryInfo: _TypeAlias = BackupRepositoryInfo  # noqa: Y015
 

@@ -47,6 +47,7 @@ class PersistentVolume(_message.Message):
     SWITCH_FIELD_NUMBER: _builtins.int
     FAILOVERS_FIELD_NUMBER: _builtins.int
     OTHER_VERSION_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     """WORKLOAD.VOLUME.SLOT, or WORKLOAD.VOLUME if all tasks share it, or the plain name of a claim."""
@@ -74,6 +75,8 @@ class PersistentVolume(_message.Message):
     """The target that stores the newest backup, or node:NAME for storage on a node. Until restored or converted data has
     a backup of its own, this is the target of the backup from before.
     """
+    path: _builtins.str
+    """The relative bind mount of a Compose project that this volume stores, such as ./db. Since 0.14."""
     @_builtins.property
     def task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The tasks that use the volume."""
@@ -130,10 +133,11 @@ class PersistentVolume(_message.Message):
         switch: _objects_pb2.VolumeSwitch | None = ...,
         failovers: _abc.Iterable[_objects_pb2.VolumeFailover] | None = ...,
         other_version: _objects_pb2.OtherVersion | None = ...,
+        path: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target", "_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "_last_backup_at_ms", b"_last_backup_at_ms", "_last_verified_at_ms", b"_last_verified_at_ms", "_other_version", b"_other_version", "_protection", b"_protection", "_standby", b"_standby", "_switch", b"_switch", "backup_target", b"backup_target", "deleted_at_ms", b"deleted_at_ms", "expires_at_ms", b"expires_at_ms", "last_backup_at_ms", b"last_backup_at_ms", "last_verified_at_ms", b"last_verified_at_ms", "move", b"move", "other_version", b"other_version", "protection", b"protection", "restore", b"restore", "standby", b"standby", "switch", b"switch"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target", "_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "_last_backup_at_ms", b"_last_backup_at_ms", "_last_verified_at_ms", b"_last_verified_at_ms", "_other_version", b"_other_version", "_path", b"_path", "_protection", b"_protection", "_standby", b"_standby", "_switch", b"_switch", "backup_target", b"backup_target", "deleted_at_ms", b"deleted_at_ms", "expires_at_ms", b"expires_at_ms", "last_backup_at_ms", b"last_backup_at_ms", "last_verified_at_ms", b"last_verified_at_ms", "move", b"move", "other_version", b"other_version", "path", b"path", "protection", b"protection", "restore", b"restore", "standby", b"standby", "switch", b"switch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target", "_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "_last_backup_at_ms", b"_last_backup_at_ms", "_last_verified_at_ms", b"_last_verified_at_ms", "_other_version", b"_other_version", "_protection", b"_protection", "_standby", b"_standby", "_switch", b"_switch", "backup_target", b"backup_target", "created_at_ms", b"created_at_ms", "deleted_at_ms", b"deleted_at_ms", "drive", b"drive", "expires_at_ms", b"expires_at_ms", "failovers", b"failovers", "id", b"id", "last_backup_at_ms", b"last_backup_at_ms", "last_verified_at_ms", b"last_verified_at_ms", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "other_version", b"other_version", "protection", b"protection", "restore", b"restore", "revision", b"revision", "standby", b"standby", "state", b"state", "switch", b"switch", "task_ids", b"task_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target", "_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "_last_backup_at_ms", b"_last_backup_at_ms", "_last_verified_at_ms", b"_last_verified_at_ms", "_other_version", b"_other_version", "_path", b"_path", "_protection", b"_protection", "_standby", b"_standby", "_switch", b"_switch", "backup_target", b"backup_target", "created_at_ms", b"created_at_ms", "deleted_at_ms", b"deleted_at_ms", "drive", b"drive", "expires_at_ms", b"expires_at_ms", "failovers", b"failovers", "id", b"id", "last_backup_at_ms", b"last_backup_at_ms", "last_verified_at_ms", b"last_verified_at_ms", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "other_version", b"other_version", "path", b"path", "protection", b"protection", "restore", b"restore", "revision", b"revision", "standby", b"standby", "state", b"state", "switch", b"switch", "task_ids", b"task_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__backup_target: _TypeAlias = _typing.Literal["backup_target"]  # noqa: Y015
     _WhichOneofArgType__backup_target: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target"]  # noqa: Y015
@@ -147,6 +151,8 @@ class PersistentVolume(_message.Message):
     _WhichOneofArgType__last_verified_at_ms: _TypeAlias = _typing.Literal["_last_verified_at_ms", b"_last_verified_at_ms"]  # noqa: Y015
     _WhichOneofReturnType__other_version: _TypeAlias = _typing.Literal["other_version"]  # noqa: Y015
     _WhichOneofArgType__other_version: _TypeAlias = _typing.Literal["_other_version", b"_other_version"]  # noqa: Y015
+    _WhichOneofReturnType__path: _TypeAlias = _typing.Literal["path"]  # noqa: Y015
+    _WhichOneofArgType__path: _TypeAlias = _typing.Literal["_path", b"_path"]  # noqa: Y015
     _WhichOneofReturnType__protection: _TypeAlias = _typing.Literal["protection"]  # noqa: Y015
     _WhichOneofArgType__protection: _TypeAlias = _typing.Literal["_protection", b"_protection"]  # noqa: Y015
     _WhichOneofReturnType__standby: _TypeAlias = _typing.Literal["standby"]  # noqa: Y015
@@ -165,6 +171,8 @@ class PersistentVolume(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__last_verified_at_ms) -> _WhichOneofReturnType__last_verified_at_ms | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__other_version) -> _WhichOneofReturnType__other_version | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__path) -> _WhichOneofReturnType__path | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__protection) -> _WhichOneofReturnType__protection | None: ...
     @_typing.overload

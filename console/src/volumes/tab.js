@@ -45,7 +45,10 @@ function buildRows(namespace, volumes, { repositories, policies }) {
 
 function volumeTable(context, namespace, rows) {
   const columns = [
-    { title: "Volume", cell: ({ name }) => link(name, "volumes", namespace, name) },
+    {
+      title: "Volume",
+      cell: ({ name, volume }) => link(volume?.path ? `${name} (${volume.path})` : name, "volumes", namespace, name),
+    },
     { title: "State", cell: stateCell },
     { title: "Location", cell: ({ volume }) => volume?.drive || volume?.nodeId },
   ];

@@ -10,6 +10,7 @@ from cloudless.cli.options.name_completion import VOLUME
 from cloudless.cli.options.volume_backups import wait_options
 from cloudless.cli.options.volume_names import resolve_if_attended
 from cloudless.cli.options.write_options import request_id_option
+from cloudless.errors import NotFound
 
 
 @click.command(cls=Command)
@@ -44,6 +45,7 @@ def delete(
         list_backups,
         wait_backups_deleted,
     )
+    from cloudless.client.operations.volumes.volume_paths import describe_unknown_volume
     from cloudless.core.text.qualified_names import qualified
 
     backup_id = backup_id.removeprefix("backup/")
@@ -61,6 +63,8 @@ def delete(
             count = delete_damaged_backups(client, namespace, name, target, request_id)
         else:
             if not yes:
+                if unknown := describe_unknown_volume(client, namespace, name):
+                    raise NotFound(unknown)
                 confirm_deletion(list_backups(client, namespace, name), qualified(namespace, name), backup_id, target)
             count = delete_backups(
                 client,

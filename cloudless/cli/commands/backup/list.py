@@ -22,9 +22,9 @@ def list_(volume: str | None) -> None:
     from cloudless.cli.output.volume_backup_views import BACKUPS, DATA_LEGEND, warn_about_errors
     from cloudless.client.operations.backups.volumes.backup_rows import list_backup_rows
 
-    response = _fetch(volume)
+    response, empty = _fetch(volume)
     rows = list_backup_rows(response)
-    show_list(current(), BACKUPS, rows, empty=_explain_empty(response))
+    show_list(current(), BACKUPS, rows, empty=empty)
     if current().output in ("table", "wide"):
         for value in sorted({row.data for row in rows} & DATA_LEGEND.keys()):
             click.echo(f"DATA {value}: {DATA_LEGEND[value]}", err=True)
@@ -45,14 +45,15 @@ def status(volume: str | None) -> None:
     from cloudless.cli.output.serialization import to_plain
     from cloudless.cli.output.volume_backup_views import POLICIES, REPOSITORIES, describe_periods, warn_about_errors
 
-    options, response = current(), _fetch(volume, include_recovery=True)
+    options = current()
+    response, empty = _fetch(volume, include_recovery=True)
     if options.output in ("json", "yaml"):
         return show_plain(options, to_plain(response))
     if response.recovery and options.output != "name":
         show_list(options, RECOVERY, response.recovery)
         for line in (*list_notes(response.recovery), ""):
             click.echo(line)
-    show_list(options, REPOSITORIES, response.repositories, empty=_explain_empty(response))
+    show_list(options, REPOSITORIES, response.repositories, empty=empty)
     for line in describe_periods(response) if options.output != "name" else ():
         click.echo(line)
     if response.policies and options.output != "name":
@@ -61,13 +62,18 @@ def status(volume: str | None) -> None:
     warn_about_errors(response)
 
 
-def _fetch(volume: str | None, *, include_recovery: bool = False) -> ListVolumeBackupsResponse:
+def _fetch(volume: str | None, *, include_recovery: bool = False) -> tuple[ListVolumeBackupsResponse, str]:
+    """Return the backups, and the message that replaces an empty table."""
     from cloudless.client.operations.backups.volumes.backups import list_backups
+    from cloudless.client.operations.volumes.volume_paths import describe_unknown_volume
 
     options = current()
     namespace, name = resolve_if_attended(volume) if volume else (options.namespace, "")
     with options.client() as client:
-        return list_backups(client, namespace, name, read=options.read(), include_recovery=include_recovery)
+        response = list_backups(client, namespace, name, read=options.read(), include_recovery=include_recovery)
+        is_known = not name or response.repositories
+        unknown = "" if is_known else describe_unknown_volume(client, namespace, name, options.read())
+    return response, unknown or _explain_empty(response)
 
 
 def _explain_empty(response: ListVolumeBackupsResponse) -> str:

@@ -54,7 +54,7 @@ def restore(
     if flags.pop("undo"):
         return _undo(namespace, name, flags, yes, wait_timeout if wait else None, request_id)
     dry_run = flags.pop("dry_run")
-    selection = _parse_selection(namespace, flags, request_id)
+    selection = _parse_selection(namespace, name, flags, request_id)
     with options.client() as client:
         if dry_run:
             return show_dry_run(options, restores.plan_restore(client, namespace, name, selection), undo=False)
@@ -91,8 +91,9 @@ def _repeat_mismatches(mismatches: Iterable[str]) -> None:
         warn(mismatch)
 
 
-def _parse_selection(namespace: str, flags: dict[str, Any], request_id: str) -> dict[str, Any]:
+def _parse_selection(namespace: str, name: str, flags: dict[str, Any], request_id: str) -> dict[str, Any]:
     from cloudless.cli.output.object_views import now_ms
+    from cloudless.client.operations.volumes.volume_paths import build_new_name
     from cloudless.core.text.backup_labels import split_time
 
     at, new_name = flags.pop("at"), flags["new_name"]
@@ -100,7 +101,7 @@ def _parse_selection(namespace: str, flags: dict[str, Any], request_id: str) -> 
         raise click.UsageError("--as must not be empty")
     if at and request_id and "-" not in at:
         raise click.UsageError("--request-id requires an absolute time in --at, so that a retry is the same request")
-    new_name = (new_name or "").removeprefix(f"{namespace}/")
+    new_name = build_new_name((new_name or "").removeprefix(f"{namespace}/"), name)
     if "/" in new_name:
         raise click.UsageError(
             f"--as cannot restore the backup outside namespace {namespace}. For the newest data, use "

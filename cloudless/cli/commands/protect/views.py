@@ -17,6 +17,7 @@ from cloudless.cli.output.serialization import to_plain
 from cloudless.client.operations.protection.destination import ADD, REPLACE, REUSE
 from cloudless.client.operations.protection.planning import ProjectPlan
 from cloudless.core.text.durations import format_duration
+from cloudless.core.text.folder_names import add_folder_paths
 from cloudless.rpc.v1.project_protection_pb2 import CheckProtectionResponse, ProtectProjectResponse
 from cloudless.rpc.v1.volume_backup_pb2 import BackupTargetInfo
 
@@ -39,7 +40,7 @@ def show_plan(options: Options, plan: ProjectPlan, key_file: Path | None, *, is_
     click.echo(f"Plan for project {plan.namespace} in cluster {describe_cluster()}:", err=not is_result)
     for title, lines in sections.items():
         for index, line in enumerate(lines):
-            click.echo(f"  {'' if index else title:<15}{line}", err=not is_result)
+            click.echo(f"  {'' if index else title:<15}{add_folder_paths(line)}", err=not is_result)
     if is_result:
         click.echo("Nothing was changed. To apply the plan, run the command without --dry-run.", err=True)
 

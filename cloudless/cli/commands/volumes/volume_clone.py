@@ -26,10 +26,12 @@ def clone(source: str, target: str, at: str | None, wait_timeout: float, request
     from cloudless.cli.output.serialization import to_plain
     from cloudless.client.operations.backups.volumes.clones import describe_clone, start_clone
     from cloudless.client.operations.backups.volumes.restores import wait_restored
+    from cloudless.client.operations.volumes.volume_paths import build_new_name
+    from cloudless.core.text.folder_names import split_path_argument
 
     options, original = current(), resolve_volume(source)
-    namespace, _, name = target.rpartition("/")
-    new = namespace or original[0], name.replace("_", "-")
+    namespace, name = split_path_argument(target) or target.rpartition("/")[::2]
+    new = namespace or original[0], build_new_name(name, original[1]).replace("_", "-")
     with options.client() as client:
         order = start_clone(client, original, new, at_ms=parse_at_ms(at), request_id=request_id)
         (volume,) = wait_restored(client, *new, order, wait_timeout, step="clone")

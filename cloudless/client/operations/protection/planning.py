@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from cloudless.client.operations.backups.volumes.targets import list_targets
 from cloudless.client.operations.protection.destination import DestinationPlan, plan_destination
+from cloudless.client.operations.volumes.volume_paths import resolve_project_volume
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.sync_client import Client
@@ -54,8 +55,8 @@ def plan_project(
     standbys: bool | None = None,
     wal_window_s: float | None = None,
 ) -> ProjectPlan:
-    """`exclude` accepts the names from `volume list` and from the Compose file. `standbys` is remembered."""
-    names = tuple(name.removeprefix(f"{namespace}/").lower().replace("_", "-") for name in exclude)
+    """`exclude` accepts volume names, and names and paths from the Compose file. `standbys` is remembered."""
+    names = tuple(resolve_project_volume(client, namespace, text).lower().replace("_", "-") for text in exclude)
     declined = None if standbys is None else not standbys
     request = pb.ProtectProjectRequest(
         namespace=namespace, exclude=names, standbys_declined=declined, wal_window_s=wal_window_s, dry_run=True

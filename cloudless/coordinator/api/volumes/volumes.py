@@ -30,6 +30,7 @@ from cloudless.core.orchestration.volumes.move_requests import (
 from cloudless.core.plan import Change
 from cloudless.core.standbys.undo_snapshots import warn_about_move
 from cloudless.core.state import View
+from cloudless.core.text.folder_names import find_folder_path
 from cloudless.core.text.quantities import format_mb
 from cloudless.core.volumes import lifecycle_operations, trash
 from cloudless.core.volumes.claims import belongs_to_workload
@@ -276,6 +277,7 @@ def to_volume_message(volume: VolumeStatus) -> pb.PersistentVolume:
         created_at_ms=volume.created_at_ms,
         revision=volume.revision,
         drive=volume.drive,
+        path=find_folder_path(volume.name) or None,
         restore=codec.to_message(volume.restore, objects_pb2.VolumeRestore) if volume.restore is not None else None,
         deleted_at_ms=volume.deleted_at_ms or None,
         expires_at_ms=volume.expires_at_ms or None,

@@ -19,6 +19,7 @@ from cloudless.core.backups.volumes.catalog import (
 from cloudless.core.backups.volumes.live_copies import describe_doubt, is_unconfirmed
 from cloudless.core.backups.volumes.methods import is_captured_alone
 from cloudless.core.backups.volumes.presets import is_dump
+from cloudless.core.backups.volumes.requests import require_known_volume
 from cloudless.core.model import BackupRepository, RestorePhase, RestoreSource, VolumeSnapshot
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.backup_labels import describe_backup, format_backup_time
@@ -137,6 +138,7 @@ def select_readable(view: View, namespace: str, name: str, id_prefix: str, at_ms
 
 
 def _get_by_id(view: View, namespace: str, name: str, id_prefix: str) -> Backup:
+    require_known_volume(view, namespace, name)
     matches = [backup for backup in list_backups(view, namespace, name) if backup.snapshot.id.startswith(id_prefix)]
     hint = _format_list_hint(namespace, name)
     if not matches:
@@ -148,6 +150,7 @@ def _get_by_id(view: View, namespace: str, name: str, id_prefix: str) -> Backup:
 
 def select_newest(view: View, namespace: str, name: str, at_ms: int = 0) -> tuple[Backup, list[str]]:
     """Return the newest good backup up to `at_ms`, and warnings about skipped backups. Raises NotFound or Conflict."""
+    require_known_volume(view, namespace, name)
     backups, hint = list_backups(view, namespace, name), _format_list_hint(namespace, name)
     if not backups:
         raise NotFound(

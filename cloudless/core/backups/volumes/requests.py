@@ -9,10 +9,13 @@ from cloudless.core.backups.volumes.snapshot_list import CORRUPTED, MISSING
 from cloudless.core.backups.volumes.transitions import Operation, add_request, mark_deleted_by_user
 from cloudless.core.model import BackupRepository
 from cloudless.core.state.cluster_view import View
+from cloudless.core.text.folder_names import describe_volume_name
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.operations import VolumeRequest, require_allowed
+from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import Conflict, NotFound
 
+LISTED_VOLUMES_MAX = 10
 DELETED_REPOSITORIES_MAX = 10
 """The maximum number of repositories per request, so that their records fit into one transaction."""
 
@@ -39,6 +42,17 @@ def explain_missing_volume(namespace: str, name: str) -> NotFound:
     )
 
 
+def require_known_volume(view: View, namespace: str, name: str) -> None:
+    """Raise NotFound for a misspelled name, so that the user does not conclude that the backups are lost."""
+    if find_volume(view, namespace, name) is not None or catalog.list_repositories(view, namespace, name):
+        return
+    names = sorted({repository.volume for repository in catalog.list_repositories(view, namespace)})
+    hint = "run `cloudless volume list` or `cloudless backup list` to see the names"
+    if 0 < len(names) <= LISTED_VOLUMES_MAX:
+        hint = f"these volumes have backups: {', '.join(describe_volume_name(qualified(namespace, n)) for n in names)}"
+    raise NotFound(f"volume {name} does not exist in namespace {namespace}", hint=hint)
+
+
 def request_backup(view: View, namespace: str, name: str, now_ms: int) -> BackupRepository:
     require_not_paused(view, f"back up volume {name}")
     assignments = placement.list_assignments(view, now_ms, namespace, name)
@@ -54,6 +68,7 @@ def request_backup(view: View, namespace: str, name: str, now_ms: int) -> Backup
 
 
 def request_verification(view: View, namespace: str, name: str) -> BackupRepository:
+    require_known_volume(view, namespace, name)
     candidates = [
         (snapshots[-1].captured_at_ms, repository)
         for repository in catalog.list_repositories(view, namespace, name)
@@ -72,6 +87,7 @@ def request_deletion(
 ) -> tuple[list[BackupRepository], int]:
     """Mark backups for deletion. Return the updated records and the number of backups. "" selects all backups."""
     require_not_paused(view, f"delete backups of volume {name}")
+    require_known_volume(view, namespace, name)
     repositories = [other for other in catalog.list_repositories(view, namespace, name) if target in ("", other.target)]
     matches = [
         (replace(repository, deleting=True), {snapshot.id for snapshot in repository.snapshots})
@@ -91,6 +107,7 @@ def request_deletion(
 def request_damaged_deletion(view: View, namespace: str, name: str, target: str) -> tuple[list[BackupRepository], int]:
     """Like `request_deletion`, for the backups whose damage is confirmed."""
     require_not_paused(view, f"delete backups of volume {name}")
+    require_known_volume(view, namespace, name)
     matches = [
         (repository, ids)
         for repository in catalog.list_repositories(view, namespace, name)

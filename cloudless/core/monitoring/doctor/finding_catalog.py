@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from cloudless.core.cluster.seeds.host_address import ADDRESS_HINT
 from cloudless.core.monitoring.doctor.finding import Finding, FindingTemplate, Severity
+from cloudless.core.text.folder_names import add_folder_paths
 
 _T, _W, _N = Severity.TROUBLE, Severity.WARNING, Severity.NOTE
 _REPLACE_HOST = (
@@ -471,7 +472,7 @@ def create_finding(code: str, subject: str = "", *evidence: str, **names: object
         code,
         kind.severity,
         subject,
-        kind.says.format(**placeholders),
-        tuple(filter(None, evidence)),
+        add_folder_paths(kind.says.format(**placeholders)),
+        tuple(add_folder_paths(line) for line in evidence if line),
         kind.cure.format(**placeholders),
     )

@@ -12,6 +12,7 @@ from cloudless.core.monitoring.cluster_problem import CRITICAL, ERROR, WARNING, 
 from cloudless.core.monitoring.problem_actions import ProblemAction
 from cloudless.core.tasks.docker_snap import DOCKER_SNAP
 from cloudless.core.text.control_characters import escape_controls
+from cloudless.core.text.folder_names import add_folder_paths
 
 OBJECTS_MAX = 50
 """The maximum number of affected objects of each type that a problem lists.
@@ -304,7 +305,7 @@ def build_problem(
         kind=escape_controls(kind),
         severity=severity or KINDS[kind].severity,
         since_ms=since_ms,
-        message=escape_controls(message),
+        message=escape_controls(add_folder_paths(message)),
         fix=escape_controls(fix),
         causes=tuple(dict.fromkeys(causes))[:OBJECTS_MAX],
         reason=reason,

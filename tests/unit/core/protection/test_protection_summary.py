@@ -8,11 +8,12 @@ from cloudless.core import keys, model
 from cloudless.core.backups.recovery.state_backups import is_backup_due
 from cloudless.core.backups.volumes.catalog import list_repositories, repository_key
 from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
+from cloudless.core.protection.host_loss import assess_hosts
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.volumes.standby_state import find_standby
 from tests.harness.builders import build_workload
 from tests.unit.core.monitoring.what_if.scenario import DATA, NOW_MS
-from tests.unit.core.protection.project import SAVED_MS, Project
+from tests.unit.core.protection.project import SAVED_MS, Project, build_members
 
 ROUTED = model.ServiceSpec(routes=(model.Route(hosts=("shop.test",)),))
 HOST_PATH = model.Volume(name="files", mount_path="/files", host_path="/srv/files")
@@ -143,3 +144,24 @@ def test_the_summary_reports_a_role_that_awaits_its_removal(is_configured):
     project.put(repository_key(repository), replace(repository, profile=model.VolumeProfile(database="PostgreSQL")))
     (gap,) = (line for line in project.summarize().unprotected if "point-in-time" in line)
     assert ("has not been removed yet" in gap) == is_configured
+
+
+def test_a_folder_is_assessed_like_a_named_volume_and_shown_with_its_path():
+    folder = replace(DATA, claim="dir-db-ac4780", folder="dir-db-ac4780")
+    project = Project().add_database(volumes=(folder,))
+    summary = project.summarize()
+    assert any(line.startswith("volume dir-db-ac4780 (./db) is lost") for line in summary.failures[1].details)
+    assert "these volumes have no scheduled backups: dir-db-ac4780 (./db)" in summary.unprotected
+    assert not any("neither replicated nor backed up" in gap for gap in summary.unprotected)
+
+
+def test_a_lost_majority_names_the_coordinator_that_is_already_down():
+    members = build_members()
+    members[2].healthy = False
+    outcomes = assess_hosts(build_protected().machine, "default", members, NOW_MS, shows_reasons=True)
+    details = {host: outcome.details for outcome in outcomes for host in outcome.hosts}
+    assert details["h2"][1:3] == (
+        "the coordinators lose their majority, so nothing is replaced or deployed",
+        "coordinator h3 is already down, so this would be an additional failure",
+    )
+    assert "already down" not in " ".join(details["h3"])

@@ -1,6 +1,12 @@
 import pytest
 
-from cloudless.core.text.folder_names import describe_volume_name, find_folder_path, list_folder_names
+from cloudless.core.text.folder_names import (
+    add_folder_paths,
+    describe_volume_name,
+    find_folder_path,
+    list_folder_names,
+    split_path_argument,
+)
 
 
 def test_names_of_earlier_releases_show_their_paths():
@@ -28,3 +34,34 @@ def test_other_names_have_no_path(name):
 
 def test_equivalent_paths_have_the_same_names():
     assert list_folder_names("db") == list_folder_names("./db/") == list_folder_names("./x/../db")
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        *((path, ("", path)) for path in (".", "./db", "../x", "~/media", "/srv/db", "./a/./b", "../../x")),
+        ("wiki/./db", ("wiki", "./db")),
+        ("wiki/../x", ("wiki", "../x")),
+        ("wiki/.", ("wiki", ".")),
+        *((name, None) for name in ("db", "wiki/db", "wiki/.data", ".data", "wiki/", "db.data.0", "~x")),
+    ],
+)
+def test_only_an_explicit_path_is_a_path_argument(text, expected):
+    assert split_path_argument(text) == expected
+
+
+@pytest.mark.parametrize(
+    ("message", "expected"),
+    [
+        ("volume DB is lost; restore DB.", "volume DB (./db) is lost; restore DB."),
+        ("run `cloudless volume get DB` for wiki/DB, now", "run `cloudless volume get DB` for wiki/DB (./db), now"),
+        ("./db2 is not in DB.", "./db2 is not in DB (./db)."),
+        ("  cloudless volume export wiki/DB --id 1", None),
+        ("./db is stored in volume DB", None),
+        ("volume DB (./db) is lost", None),
+        ("cannot read /var/lib/DB or DB/file", None),
+    ],
+)
+def test_a_message_gets_the_path_once_and_keeps_its_commands(message, expected):
+    message, expected = (text.replace("DB", "dir-db-ac4780") for text in (message, expected or message))
+    assert add_folder_paths(message) == expected

@@ -134,6 +134,8 @@ def _describe_repository(
         if (withdrawal := find_withdrawal(view, period)) is not None:
             until_ms = period.until_ms if withdrawal.remainder is None else withdrawal.remainder.from_ms
             info.withdrawn_periods.add(from_ms=period.from_ms, until_ms=until_ms)
+    if policy is not None:
+        info.schedule, info.time_zone = policy.schedule, policy.time_zone or "UTC"
     if policy is not None and not catalog.is_paused(view):
         info.next_backup_at_ms = compute_next_backup_ms(view, repository, policy, now_ms) or 0
     return info

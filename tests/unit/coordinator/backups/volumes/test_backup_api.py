@@ -1,5 +1,6 @@
 """Validation, secrecy and permissions in the API for volume backups."""
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -191,3 +192,16 @@ async def test_the_backups_of_replaced_data_are_listed_with_the_command_that_del
         old, current = list_target_items(rig.view, rig.now_ms())
         assert (old.kind, old.size_bytes, current.kind, current.size_bytes) == ("old-backups", 900, "backups", 100)
         assert old.remedy == f"cloudless backup delete default/data --id {replaced_id}"
+
+
+@virtually
+async def test_the_status_has_the_schedule_that_applies_to_each_volume(tmp_path):
+    async with backup_rig(tmp_path) as rig:
+        await rig.protect()
+        await rig.put(keys.CLUSTER, replace(rig.view.cluster, feature_level="0.13"))
+        await rig.enable(hourly=True)
+        policy = catalog.resolve_policy(rig.view, "default", "data")
+        (info,) = (await rig.call("ListVolumeBackups")).repositories
+        assert (policy.hourly, info.schedule, info.time_zone) == (True, "0 3 * * *", "UTC")
+        await rig.put(keys.backup_policy("default", "data"), replace(policy, method="live"))
+        assert (await rig.call("ListVolumeBackups")).repositories[0].schedule == "0 * * * *"

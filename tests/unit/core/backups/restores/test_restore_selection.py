@@ -3,6 +3,8 @@
 import pytest
 
 from cloudless.core import keys
+from cloudless.core.backups.restores.backup_selection import select_by_id, select_newest
+from cloudless.core.backups.volumes.requests import request_verification
 from cloudless.core.model import BackupPolicy
 from cloudless.errors import Conflict, NotFound
 from tests.unit.core.backups.restores.restores import NAME, RestoreStage, snapshot
@@ -90,3 +92,10 @@ def test_a_repeated_command_has_one_effect_after_a_skipped_and_an_interrupted_ba
     stage.finish()
     stage.set_backups(snapshot("interrupted", 3_000, adopted=True), snapshot("automatic", 4_000))
     assert stage.request().change is None
+
+
+def test_a_misspelled_name_is_not_reported_as_a_missing_backup(stage):
+    for select in (select_newest, lambda *volume: select_by_id(*volume, "a1"), request_verification):
+        with pytest.raises(NotFound, match="volume typo does not exist in namespace default") as caught:
+            select(stage.cluster.machine, "default", "typo")
+        assert caught.value.hint == f"these volumes have backups: {NAME}"
