@@ -116,8 +116,8 @@ def up(detach: bool, dry_run: bool, **params: Any) -> None:
     """Build, push and start the services, then follow their logs.
 
     Services that have changed are updated. The command waits until the services are running. Exits with 10 if a service
-    fails or keeps crashing, and with 3 if services are still starting after --wait-timeout. Ctrl-C leaves the services
-    running.
+    fails or keeps crashing, and with 3 if services are still starting after --wait-timeout or cannot start until you
+    act. Ctrl-C leaves the services running.
     """
     if dry_run:
         return dry_run_up(params)

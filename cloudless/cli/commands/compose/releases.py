@@ -60,7 +60,7 @@ def rollback(release: int | None, dry_run: bool, run_jobs: bool, **params: Any) 
 
     The services get their earlier images, settings and configs. Volumes and their data are kept, and so are secrets
     that were rotated with `cloudless secret set`. Exits with 10 if a service fails or keeps crashing, and with 3 if
-    services are still starting after --wait-timeout.
+    services are still starting after --wait-timeout or cannot start until you act.
     """
     from cloudless.cli.compose.terminal_hooks import TerminalHooks
     from cloudless.cli.output.formats import show_result

@@ -36,7 +36,7 @@ def up(dry_run: bool, **params: Any) -> None:
 
     This is the short form of `compose up --build -d`. Only services that have changed are updated. Ctrl-C leaves the
     services running. Exits with 10 if a service fails or keeps crashing, and with 3 if services are still starting
-    after --wait-timeout.
+    after --wait-timeout or cannot start until you act.
     """
     if dry_run:
         deploy.dry_run_up(params)
