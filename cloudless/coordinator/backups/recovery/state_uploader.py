@@ -15,6 +15,7 @@ from cloudless.coordinator.backups.recovery.staging import ReadArtifact, stage_a
 from cloudless.coordinator.backups.state.backups import BackupCreator
 from cloudless.coordinator.backups.volumes.repositories import Repositories
 from cloudless.core import feature_gates
+from cloudless.core.artifacts.artifact_catalog import find_artifact
 from cloudless.core.artifacts.replica_placement import list_reachable
 from cloudless.core.backups.recovery import target_layout as layout
 from cloudless.core.backups.recovery.state_backups import (
@@ -101,7 +102,8 @@ class StateUploader:
                     return
                 await on_stored(entry.key)
             except CloudlessError as error:
-                errors.append(error)
+                if self._is_needed(entry):
+                    errors.append(error)
                 if namespace not in stored:
                     unreadable.add(namespace)
         if errors:
@@ -116,7 +118,11 @@ class StateUploader:
                 await self.repositories.open_states(target, earlier).initialize()
 
     def _is_needed(self, entry: RetainedVersion) -> bool:
-        return entry.live or bool(list_reachable(self.view, entry.version))
+        """A version can be deleted during the upload. The next state then no longer refers to it."""
+        record = entry.artifact.record
+        stored = find_artifact(self.view, record.namespace, record.kind, record.name)
+        version = stored.find(entry.version.digest) if stored is not None else None
+        return version is not None and (entry.live or bool(list_reachable(self.view, version)))
 
     def _open_artifacts(self, target: BackupTargetRecord, namespace: str) -> Repository:
         return self.repositories.open_artifacts(target, namespace, get_generation(self.view))
