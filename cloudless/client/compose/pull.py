@@ -42,7 +42,13 @@ _SERVICE_ONLY_PLACEMENT = ("antiAffinity", "spreadTopology", "group")
 
 
 def pull_images(
-    client: Client, conversion: Conversion, timeout_s: float, hooks: Hooks, *, is_preview: bool = False
+    client: Client,
+    conversion: Conversion,
+    timeout_s: float,
+    hooks: Hooks,
+    *,
+    is_preview: bool = False,
+    pending: bool = False,
 ) -> list[str]:
     """Pull the services' images on all eligible nodes, and return the services whose image was pulled.
 
@@ -54,7 +60,7 @@ def pull_images(
         client, feature_gates.REGISTRY_DIGESTS
     ):  # The lookup fails quickly during an outage, whereas a task would retry.
         resolved = resolve_images(
-            client, conversion, inventory, list(map(_select_image_fields, services.values())), "always"
+            client, conversion, inventory, list(map(_select_image_fields, services.values())), "always", pending=pending
         )
     pulls = {
         service: with_unique_name(build_pull(manifest), "pull")
@@ -95,6 +101,7 @@ def resolve_images(
     pull: str,
     *,
     dry_run: bool = False,
+    pending: bool = False,
 ) -> ResolveImagesResponse:
     """Let the cluster look up the digests of registry images, and report its warnings. `pull` is as in `up --pull`."""
     if not manifests:
@@ -104,7 +111,7 @@ def resolve_images(
         *list_local_images(conversion, inventory),
     ]
     request = ResolveImagesRequest(
-        manifest=dump_manifests(manifests), pull=pull, skipped_images=pushed, dry_run=dry_run
+        manifest=dump_manifests(manifests), pull=pull, skipped_images=pushed, dry_run=dry_run, pending=pending
     )
     response = client.call(RESOLVE_IMAGES, request, timeout_s=RESOLVE_TIMEOUT_S)
     for warning in response.warnings:

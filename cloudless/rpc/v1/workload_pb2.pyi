@@ -370,19 +370,45 @@ class ResolvedImages(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class PulledEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     DIGESTS_FIELD_NUMBER: _builtins.int
+    PULLED_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The digest of each tag that was looked up. A tag that the cluster has already pinned or pulled keeps its digest."""
+
+    @_builtins.property
+    def pulled(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The digest of each tag that was pulled with `pending`. The apply records these as the project's pulls. Since 0.14."""
 
     def __init__(
         self,
         *,
         digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        pulled: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["digests", b"digests"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digests", b"digests", "pulled", b"pulled"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -396,6 +422,7 @@ class ResolveImagesRequest(_message.Message):
     PULL_FIELD_NUMBER: _builtins.int
     SKIPPED_IMAGES_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
+    PENDING_FIELD_NUMBER: _builtins.int
     manifest: _builtins.str
     """The workloads of one namespace. See ApplyWorkloadRequest.manifest."""
     pull: _builtins.str
@@ -404,6 +431,8 @@ class ResolveImagesRequest(_message.Message):
     """
     dry_run: _builtins.bool
     """Look up only the tags that would be pulled, and store nothing."""
+    pending: _builtins.bool
+    """Return the pulls in `images.pulled` instead of recording them, so that only the release deploys them. Since 0.14."""
     @_builtins.property
     def skipped_images(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The images that the caller will push to the cluster."""
@@ -415,10 +444,11 @@ class ResolveImagesRequest(_message.Message):
         pull: _builtins.str = ...,
         skipped_images: _abc.Iterable[_builtins.str] | None = ...,
         dry_run: _builtins.bool = ...,
+        pending: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "manifest", b"manifest", "pull", b"pull", "skipped_images", b"skipped_images"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "manifest", b"manifest", "pending", b"pending", "pull", b"pull", "skipped_images", b"skipped_images"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
