@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from cloudless.core import feature_gates
 from cloudless.core.compose.convert.host_references import list_command_and_env_values
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
+from cloudless.core.volumes.database_server_identity import may_start_server
 
 _DATABASE = re.compile(r"(.*/)?(postgres|postgis|mysql|mariadb|mongo|influxdb|couchdb|neo4j|cassandra)([:@].*)?")
 """Database images that declare a data volume, which Compose preserves across updates even if the file omits it."""
@@ -34,7 +35,7 @@ def list_warnings(
             "these services will not restart after a crash or reboot (the Compose default): "
             f"{', '.join(never_restarted)}; set `restart: unless-stopped` to restart them automatically"
         )
-    if names := [service for service, draft in drafts.items() if _is_database_without_volume(draft)]:
+    if names := [service for service, draft in drafts.items() if _is_database_without_volume(draft, awaited)]:
         subject = "service {} has no volume, so its" if len(names) == 1 else "services {} have no volume, so their"
         yield f"{subject.format(', '.join(names))} data is lost on every update; add a named volume"
     if names := [name for name, draft in drafts.items() if draft.spec.get("internalOnly") and draft["ports"].value]:
@@ -71,9 +72,17 @@ def _collect_names(items: object) -> set[str]:
     return {str(entry.get("name") if isinstance(entry, dict) else entry) for entry in entries}
 
 
-def _is_database_without_volume(draft: ManifestDraft) -> bool:
-    volumes = draft.service.value.get("volumes", ())
-    return bool(_DATABASE.fullmatch(str(draft.spec["image"]))) and all(mount.get("read_only") for mount in volumes)
+def _is_database_without_volume(draft: ManifestDraft, awaited: Collection[str]) -> bool:
+    has_volume = not all(mount.get("read_only") for mount in draft.service.value.get("volumes", ()))
+    if has_volume or not _DATABASE.fullmatch(str(draft.spec["image"])):
+        return False
+    entrypoint, command = draft["entrypoint"].value or (), draft["command"].value or ()
+    if may_start_server(entrypoint, command):
+        return True
+    program = (*entrypoint, *command)[0]
+    is_job = draft.spec.get("schedule") or draft.name in awaited
+    is_wrapper = program.endswith(".sh") and not is_job
+    return is_wrapper or program in ("couchdb", "neo4j", "cassandra")
 
 
 def _is_renamed(draft: ManifestDraft) -> bool:
