@@ -8825,6 +8825,7 @@ class WalStream(_message.Message):
     UPLOADED_UNTIL_MS_FIELD_NUMBER: _builtins.int
     PARENT_ID_FIELD_NUMBER: _builtins.int
     DAMAGED_UNTIL_MS_FIELD_NUMBER: _builtins.int
+    SCAN_FAILING_SINCE_MS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     volume_id: _builtins.str
     node_id: _builtins.str
@@ -8844,6 +8845,8 @@ class WalStream(_message.Message):
     """Set if this is the intact part of that stream before a damaged upload."""
     damaged_until_ms: _builtins.int
     """The uploads up to this time do not belong to the stream, because the last of them was damaged."""
+    scan_failing_since_ms: _builtins.int
+    """The first failed search for the last commit of an ended stream. Since 0.14."""
     @_builtins.property
     def image(self) -> Global___DatabaseImage: ...
     def __init__(
@@ -8862,10 +8865,11 @@ class WalStream(_message.Message):
         uploaded_until_ms: _builtins.int = ...,
         parent_id: _builtins.str = ...,
         damaged_until_ms: _builtins.int = ...,
+        scan_failing_since_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["image", b"image"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archived_until_ms", b"archived_until_ms", "damaged_until_ms", b"damaged_until_ms", "end_reason", b"end_reason", "first_segment", b"first_segment", "history", b"history", "id", b"id", "image", b"image", "node_id", b"node_id", "parent_id", b"parent_id", "segment_bytes", b"segment_bytes", "started_at_ms", b"started_at_ms", "uploaded_until_ms", b"uploaded_until_ms", "volume_id", b"volume_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archived_until_ms", b"archived_until_ms", "damaged_until_ms", b"damaged_until_ms", "end_reason", b"end_reason", "first_segment", b"first_segment", "history", b"history", "id", b"id", "image", b"image", "node_id", b"node_id", "parent_id", b"parent_id", "scan_failing_since_ms", b"scan_failing_since_ms", "segment_bytes", b"segment_bytes", "started_at_ms", b"started_at_ms", "uploaded_until_ms", b"uploaded_until_ms", "volume_id", b"volume_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

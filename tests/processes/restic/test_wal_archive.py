@@ -88,8 +88,8 @@ class Log:
         dependencies = SimpleNamespace(replica=self.stage.cluster, repositories=self.repositories, clock=clock)
         self.context = WalContext(dependencies, self, "default", record.id)
         measure = AsyncMock(side_effect=lambda stream: 0 if stream.end_reason else self.now_ms)
-        keeper = SimpleNamespace(is_streaming=True, measure_received_ms=measure)
-        self.archiver = archiver.Archiver(self.context, keeper)
+        self.keeper = SimpleNamespace(is_streaming=True, measure_received_ms=measure)
+        self.archiver = archiver.Archiver(self.context, self.keeper)
 
     async def commit(self, change):
         return not self.stage.cluster.commit([change])
@@ -218,9 +218,14 @@ async def test_the_end_of_a_log_becomes_restorable_when_a_failed_scan_is_repeate
     assert not log.spool.exists()
 
 
-async def test_a_scan_that_fails_for_a_day_is_a_gap(log, monkeypatch):
+@pytest.mark.parametrize(("level", "has_new_leader"), [("0.13", False), ("0.14", True)])
+async def test_a_scan_that_fails_for_a_day_is_a_gap(log, monkeypatch, level, has_new_leader):
+    log.stage.cluster.put(keys.CLUSTER, replace(log.context.view.cluster, feature_level=level))
     await end_with_failed_scan(log, monkeypatch)
+    assert bool(log.context.record.wal.streams[0].scan_failing_since_ms) == (level == "0.14")
     log.now_ms += 23 * HOUR_MS
+    if has_new_leader:
+        log.archiver = archiver.Archiver(log.context, log.keeper)
     assert not await log.context.attempt("upload_error", log.archiver.upload())
     log.now_ms += HOUR_MS
     assert await log.context.attempt("upload_error", log.archiver.upload())

@@ -10,6 +10,7 @@ from cloudless.coordinator.backups.volumes.agent_calls import read_result
 from cloudless.coordinator.backups.volumes.snapshot_listing import require_target_data
 from cloudless.coordinator.backups.wal.context import WalContext
 from cloudless.coordinator.backups.wal.stream_keeper import StreamKeeper
+from cloudless.core import feature_gates
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.base_backups import DAY_MS, list_streams
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
@@ -20,6 +21,8 @@ from cloudless.core.backups.wal.periods import is_upload_awaited
 from cloudless.core.backups.wal.sources import find_server_task
 from cloudless.core.model import BackupRepository
 from cloudless.core.model.storage.wal_archive import WalStream
+from cloudless.core.state.cluster_view import feature_level_of
+from cloudless.core.versions import has_reached
 from cloudless.core.volumes.standby_state import find_standby
 from cloudless.core.volumes.status import find_tasks_using
 from cloudless.errors import BackupError, BackupVerificationFailed, CloudlessError
@@ -34,7 +37,7 @@ STANDBY_AGE_MAX_S = 600.0
 """The log is not kept for the replay onto an older standby."""
 KEEP_MARGIN_S = 30.0
 SCAN_RETRY_MS = DAY_MS
-"""How long a leader keeps the files of an ended stream whose last commit cannot be found."""
+"""How long a node keeps the files of an ended stream whose last commit cannot be found."""
 CHECK_PARTS = 28
 """A check blocks the uploads, so it reads only one of this many parts."""
 
@@ -148,10 +151,17 @@ class Archiver:
         """Raise BackupError, which keeps the stream's files for another scan, or record a gap after the time limit."""
         context, now_ms = self._context, self._context.now_ms()
         message = f"cannot find the last commit in the log on node {stream.node_id}: {cause}"
-        since_ms = self._scan_failing_since_ms.setdefault(stream.id, now_ms) if stream.end_reason else now_ms
-        if now_ms - since_ms < SCAN_RETRY_MS:
+        if not stream.end_reason or now_ms - await self._record_failed_scan(stream, now_ms) < SCAN_RETRY_MS:
             raise BackupError(message)
         await context.update(streams.record_loss, stream.id, message, now_ms)
+
+    async def _record_failed_scan(self, stream: WalStream, now_ms: int) -> int:
+        """Return the time of the first failure. It is stored, so that the limit does not restart with each leader."""
+        since_ms = stream.scan_failing_since_ms or self._scan_failing_since_ms.setdefault(stream.id, now_ms)
+        may_store = has_reached(feature_level_of(self._context.view), feature_gates.STORED_SCAN_FAILURES)
+        if may_store and not stream.scan_failing_since_ms:
+            await self._context.update(streams.update_stream, stream.id, scan_failing_since_ms=since_ms)
+        return since_ms
 
     async def _initialize(self, archive: BackupRepository) -> None:
         view = self._context.view

@@ -39,6 +39,8 @@ class WalStream(Evolving):
     """Set if this is the intact part of that stream before a damaged upload. Its uploads and bases have that ID."""
     damaged_until_ms: int = 0
     """The uploads up to this time do not belong to the stream, because the last of them was damaged."""
+    scan_failing_since_ms: int = 0
+    """The time of the first failed search for the last commit, after the stream has ended."""
 
     @property
     def original_id(self) -> str:
