@@ -13,7 +13,7 @@ from cloudless.coordinator.api.releases.handlers import parse_namespace
 from cloudless.core.state.cluster_view import Node
 from cloudless.core.tasks.node_features import BE_REACHED
 from cloudless.core.volumes.restore_state import is_waiting_for_restore
-from cloudless.core.volumes.volume_lookup import find_copies, find_volume
+from cloudless.core.volumes.volume_lookup import find_undismissed_copies, find_volume
 from cloudless.errors import CloudlessError, TooLarge
 from cloudless.rpc.v1.agent_pb2_grpc import AgentVolumeServiceStub
 from cloudless.rpc.v1.common_pb2 import ReadOptions
@@ -74,7 +74,7 @@ class VolumeSearch:
     ) -> FindDatabasesResponse | None:
         stored = find_volume(self._view, self._namespace, name)
         if stored is None:
-            return None if find_copies(self._view, self._namespace, name) else FindDatabasesResponse()
+            return None if find_undismissed_copies(self._view, self._namespace, name) else FindDatabasesResponse()
         is_upgrading = stored.record.restore is not None and stored.record.restore.upgrade is not None
         if is_waiting_for_restore(self._view, stored.record) and not is_upgrading:
             return None
