@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import os
 import signal
 import time
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
@@ -18,6 +20,7 @@ from cloudless.adapters.docker.container_config import (
     MIB,
     container_name,
 )
+from cloudless.adapters.host.procfs import start_ticks
 from cloudless.core.model import Instance
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.tasks.resource_usage import UNKNOWN, Usage
@@ -108,11 +111,18 @@ def explain_engine_stop(instance: Instance) -> Instance:
 
 def explain_host_stop(instance: Instance) -> Instance:
     """Add the cause to the exit of a container that was started before the host booted and was terminated."""
-    booted_ms = (time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)) * 1000
-    if instance.running or instance.message or instance.started_at_ms >= booted_ms:
+    if instance.running or instance.message or instance.started_at_ms >= _read_boot_ms():
         return instance
     instance = replace(instance, interrupted=True)
     return _mark_interrupted(instance, "a shutdown or reset of the host") if _was_terminated(instance) else instance
+
+
+def _read_boot_ms() -> float:
+    """Return when the init process started. A host that is a system container reboots without a new kernel."""
+    init_s = 0.0
+    with suppress(OSError):
+        init_s = (start_ticks(1) or 0) / os.sysconf("SC_CLK_TCK")
+    return (time.time() - time.clock_gettime(time.CLOCK_BOOTTIME) + init_s) * 1000
 
 
 def explain_external_stop(instance: Instance) -> Instance:

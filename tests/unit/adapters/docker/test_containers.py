@@ -6,7 +6,9 @@ The engine is scripted.
 from __future__ import annotations
 
 import asyncio
+import os
 import signal
+import time
 from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
 from typing import Any
@@ -15,9 +17,9 @@ from unittest import mock
 import docker  # noqa: F401 - so that no call's time goes into loading it
 import pytest
 
-from cloudless.adapters.docker import DockerExecutor, Engine, EngineLimits
+from cloudless.adapters.docker import DockerExecutor, Engine, EngineLimits, container_state
 from cloudless.adapters.docker.lifecycle.monitor import OOM_POLL_DELAYS_S, UNLIMITED_OOM_POLLS
-from cloudless.core.model import Limits, TaskSpec
+from cloudless.core.model import Instance, Limits, TaskSpec
 from cloudless.errors import PermanentError
 from cloudless.ports import StartRequest
 from tests.unit.adapters.docker.scripted_engine import BEGAN_S, ScriptedEngine, serving
@@ -221,3 +223,11 @@ async def test_a_killed_container_is_inspected_for_longer_if_it_has_a_memory_lim
         container["State"]["ExitCode"] = 137
         ended = await agent.executor.wait(task_id, 1)
         assert (ended.signal, ended.message, looks_at(scripted, name)) == (signal.SIGKILL, message, looks)
+
+
+def test_the_reboot_of_a_system_container_counts_as_a_host_failure(monkeypatch):
+    exited = Instance(task_id="t", attempt=1, running=False, exit_code=255, started_at_ms=int(time.time() * 1000) - 500)
+    assert not container_state.explain_host_stop(exited).interrupted
+    now_ticks = time.clock_gettime(time.CLOCK_BOOTTIME) * os.sysconf("SC_CLK_TCK")
+    monkeypatch.setattr(container_state, "start_ticks", lambda _: now_ticks)
+    assert container_state.explain_host_stop(exited).interrupted
