@@ -15,7 +15,7 @@ from cloudless.client.progress import report, warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.project_workloads import mounts_volume
 from cloudless.core.volumes.database_server_identity import may_start_server
-from cloudless.errors import NotFound, WaitTimeout
+from cloudless.errors import UserError, WaitTimeout
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.workload_pb2 import Workload
 
@@ -35,7 +35,7 @@ def wait_for_workloads(client: Client, volumes: Sequence[PersistentVolume], time
     causes = WaitCauses(timeout_s)
 
     def describe_start(name: str) -> str:
-        with suppress(NotFound):
+        with suppress(UserError):  # The workload was deleted in the meantime.
             response = get_rollout(client, namespace, name)
             return causes.check(response, "; ".join(response.hindrances) or "starting")
         return "starting"

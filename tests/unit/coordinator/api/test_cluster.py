@@ -38,6 +38,6 @@ async def test_a_cluster_whose_tasks_only_crash_is_not_called_healthy() -> None:
         await cluster.put(keys.task_observed("t1"), crashing)
         said = await ask()
         assert said.health == "degraded"
-        assert list(said.problems) == ["default/web keeps failing: BACKOFF"]
+        assert list(said.problems) == ["default/web keeps failing: exit code 1"]
         assert len(said.task_problems) == 1
         assert set(said.task_problems) <= set(said.problems)
