@@ -8,6 +8,7 @@
     <path>/etcd.pid           identifies the running etcd, so it can be adopted if the coordinator is killed
     <path>/etcd.environment   exists while etcd depends on variables that are only valid while its coordinator runs
     <path>/etcd.log           etcd's output; older output is in etcd.log.1
+    <path>/disk.reserve       an empty file whose blocks let etcd start on a full disk
     <path>/etcd/              etcd's write-ahead log and database
 
 The coordinator holds the lock, and etcd never inherits it. Otherwise an orphaned etcd would prevent the next
@@ -20,6 +21,7 @@ import fcntl
 import json
 import os
 import socket
+from contextlib import suppress
 from pathlib import Path
 
 from cloudless.errors import DataDirLocked, HostNotReady
@@ -38,6 +40,8 @@ class DataDir:
                 hint="set CLOUDLESS_DATA_DIR to a directory that this user can write to",
             ) from error
         self.etcd_dir = self.path / "etcd"
+        self.database = self.etcd_dir / "member" / "snap" / "db"
+        self.reserve = self.path / "disk.reserve"
         self.log_file = self.path / "etcd.log"
         self.pidfile = self.path / "etcd.pid"
         self.marker = self.path / "member.json"
@@ -62,8 +66,9 @@ class DataDir:
                 f"data directory {self.path} is locked by another process: {owner}",
                 hint="stop that process, or set CLOUDLESS_DATA_DIR to a different directory",
             ) from error
-        os.ftruncate(handle, 0)
-        os.pwrite(handle, json.dumps({"pid": os.getpid(), "host": socket.gethostname()}).encode(), 0)
+        owner_record = json.dumps({"pid": os.getpid(), "host": socket.gethostname()}).encode()
+        with suppress(OSError):  # The content is only informational, and the disk may be full.
+            os.ftruncate(handle, os.pwrite(handle, owner_record, 0))
         self._lock_handle = handle
 
     def unlock(self) -> None:

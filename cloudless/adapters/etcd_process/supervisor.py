@@ -28,6 +28,7 @@ from typing import Protocol
 
 from cloudless.adapters.etcd_process import logfile
 from cloudless.adapters.etcd_process.datadir import DataDir
+from cloudless.adapters.etcd_process.disk_reserve import release_reserve_if_full, renew_reserve
 from cloudless.adapters.etcd_process.health_probe import is_responsive
 from cloudless.adapters.etcd_process.membership_marker import Marker, MarkerState, last_run_version
 from cloudless.adapters.etcd_process.pidfile import ProcessIdentity, find_orphan, identify, write_pidfile
@@ -268,6 +269,8 @@ class MemberSupervisor:
         logfile.rotate(self._datadir.log_file)
         self._log_start_bytes = self._log_size_bytes()
         argv = self._argv()
+        if release_reserve_if_full(self._datadir):
+            self._log.warning(f"deleted {self._datadir.reserve}, because the disk is too full to start etcd")
         try:
             self._record_environment()
             environment = {**self._base_environment, **self._extra_environment}
@@ -345,6 +348,7 @@ class MemberSupervisor:
                 await self.probe(_PROBE_TIMEOUT_S)
                 await self._wait_for_exit(process, _PROBE_PERIOD_S)
             else:
+                await asyncio.to_thread(renew_reserve, self._datadir)
                 await self._rotate_log()
                 await self._wait_for_exit(process, _LOG_CHECK_PERIOD_S)
 

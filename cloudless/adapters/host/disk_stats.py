@@ -21,12 +21,16 @@ PROBE_S = 0.6
 
 @dataclass(frozen=True, slots=True)
 class DiskSpace:
-    """The capacity of a file system, and the free space that is available to unprivileged users."""
+    """The capacity of a file system, and the free space that is available to unprivileged users.
+
+    `root_free_bytes` includes the space that only root may use, which is 5% of an ext4 file system by default.
+    """
 
     free_bytes: int
     total_bytes: int
     free_inodes: int
     total_inodes: int
+    root_free_bytes: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +53,11 @@ def measure_space(path: Path) -> DiskSpace:
         path = path.parent
     status = os.statvfs(path)
     return DiskSpace(
-        status.f_bavail * status.f_frsize, status.f_blocks * status.f_frsize, status.f_favail, status.f_files
+        free_bytes=status.f_bavail * status.f_frsize,
+        total_bytes=status.f_blocks * status.f_frsize,
+        free_inodes=status.f_favail,
+        total_inodes=status.f_files,
+        root_free_bytes=status.f_bfree * status.f_frsize,
     )
 
 

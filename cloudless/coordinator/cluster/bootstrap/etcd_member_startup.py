@@ -18,6 +18,7 @@ from cloudless import __version__
 from cloudless.adapters.etcd.admin_client import EtcdAdmin, MemberStatus
 from cloudless.adapters.etcd.store import EtcdStore
 from cloudless.adapters.etcd_process.datadir import DataDir
+from cloudless.adapters.etcd_process.disk_reserve import is_full
 from cloudless.adapters.etcd_process.membership_marker import Marker, MarkerState
 from cloudless.adapters.etcd_process.peer_relay import Relay
 from cloudless.adapters.etcd_process.raft_progress import LogProgress
@@ -169,16 +170,19 @@ class MemberStarter:
         marker = Marker.read(self._datadir.marker)
         self._check_cluster(marker, status.cluster_id)
         self.cluster_id = f"{status.cluster_id:x}"
-        replace(
+        updated = replace(
             marker,
             state=MarkerState.BOOTSTRAPPED,
             node_id=self._settings.node_id,
             member_id=f"{status.member_id:x}",
             cluster_id=self.cluster_id,
-        ).write(self._datadir.marker)
+        )
+        if updated != marker:  # An ordinary restart writes nothing, so it works on a full disk.
+            updated.write(self._datadir.marker)
         # Save the address now, because the node may be stopped and moved before the first periodic progress update.
         progress = LogProgress.read(self._datadir.progress)
-        replace(progress, peer_url=self.config.peer_advertise_url).write(self._datadir.progress)
+        if progress.peer_url != self.config.peer_advertise_url:
+            replace(progress, peer_url=self.config.peer_advertise_url).write(self._datadir.progress)
         logger.info("member {:x} is a voter in cluster {:x}", status.member_id, status.cluster_id)
 
     async def _poll_until_voting(self) -> MemberStatus:
@@ -251,6 +255,9 @@ class MemberStarter:
             except MemberFailed as error:
                 if not self._datadir.has_wal():
                     raise
+                if is_full(self._datadir):
+                    hint = f"free 200 MB on the disk that contains {self._datadir.path}, but never delete files there"
+                    raise MemberFailed(error.message, hint=hint) from error
                 raise MemberFailed(
                     error.message,
                     hint=f"if the etcd data is corrupt, empty the directory {self._datadir.etcd_dir} and "
