@@ -175,8 +175,7 @@ class PerNodeReconciler(SlotReconciler):
 
     node_slots: NodeSlots = field(default_factory=lambda: NodeSlots(TaskInventory(0, {}, (), ()), {}, (), {}))
 
-    def reconcile(self) -> None:
-        """Plan all task starts and stops for the workload."""
+    def _plan_slots(self) -> None:
         for task in self.inventory.foreign:
             if task.active:
                 self.capacity.mark_stopping(task)

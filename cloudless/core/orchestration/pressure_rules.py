@@ -5,12 +5,12 @@ Neither kind of pressure may turn a replacement into an outage:
 - A node under memory pressure can still start tasks, and a restart often frees the memory. It gets no new replicas, but
   it gets the next task of an existing replica if no other node fits.
 - A node with a full disk cannot start tasks. An outdated task therefore keeps running there until some node can start
-  its replacement.
+  its replacement, unless its own container fills the disk (`disk_reclaim`).
 """
 
 from __future__ import annotations
 
-from cloudless.core.model.node_condition import DISK_PRESSURE, INODE_PRESSURE, LAST_RESORTS
+from cloudless.core.model.node_condition import DISK_PRESSURE, INODE_PRESSURE, LAST_RESORTS, DiskDiagnosis
 from cloudless.core.orchestration.condition_evictions import describe_condition
 from cloudless.core.orchestration.task_inventory import Occupant
 from cloudless.core.scheduling import FreeCapacity, PlacementRequest
@@ -48,3 +48,9 @@ def describe_full_disk_of(view: View, occupant: Occupant) -> Wait:
     """Describe the disk problem of the node on which a task is running. Return "" for a task that is not running."""
     full_disk = describe_full_disk(view.nodes[occupant.task.desired.node_id]) if occupant.running else ""
     return WaitReason.NODE_CONDITION.describe(full_disk)
+
+
+def find_disk_diagnosis(node: Node) -> DiskDiagnosis | None:
+    """Return the measurements of a reachable node whose disk is full or has a warning."""
+    conditions = node.info.conditions if node.info is not None and node.reachable else ()
+    return next((condition.disk for condition in conditions if condition.kind == DISK_PRESSURE), None)

@@ -19,7 +19,8 @@ The action depends on what a slot contains::
                                 the successor terminates or does not become available in time
     a sidecar without an owner  stop the task, and start a replacement next to another owner (see `sidecars`)
     an outdated task            follow the rollout strategy. RECREATE stops all tasks before it starts any new task.
-                                A task that stops first waits until its node has the new image (see `prefetch`)
+                                A task that stops first waits until its node has the new image (see `prefetch`).
+                                A task whose container fills the disk stops first (see `disk_reclaim`)
 
 A slot with persistent volumes (`core.volumes.task_binding`) can only be filled on the node that stores them. Its task
 therefore keeps running while that node could not accept a replacement. If the node is unreachable, the slot waits until
@@ -43,8 +44,9 @@ BLUE_GREEN, every slot may have a second task, and no old task is stopped.
 With `preferStartFirst` and no surge, as many slots as may be unavailable get a second task instead (see
 `update_order`). A new task that has finished stops no outdated task, in its own slot or in any other.
 
-The limits can be exceeded in two cases. A drain or a rebalance adds one task for each task that it moves. Lost tasks
-are not counted, although they may keep running until their node reconnects.
+The limits can be exceeded in three cases. A drain or a rebalance adds one task for each task that it moves. Lost tasks
+are not counted, although they may keep running until their node reconnects. A task that fills its node's disk stops
+regardless of the availability, because the update could never continue otherwise.
 """
 
 from __future__ import annotations
@@ -54,10 +56,13 @@ from dataclasses import dataclass, field, replace
 
 from cloudless.core.backups.volumes.restore_advice import suggest_restore
 from cloudless.core.model import RestartCondition, RolloutStrategy, TaskState
+from cloudless.core.model.node_condition import DISK_PRESSURE
+from cloudless.core.orchestration import disk_reclaim
 from cloudless.core.orchestration.condition_evictions import is_run_once_job
 from cloudless.core.orchestration.groups.group_placement import GroupPlacement, find_group_blocker, plan_group_placement
 from cloudless.core.orchestration.node_downtime import REMOVED_S
 from cloudless.core.orchestration.placement_requests import build_placement_request
+from cloudless.core.orchestration.prefetch.prefetch_status import has_run_out_of_space
 from cloudless.core.orchestration.prefetch.recreate_hold import find_pinned_task_id, hold_running_generation
 from cloudless.core.orchestration.pressure_rules import (
     describe_full_disk_of,
@@ -154,6 +159,13 @@ class SlotReconciler(StopPlanner):
 
     def reconcile(self) -> None:
         """Plan all task starts and stops for the workload."""
+        self._plan_slots()
+        if not self.changes:
+            self.changes.extend(disk_reclaim.plan_discards(self.view, self.workload.record, self.stamp))
+        if not self.changes and (self.unplaced or self.waiting):
+            self._unblock_full_disks()
+
+    def _plan_slots(self) -> None:
         spec = self.workload.record.spec
         for task in self.inventory.foreign:
             if task.active:
@@ -202,6 +214,45 @@ class SlotReconciler(StopPlanner):
             self._plan_recreate([o for o in outgoing_tasks if o.occupant.task.id != pinned_id], vacant)
         else:
             self._plan_rolling_update(kept, outgoing_tasks, vacant)
+
+    def _unblock_full_disks(self) -> None:
+        """If a full disk blocks an update, stop one task whose container fills it, or report how to free it."""
+        is_stalled = bool(self.unplaced or self.blockers)
+        blocked = list(disk_reclaim.list_blocked_tasks(self.view, self.inventory, is_stalled=is_stalled))
+        stoppable = next((outgoing.occupant for outgoing in blocked if self._may_stop_to_free_disk(outgoing)), None)
+        if stoppable is not None:
+            if not self._request_images([stoppable]):
+                self._stop(stoppable, "the task is outdated and must stop first, because its container fills the disk")
+        elif blocked:
+            old_tasks = [outgoing.occupant.task for outgoing in blocked]
+            self._report_full_disk(disk_reclaim.advise_on_update(self.view, self.workload.record, old_tasks))
+        elif self.unplaced and (advice := disk_reclaim.advise_on_placement(self.view)):
+            self._report_full_disk(advice)
+
+    def _report_full_disk(self, advice: str) -> None:
+        self.blockers.append(advice)
+        self.waiting.insert(0, WaitReason.NODE_CONDITION.describe(advice))  # Clients show only the first wait.
+
+    def _may_stop_to_free_disk(self, outgoing: OutgoingTask) -> bool:
+        """Return whether the replacement could start on the same node after the old container has been removed."""
+        slot, old = outgoing.slot, outgoing.occupant
+        if (
+            self.limits.side_by_side
+            or self.limits.awaits_dependencies
+            or slot.outcome.done
+            or slot.outcome.resume_in_s > 0
+        ):
+            return False
+        if not disk_reclaim.fills_disk(self.view, old.task) or has_run_out_of_space(self.view, old):
+            return False
+        if disk_reclaim.may_pass_on_files(self.view, self.workload.record, old.task):
+            return False
+        if len(slot.occupants) > 1:
+            return disk_reclaim.has_waiting_replacement(slot, old)
+        if self._binding(slot).wait_reason or self._group_placement().wait_reason:
+            return False
+        request = replace(self._build_request(StartRequest(slot, "")), accepts_last_resort=True)
+        return disk_reclaim.fits_after_removal(request, old.task, self.capacity)
 
     def _hold_running_generation(self, slots: Sequence[Slot], waiting: Sequence[Occupant]) -> bool:
         record, now_ms = self.workload.record, self.stamp.now_ms
@@ -556,6 +607,7 @@ class SlotReconciler(StopPlanner):
             reason = describe_blocking_task(self.view, binding)
         self.volume_conflict = self.volume_conflict or binding.conflict
         reason = reason or self._bind_to_owner(start_request.slot, binding)
+        reason = reason or self._wait_for_freed_disk(start_request.slot, binding)
         if not reason:
             reason = (
                 self._group_placement().wait_reason or self._choose_claim_node(start_request.slot, binding).wait_reason
@@ -564,6 +616,15 @@ class SlotReconciler(StopPlanner):
         allowed = self._proceed_unless_blocked(start_request.slot, reason)
         self._volumes_being_created.update(binding.new_volumes if allowed else ())
         return allowed and self._may_write(start_request.slot)
+
+    def _wait_for_freed_disk(self, slot: Slot, binding: Binding) -> Wait:
+        """Keep a replica from leaving the node that may store its data while that node removes a large container."""
+        if not any(DISK_PRESSURE in node_class.conditions for node_class in self.capacity.groups_by_class):
+            return NO_WAIT
+        node_id = find_previous_node(self.view, self.workload.record, self._template(slot.target), slot.number, binding)
+        if not disk_reclaim.is_being_freed(self.view, node_id):
+            return NO_WAIT
+        return WaitReason.NODE_CONDITION.describe(f"node {node_id} is removing a container to free its disk")
 
     def _bind_to_owner(self, slot: Slot, binding: Binding) -> Wait:
         """Choose the owner if a slot's next task is a sidecar. Return why the task must wait, or ""."""
