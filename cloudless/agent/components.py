@@ -70,6 +70,7 @@ from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.actions.task_cutoff import TaskCutoff
 from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.container_checks import ContainerChecks
+from cloudless.agent.tasks.container_files import ContainerFiles
 from cloudless.agent.tasks.docker_health import DockerHealth
 from cloudless.agent.tasks.docker_monitor import DockerMonitor
 from cloudless.agent.tasks.executor_request_builder import get_probe_address
@@ -88,6 +89,8 @@ from cloudless.agent.tasks.preview_usage import PreviewUsage
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.resource_usage import UsageMeter, measure_tasks
 from cloudless.agent.tasks.runner import TaskRunner
+from cloudless.agent.usage_history.disk_diagnosis import DiskDiagnoser
+from cloudless.agent.usage_history.disk_growth import GrowthMonitor
 from cloudless.agent.usage_history.disk_survey import DiskSurveyor
 from cloudless.agent.usage_history.recorder import UsageRecorder
 from cloudless.agent.usage_history.resource_sampler import ResourceSampler
@@ -253,6 +256,11 @@ class Components:
         self.usage = UsageRecorder(data_dir, ResourceSampler(self.runner, self.clock), routes, self.clock)
         self.stack.push_async_callback(self.usage.save)
         self.disk_surveyor = DiskSurveyor(data_dir, self.disk_space, self.runner, self.clock)
+
+    def build_disk_diagnoser(self) -> DiskDiagnoser:
+        containers = ContainerFiles(self.runner, self.disk_space, self.clock)
+        growth = GrowthMonitor(self.settings.data_dir, self.disk_space, self.runner, containers, self.clock)
+        return DiskDiagnoser(self.disk_space, growth, self.disk_surveyor, containers, self.clock)
 
     def _find_namespace(self, task_id: str) -> str | None:
         task = self.runner.tasks.get(task_id)

@@ -123,7 +123,7 @@ class PreviewGuard:
         if now_s < self._low_memory_until_s:
             return "previews are stopped on this node, because it is low on memory"
         await self.disks.check()
-        if self.disks.list_conditions() or await self._is_pool_low():
+        if self.disks.has_shortage() or await self._is_pool_low():
             return "previews are stopped on this node, because it is low on disk space"
         return ""
 

@@ -65,7 +65,7 @@ def list_loops(agent: Components) -> list[Coroutine[Any, Any, None]]:
         agent.build_space_reclaimer().run(),
         agent.logs.run(),
         agent.usage.run(),
-        agent.disk_surveyor.run(),
+        agent.build_disk_diagnoser().run(),
         agent.service_faults.run(),
         agent.trash.run(),
         agent.pool.run(),

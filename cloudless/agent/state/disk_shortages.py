@@ -6,6 +6,7 @@ its threshold by a margin, so that a disk near a threshold does not flap.
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -16,6 +17,9 @@ INODES_RESERVED = 1_000
 WARNING_HEADROOM_MAX_MB = 10 * 1024
 WARNING_HEADROOM_MAX_INODES = 100_000
 MARGIN_MAX_MB = 64
+START_MAX_MB = 256
+"""The space for a new container, and for what other tasks write until it has started."""
+_SPACE_FIX = "Free up space on the disk or enlarge it; `cloudless node top --disk` shows what uses it"
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,12 +27,14 @@ class Shortage:
     """A problem with the file system that contains `path`.
 
     `fault` is the reason why no task can start, or "" for a warning. Unlike the condition, it contains measurements.
+    `missing_bytes` is the amount of container data whose deletion would end the fault, or 0 if no amount would.
     """
 
     path: Path
     condition: NodeCondition
     fault: str = ""
     lacks_space: bool = False
+    missing_bytes: int = 0
 
 
 def build_failure(path: Path, fault: str, kind: str = DISK_PRESSURE) -> Shortage:
@@ -55,9 +61,28 @@ def find_space_shortage(path: Path, space: DiskSpace, reserve_mb: int, previous:
         message, fault = f"{disk} is almost full: its free space fell below {warning_mb}Mi", ""
     else:
         return None
-    fix = "Free up space on the disk or enlarge it; `cloudless node top --disk` shows what uses it"
-    condition = NodeCondition(kind=DISK_PRESSURE, message=message, fix=fix, warning=not fault)
+    condition = NodeCondition(kind=DISK_PRESSURE, message=message, fix=_SPACE_FIX, warning=not fault)
     return Shortage(path, condition, fault, lacks_space=True)
+
+
+def build_forecast(path: Path, horizon: str) -> Shortage:
+    message = f"the disk that contains {path} is filling up, and could be full within {horizon}"
+    condition = NodeCondition(kind=DISK_PRESSURE, message=message, fix=_SPACE_FIX, warning=True)
+    return Shortage(path, condition, lacks_space=True)
+
+
+def estimate_missing_bytes(space: DiskSpace, reserve_mb: int, root_reserve_bytes: int | None) -> int:
+    """Return how much must be deleted from a full disk before a task can start. The result changes in large steps.
+
+    Containers that run as root also fill the space that the file system reserves for root. That part of a deletion
+    does not become free. Its size cannot be read from a full disk, so it may be unknown.
+    """
+    if root_reserve_bytes is None:
+        root_reserve_bytes = space.total_bytes // 16
+    step_bytes = max(1, min(MARGIN_MAX_MB << 20, space.total_bytes // 50))
+    required_bytes = (reserve_mb << 20) + step_bytes + min(START_MAX_MB << 20, space.total_bytes // 20)
+    free_bytes = space.free_bytes or min(0, space.root_free_bytes - root_reserve_bytes)
+    return math.ceil((required_bytes - free_bytes) / step_bytes) * step_bytes
 
 
 def find_inode_shortage(path: Path, space: DiskSpace, previous: Shortage | None) -> Shortage | None:

@@ -26,13 +26,11 @@ from cloudless.core.monitoring.disk_usage.measurements import (
     UNKNOWN_SIZE,
     Measurement,
     Usage,
-    describe_largest,
+    merge_measurements,
 )
 from cloudless.errors import CloudlessError
 from cloudless.ports import Clock
 
-POLL_PERIOD_S = 20.0
-REPEAT_PERIOD_S = 6 * 3600.0
 _DIRECTORIES = {
     Usage.PUSHED: ("artifacts", FOLDERS),
     Usage.STORED_BACKUPS: (DIRECTORY_NAME,),
@@ -58,19 +56,14 @@ class DiskSurveyor:
             self._survey = asyncio.create_task(self._measure_disks(), name="disk-survey")
         return await asyncio.shield(self._survey)
 
-    async def run(self) -> None:
-        """Add the largest share to the warning about each disk that is low on space."""
-        due_s = 0.0
-        while True:
-            await self._clock.sleep(POLL_PERIOD_S)
-            if not (paths := self._disks.list_filling_paths()):
-                self._disks.usage_notes, due_s = {}, 0.0
-            elif self._clock.monotonic_s() >= due_s:
-                due_s = self._clock.monotonic_s() + REPEAT_PERIOD_S
-                survey = await self.survey()
-                for path in paths:
-                    with suppress(OSError):
-                        self._disks.usage_notes[path] = describe_largest(survey.get(await _read_device(path), ()))
+    async def find_largest(self, path: Path) -> Measurement | None:
+        """Return the largest item on the disk that contains `path`."""
+        survey = await self.survey()
+        with suppress(OSError):
+            measurements = merge_measurements(survey.get(await _read_device(path), ()))
+            known = [measured for measured in measurements if measured.size_bytes > 0]
+            return max(known, key=lambda measured: measured.size_bytes, default=None)
+        return None
 
     async def _measure_disks(self) -> Survey:
         self._deadline_s = self._clock.monotonic_s() + SURVEY_TIMEOUT_S

@@ -220,6 +220,8 @@ class AgentAdmission:
         conditions = truncate_conditions(info.conditions) if has_reached(level, feature_gates.NODE_CONDITIONS) else ()
         if not has_reached(level, feature_gates.DISK_FAILOVERS):
             conditions = tuple(replace(condition, unwritable_ms=0) for condition in conditions)
+        if not has_reached(level, feature_gates.DISK_DIAGNOSIS):
+            conditions = tuple(replace(condition, disk=None) for condition in conditions)
         return replace(
             info,
             network=network and truncate_network_status(network),
@@ -270,6 +272,7 @@ def _has_withheld_fields(reported: NodeInfo, storable: NodeInfo) -> bool:
     return (
         reported.devices != storable.devices
         or bool(reported.conditions) != bool(storable.conditions)
+        or any(c.disk for c in reported.conditions) != any(c.disk for c in storable.conditions)
         or reported.memory_reserve_mb != storable.memory_reserve_mb
         or reported.memory_used_percent != storable.memory_used_percent
     )

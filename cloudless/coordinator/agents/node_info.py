@@ -10,6 +10,7 @@ import dataclasses
 from cloudless.core.model import HeldVolume, NodeCondition, NodeInfo, NodeNetwork
 from cloudless.core.model.network.encryption import NodeTunnel
 from cloudless.core.model.network.service_fault import FAULT_TASKS_MAX, SERVICE_FAULTS_MAX, ServiceFault
+from cloudless.core.model.node_condition import CONTAINERS_MAX, DiskDiagnosis
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.volumes.names import NODE_TRASH_MAX, NODE_VOLUMES_MAX, is_valid_name
 from cloudless.errors import FieldViolation, InvalidSpec
@@ -138,8 +139,19 @@ def truncate_conditions(conditions: tuple[NodeCondition, ...]) -> tuple[NodeCond
             kind=condition.kind[:LABEL_LENGTH_MAX],
             message=condition.message[:TEXT_LENGTH_MAX],
             fix=condition.fix[:TEXT_LENGTH_MAX],
+            disk=condition.disk and _truncate_diagnosis(condition.disk),
         )
         for condition in conditions[:CONDITIONS_MAX]
+    )
+
+
+def _truncate_diagnosis(diagnosis: DiskDiagnosis) -> DiskDiagnosis:
+    containers = sorted(diagnosis.container_bytes.items())[:CONTAINERS_MAX]
+    return dataclasses.replace(
+        diagnosis,
+        kind=diagnosis.kind[:LABEL_LENGTH_MAX],
+        subject=diagnosis.subject[:LABEL_LENGTH_MAX],
+        container_bytes={task_id[:LABEL_LENGTH_MAX]: size_bytes for task_id, size_bytes in containers},
     )
 
 

@@ -32,6 +32,8 @@ RUNTIME_FAILURES = frozenset({RUNTIME_DOWN, RUNTIME_HUNG, DISK_FAILED})
 PRESSURES = frozenset({DISK_PRESSURE, INODE_PRESSURE, MEMORY_PRESSURE})
 LAST_RESORTS = frozenset({MEMORY_PRESSURE, TUNNEL_DOWN})
 """The conditions under which a node gets only the tasks that cannot run elsewhere."""
+CONTAINERS_MAX = 32
+"""The maximum number of containers in a `DiskDiagnosis`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

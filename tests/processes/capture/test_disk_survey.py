@@ -1,4 +1,4 @@
-"""The survey attributes the space of real directories, and the disk warning names the largest share."""
+"""The survey attributes the space of real directories, and the forecast finds the volume that grows."""
 
 import os
 import subprocess
@@ -13,9 +13,10 @@ from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.adapters.host.durable_files import sync_filesystem
 from cloudless.agent.state.disk_space import DiskMonitor
 from cloudless.agent.state.pool_layout import POOL, POOL_FILE, SNAPSHOTS, SUBVOLUMES
+from cloudless.agent.tasks.container_files import ContainerFiles
 from cloudless.agent.usage_history import disk_survey
-from tests.harness.virtual_time import running
-from tests.waiting import until
+from cloudless.agent.usage_history.disk_growth import GrowthMonitor
+from cloudless.core.model import TaskState
 
 pytestmark = pytest.mark.root
 
@@ -44,8 +45,7 @@ def disk(tmp_path):
         yield tmp_path
 
 
-async def test_each_byte_is_attributed_once_and_the_warning_names_the_largest_share(disk, monkeypatch):
-    monkeypatch.setattr(disk_survey, "POLL_PERIOD_S", 0.1)
+async def test_each_byte_is_attributed_once_and_the_largest_item_is_found(disk):
     with closing(DiskMonitor(disk, 200, SystemClock(), lambda: None)) as monitor:
         monitor.list_docker_dirs = lambda: [disk / "docker"]
         surveyor = disk_survey.DiskSurveyor(disk, monitor, SimpleNamespace(tasks={}), SystemClock())
@@ -60,5 +60,18 @@ async def test_each_byte_is_attributed_once_and_the_warning_names_the_largest_sh
             "docker-images": 4,
             "other-files": 7,
         }
-        async with running(monitor.run(), surveyor.run()):
-            await until(lambda: "largest share is pool free space" in str(monitor.list_conditions()))
+        assert (await surveyor.find_largest(disk)).kind == "pool-free-space"
+
+
+async def test_the_volume_that_grows_in_the_pool_is_named_although_the_pool_file_does_not_grow(disk):
+    clock = SimpleNamespace(monotonic_s=lambda: 20.0 * period)
+    desired = SimpleNamespace(volume_ids={"data": "v"}, prefetch=None, namespace="shop", workload="db")
+    task = SimpleNamespace(state=TaskState.RUNNING, wanted=True, desired=desired)
+    runner = SimpleNamespace(tasks={"db": task}, executors=SimpleNamespace(find=lambda task: None))
+    with closing(DiskMonitor(disk, 1, SystemClock(), lambda: None)) as monitor:
+        growth = GrowthMonitor(disk, monitor, runner, ContainerFiles(runner, monitor, clock), clock)
+        for period in range(5):
+            assert growth.list_horizons() == {}
+            write(disk / SUBVOLUMES / f"v/{period}", 16)
+            await growth.update(disk)
+    assert (growth.list_horizons(), growth.causes[disk].item) == ({disk: "10 minutes"}, ("volume", "v"))

@@ -14,6 +14,7 @@ from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.adapters.host.disk_stats import DiskSpace
 from cloudless.agent.state import disk_space
 from cloudless.agent.state.disk_space import DiskMonitor
+from cloudless.core.model.node_condition import DiskDiagnosis
 from tests.waiting import DEADLINE_S, until
 
 _Statvfs = namedtuple("_Statvfs", "f_flag")
@@ -133,3 +134,38 @@ async def test_a_separate_docker_disk_is_checked_and_the_worse_disk_is_reported(
     assert describe(monitor) == [
         ("disk-pressure", True, "the disk that contains / is almost full: its free space fell below 1064Mi")
     ]
+
+
+async def test_a_forecast_is_a_warning_until_the_disk_is_low_and_is_no_shortage(disk: list[DiskSpace]) -> None:
+    monitor, diagnosis = DiskMonitor(Path("/"), 64, SystemClock(), lambda: None), DiskDiagnosis(kind="volume")
+    await monitor.check()
+    monitor.set_findings({Path("/"): "10 minutes"}, {Path("/"): diagnosis})
+    forecast = "the disk that contains / is filling up, and could be full within 10 minutes"
+    assert (describe(monitor), monitor.has_shortage()) == ([("disk-pressure", True, forecast)], False)
+    disk[0] = DiskSpace(70 * MIB, 200 * MIB, 50_000, 100_000)
+    await monitor.check()
+    (condition,) = monitor.list_conditions()
+    assert ("is almost full" in condition.message, condition.disk, monitor.has_shortage()) == (True, diagnosis, True)
+
+
+@pytest.mark.parametrize(
+    ("root_reserves_mb", "docker_dir", "inodes", "missing_mb"),
+    [
+        ([500], "/", 50_000, 896),
+        ([0], "/", 50_000, 384),
+        ([], "/", 50_000, 1024),
+        ([0], "/proc", 50_000, 0),
+        ([0], "/", 0, 0),
+    ],
+    ids=["ext4", "no reserve for root", "full since the start", "containers elsewhere", "no inodes"],
+)
+async def test_the_missing_space_includes_the_reserve_for_root(disk, root_reserves_mb, docker_dir, inodes, missing_mb):
+    monitor = DiskMonitor(Path("/"), 64, SystemClock(), lambda: None)
+    monitor.list_docker_dirs = lambda: [Path(docker_dir)]
+    monitor.set_findings({}, {Path("/"): DiskDiagnosis()})
+    for reserve_mb in root_reserves_mb:
+        disk[0] = DiskSpace(5000 * MIB, 10_000 * MIB, 50_000, 100_000, (5000 + reserve_mb) * MIB)
+        await monitor.check()
+    disk[0] = DiskSpace(0, 10_000 * MIB, inodes, 100_000, 0)
+    await monitor.check()
+    assert monitor.list_conditions()[0].disk.missing_bytes == missing_mb * MIB

@@ -30,7 +30,7 @@ async def test_a_preview_is_killed_once_and_does_not_start_again(tmp_path, monke
     runner = Mock(tasks=tasks, handle_event=AsyncMock(), executors=Mock(stop=AsyncMock()))
     runner.background.spawn = stops.append
     volumes = Mock(volumes=[HeldVolume(id="preview", namespace="preview", name="data")], deleted_ids=())
-    disks, clock = Mock(check=AsyncMock(), list_conditions=lambda: conditions), Mock(monotonic_s=lambda: 0)
+    disks, clock = Mock(check=AsyncMock(), has_shortage=lambda: conditions), Mock(monotonic_s=lambda: 0)
     (directory := volume_path(tmp_path, "preview")).mkdir(parents=True)
     (directory / "cloned").write_bytes(os.urandom(3 << 20))
 

@@ -1,22 +1,30 @@
-"""Name each measured item, and select the command that frees it."""
+"""Name each measured item, and select the command that frees it.
+
+A remedy is a command that works in the node's current state, or a note in parentheses. A shell comment after the
+command says which data it deletes.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from cloudless.core import feature_gates
+from cloudless.core.artifacts.kept_releases import KEPT_MIN
 from cloudless.core.backups.recovery.state_backups import list_retained_versions
 from cloudless.core.backups.volumes import catalog, placement
 from cloudless.core.model import BackupRepository
 from cloudless.core.monitoring.disk_usage.measurements import Measurement, Usage, merge_measurements
-from cloudless.core.state.cluster_view import Node, View
+from cloudless.core.orchestration.pressure_rules import find_disk_diagnosis
+from cloudless.core.state.cluster_view import Node, View, feature_level_of
+from cloudless.core.versions import has_reached
 from cloudless.core.volumes.volume_lookup import find_volume
 
+COPY, DELETED_VOLUME, TEMPORARY = "copy", "deleted-volume", "temporary"
 _REMEDIES: dict[str, str] = {
-    Usage.SNAPSHOTS: "cloudless volume unprotect VOLUME",
+    Usage.SNAPSHOTS: "cloudless volume unprotect VOLUME  # ends its failover and deletes its undo snapshots",
     Usage.POOL_SPACE: "(the pool reuses this space, but never shrinks)",
-    Usage.PUSHED: "cloudless image prune -n PROJECT",
-    Usage.STORED_BACKUPS: "cloudless backup delete VOLUME --id ID",
+    Usage.STORED_BACKUPS: "cloudless backup delete VOLUME --id ID  # deletes those backups",
     Usage.WAL: "(deleted after its upload; see `cloudless backup status`)",
     Usage.LOGS: "(logs rotate; lower `logging.options.max-size` to keep less)",
     Usage.DOCKER_VOLUMES: "(see `docker system df -v` on the node)",
@@ -36,16 +44,19 @@ class UsageItem(NamedTuple):
 
 
 def list_node_items(view: View, node: Node, measurements: Iterable[Measurement]) -> list[UsageItem]:
-    items = []
-    for measured in merge_measurements(measurements):
-        kind, name, remedy = measured.kind, measured.subject, _REMEDIES.get(measured.kind, "")
-        if kind == Usage.VOLUME:
-            kind, name, remedy = _describe_directory(view, node, measured.subject)
-        elif kind == Usage.CONTAINER:
-            remedy = f"cloudless workload restart {name}"
-        if measured.size_bytes:
-            items.append(UsageItem(node.id, kind, name, measured.size_bytes, remedy))
-    return _sort_items(items)
+    merged = merge_measurements(measurements)
+    return _sort_items(describe_item(view, node, measured) for measured in merged if measured.size_bytes)
+
+
+def describe_item(view: View, node: Node, measured: Measurement) -> UsageItem:
+    kind, name, remedy = measured.kind, measured.subject, _REMEDIES.get(measured.kind, "")
+    if kind == Usage.VOLUME:
+        kind, name, remedy = _describe_directory(view, node, measured.subject)
+    elif kind == Usage.PUSHED:
+        remedy = _advise_on_images(view)
+    elif kind == Usage.CONTAINER:
+        remedy = _advise_on_container(node, measured)
+    return UsageItem(node.id, kind, name, measured.size_bytes, remedy)
 
 
 def list_target_items(view: View, now_ms: int) -> list[UsageItem]:
@@ -53,17 +64,38 @@ def list_target_items(view: View, now_ms: int) -> list[UsageItem]:
     return _sort_items([*_list_repository_items(view, now_ms), *_list_artifact_items(view)])
 
 
+def _advise_on_images(view: View, namespace: str = "") -> str:
+    scope = f" -n {namespace}" if namespace else ""
+    if not has_reached(feature_level_of(view), feature_gates.KEPT_RELEASES):
+        return f"cloudless image prune{scope}  # may delete the only copy of unused images"
+    return f"cloudless image prune --keep-releases {KEPT_MIN}{scope}  # deletes the images of older releases"
+
+
+def _advise_on_container(node: Node, measured: Measurement) -> str:
+    diagnosis = find_disk_diagnosis(node)
+    if diagnosis is not None and 0 < measured.size_bytes < diagnosis.missing_bytes:
+        return "(too little to let a new container start; free other space first)"
+    return f"cloudless workload restart {measured.subject}  # deletes these files"
+
+
 def _describe_directory(view: View, node: Node, directory_id: str) -> tuple[str, str, str]:
     held = node.info.volumes if node.info else ()
     deleted = [entry.volume for entry in node.info.trash] if node.info else []
     volume = next((volume for volume in (*held, *deleted) if volume.id == directory_id), None)
     if volume is None:
-        return "temporary", directory_id, "(a running transfer or backup frees it)"
+        return TEMPORARY, directory_id, "(a running transfer or backup frees it)"
     name, stored = f"{volume.namespace}/{volume.name}", find_volume(view, volume.namespace, volume.name)
     if stored is not None and (stored.record.id, stored.record.node_id) == (directory_id, node.id):
-        return Usage.VOLUME, name, f"cloudless volume move {name} --to NODE"
-    remedy = f"cloudless volume delete {name} --node {node.id} --id {directory_id} --purge"
-    return "deleted-volume" if volume in deleted else "copy", name, remedy
+        return Usage.VOLUME, name, _advise_on_volume(view, node, name)
+    command = f"cloudless volume delete {name} --node {node.id} --id {directory_id} --purge"
+    remedy = f"{command}  # permanent; this may be the only copy of its data"
+    return DELETED_VOLUME if volume in deleted else COPY, name, remedy
+
+
+def _advise_on_volume(view: View, node: Node, name: str) -> str:
+    if any(other.schedulable and not other.conditions for other in view.nodes.values() if other.id != node.id):
+        return f"cloudless volume move {name} --to NODE"
+    return "(enlarge the disk, or delete files that you do not need with `cloudless exec`)"
 
 
 def _list_repository_items(view: View, now_ms: int) -> Iterator[UsageItem]:
@@ -73,9 +105,9 @@ def _list_repository_items(view: View, now_ms: int) -> Iterator[UsageItem]:
             continue
         name = f"{repository.namespace}/{repository.volume}"
         if catalog.repository_key(repository) in active:
-            kind, remedy = "backups", f"cloudless backup enable {name} --keep-monthly N"
+            kind, remedy = "backups", f"cloudless backup enable {name} --keep-monthly N  # deletes older backups"
         else:
-            kind, remedy = "old-backups", f"cloudless backup delete {name} --id {repository.id}"
+            kind, remedy = "old-backups", f"cloudless backup delete {name} --id {repository.id}  # may be the only copy"
         if not catalog.can_prune(view, repository.target):
             remedy = "(the target is append-only; prune it with restic)"
         yield UsageItem(f"target:{repository.target}", kind, name, _estimate_size_bytes(repository), remedy)
@@ -90,7 +122,7 @@ def _estimate_size_bytes(repository: BackupRepository) -> int:
 def _list_artifact_items(view: View) -> Iterator[UsageItem]:
     for namespace, versions in list_retained_versions(view).items():
         size_bytes = sum(retained.version.size_bytes for retained in versions)
-        remedy = f"cloudless image prune -n {namespace}"
+        remedy = _advise_on_images(view, namespace)
         for target in catalog.list_targets(view):
             yield UsageItem(f"target:{target.name}", Usage.PUSHED, namespace, size_bytes, remedy)
 

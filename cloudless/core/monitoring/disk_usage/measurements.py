@@ -7,8 +7,6 @@ from collections.abc import Iterable
 from enum import StrEnum
 from typing import NamedTuple
 
-from cloudless.core.text.quantities import format_size
-
 UNKNOWN_SIZE = -1
 SURVEY_TIMEOUT_S = 120.0
 
@@ -45,15 +43,3 @@ def merge_measurements(measurements: Iterable[Measurement]) -> list[Measurement]
         else:
             sizes_bytes[measurement.kind, measurement.subject] += measurement.size_bytes
     return [Measurement(*key, size_bytes) for key, size_bytes in sizes_bytes.items()] + sorted(unknown)
-
-
-def describe_largest(measurements: Iterable[Measurement]) -> str:
-    """Name the kind that uses the most space. All users can read the result, so it names no project."""
-    sizes_bytes: Counter[str] = Counter()
-    for measurement in measurements:
-        sizes_bytes[measurement.kind] += max(0, measurement.size_bytes)
-    if not sizes_bytes.total():
-        return ""
-    ((kind, size_bytes),) = sizes_bytes.most_common(1)
-    title = "volumes and their copies" if kind == Usage.VOLUME else kind.replace("-", " ")
-    return f"the largest share is {title} ({format_size(size_bytes)})"

@@ -21,6 +21,7 @@ from cloudless.core.monitoring.problems.coordinator_problems import (
     list_self_reported,
 )
 from cloudless.core.monitoring.problems.credential_problems import find_expiring_credentials
+from cloudless.core.monitoring.problems.disk_problems import name_disk_consumers
 from cloudless.core.monitoring.problems.host_failures import link_disk_failures, link_failing_routes
 from cloudless.core.monitoring.problems.image_problems import find_mixed_versions
 from cloudless.core.monitoring.problems.node_contents import ContentsIndex, NodeContents
@@ -156,6 +157,7 @@ def list_problems(
         for _, node in sorted(view.nodes.items())
         for problem in guard.run(find_node_problems, node, contents.get, restricted=restricted)
     ]
+    nodes = guard.run(name_disk_consumers, view, nodes, may_see) or nodes
     coordinators = [_link_to_host(p, nodes) for p in guard.run(find_coordinator_problems, view, observed, contents.get)]
     host_ids = {cause for problem in coordinators for cause in problem.causes}
     problems = [

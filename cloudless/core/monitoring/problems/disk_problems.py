@@ -1,0 +1,72 @@
+"""Name the item that fills a node's disk, and the way to free it, in the problem that reports the disk."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+
+from cloudless.core.model.node_condition import DISK_PRESSURE, DiskDiagnosis
+from cloudless.core.monitoring.cluster_problem import ClusterProblem
+from cloudless.core.monitoring.disk_usage.items import COPY, DELETED_VOLUME, TEMPORARY, UsageItem, describe_item
+from cloudless.core.monitoring.disk_usage.measurements import Measurement, Usage
+from cloudless.core.orchestration.pressure_rules import find_disk_diagnosis
+from cloudless.core.state.cluster_view import View
+from cloudless.core.text.control_characters import escape_controls
+from cloudless.core.text.folder_names import describe_volume_name
+from cloudless.core.text.quantities import format_size
+
+_NAMED_TITLES: dict[str, str] = {
+    Usage.VOLUME: "volume {}",
+    COPY: "an earlier copy of volume {}",
+    DELETED_VOLUME: "the deleted volume {}",
+    Usage.CONTAINER: "the container of {}",
+}
+_TITLES: dict[str, str] = {
+    Usage.SNAPSHOTS: "the data of standbys and undo snapshots",
+    Usage.POOL_SPACE: "the unused part of the volume pool",
+    Usage.PUSHED: "the store of pushed images and folders",
+    Usage.STORED_BACKUPS: "the store of backups",
+    Usage.WAL: "the received write-ahead log",
+    Usage.LOGS: "the log data",
+    Usage.DOCKER_VOLUMES: "the data in Docker's own volumes",
+    Usage.DOCKER_IMAGES: "Docker's image store",
+    TEMPORARY: "the temporary data of a transfer or backup",
+}
+
+
+def name_disk_consumers(
+    view: View, problems: Sequence[ClusterProblem], may_see: Callable[[str], bool]
+) -> Iterator[ClusterProblem]:
+    for problem in problems:
+        node = view.nodes.get(problem.subject) if problem.kind == DISK_PRESSURE else None
+        diagnosis = find_disk_diagnosis(node) if node is not None else None
+        if node is None or diagnosis is None or not diagnosis.kind:
+            yield problem
+            continue
+        item = describe_item(view, node, Measurement(diagnosis.kind, diagnosis.subject, diagnosis.size_bytes))
+        is_visible = item.kind not in _NAMED_TITLES or may_see(item.name.partition("/")[0])
+        yield _add_item(problem, item, diagnosis) if is_visible else problem
+
+
+def _add_item(problem: ClusterProblem, item: UsageItem, diagnosis: DiskDiagnosis) -> ClusterProblem:
+    if diagnosis.growth_bytes_per_s:
+        cause = f"{_get_title(item)} has grown by {_format_rate(diagnosis.growth_bytes_per_s)}"
+    else:
+        cause = f"the largest item is {_get_title(item)} ({format_size(item.size_bytes)})"
+    fix = problem.fix
+    if item.kind == Usage.CONTAINER and not item.remedy.startswith("("):
+        restart = f"`cloudless workload restart {item.name}`"
+        fix = f"To delete the files that {item.name} has written outside its volumes, run {restart}. {fix}"
+    return replace(problem, message=escape_controls(f"{problem.message}; {cause}"), fix=escape_controls(fix))
+
+
+def _get_title(item: UsageItem) -> str:
+    if item.kind not in _NAMED_TITLES:
+        return _TITLES.get(item.kind, "the other data on the host")
+    name = item.name if item.kind == Usage.CONTAINER else describe_volume_name(item.name)
+    return _NAMED_TITLES[item.kind].format(name)
+
+
+def _format_rate(bytes_per_s: int) -> str:
+    unit, unit_s = ("minute", 60) if bytes_per_s >= 1_000_000 else ("hour", 3600)
+    return f"{format_size(bytes_per_s * unit_s)} per {unit}"

@@ -1,0 +1,93 @@
+"""The disk problem names its cause, and each remedy works in the node's state and says what it deletes."""
+
+from dataclasses import replace
+
+import pytest
+
+from cloudless.core import keys
+from cloudless.core.model import ClusterRecord, HeldVolume, NodeCondition, VolumeRecord
+from cloudless.core.model.node_condition import DISK_PRESSURE, DiskDiagnosis
+from cloudless.core.monitoring.disk_usage.items import describe_item
+from cloudless.core.monitoring.disk_usage.measurements import Measurement, Usage
+from cloudless.core.monitoring.problems.disk_problems import name_disk_consumers
+from cloudless.core.monitoring.problems.node_contents import NodeContents
+from cloudless.core.monitoring.problems.node_problems import find_node_problems
+from tests.harness.builders import TestCluster
+
+GB = 1_000_000_000
+FOLDER = "dir-data-c8b055"
+
+
+def build_cluster(**diagnosis):
+    cluster = TestCluster()
+    cluster.add_node("h1")
+    cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.14"))
+    cluster.put(keys.volume("shop", FOLDER), VolumeRecord(namespace="shop", name=FOLDER, id="current", node_id="h1"))
+    condition = NodeCondition(
+        kind=DISK_PRESSURE, message="the disk is full", fix="Free it", disk=DiskDiagnosis(**diagnosis)
+    )
+    volumes = tuple(HeldVolume(id=id, namespace="shop", name=FOLDER) for id in ("current", "earlier"))
+    cluster.put(
+        keys.node_info("h1"), replace(cluster.machine.nodes["h1"].info, conditions=(condition,), volumes=volumes)
+    )
+    return cluster
+
+
+def find_problem(may_see=lambda namespace: True, **diagnosis):
+    view = build_cluster(**diagnosis).machine
+    (problem,) = name_disk_consumers(
+        view, list(find_node_problems(view.nodes["h1"], lambda _: NodeContents())), may_see
+    )
+    return problem
+
+
+def get_remedy(cluster, *measurement):
+    return describe_item(cluster.machine, cluster.machine.nodes["h1"], Measurement(*measurement)).remedy
+
+
+@pytest.mark.parametrize(
+    ("kind", "subject", "rate", "cause"),
+    [
+        (Usage.VOLUME, "current", 30_000_000, f"volume shop/{FOLDER} (./data) has grown by 1.8 GB per minute"),
+        (Usage.VOLUME, "earlier", 0, f"the largest item is an earlier copy of volume shop/{FOLDER} (./data) (5.0 GB)"),
+        (Usage.CONTAINER, "shop/web", 200_000, "the container of shop/web has grown by 720.0 MB per hour"),
+        (Usage.DOCKER_IMAGES, "/var/lib/docker", 0, "the largest item is Docker's image store (5.0 GB)"),
+        ("a later kind", "", 0, "the largest item is the other data on the host (5.0 GB)"),
+    ],
+)
+def test_the_problem_names_the_cause(kind, subject, rate, cause):
+    problem = find_problem(kind=kind, subject=subject, size_bytes=5 * GB, growth_bytes_per_s=rate)
+    assert problem.message == f"node h1: the disk is full; {cause}"
+
+
+@pytest.mark.parametrize(("kind", "subject"), [(Usage.VOLUME, "current"), (Usage.CONTAINER, "shop/web")])
+def test_the_problem_names_nothing_of_another_namespace(kind, subject):
+    problem = find_problem(lambda namespace: namespace == "blog", kind=kind, subject=subject, size_bytes=GB)
+    assert (problem.message, problem.fix) == ("node h1: the disk is full", "Free it")
+
+
+def test_a_restart_is_advised_only_if_it_can_happen():
+    cluster = build_cluster(missing_bytes=GB)
+    assert (
+        get_remedy(cluster, Usage.CONTAINER, "shop/web", GB)
+        == "cloudless workload restart shop/web  # deletes these files"
+    )
+    assert get_remedy(cluster, Usage.CONTAINER, "shop/web", GB - 1).startswith("(too little")
+    assert "run `cloudless workload restart shop/web`" in find_problem(kind=Usage.CONTAINER, subject="shop/web").fix
+
+
+def test_a_move_is_advised_only_if_there_is_another_node():
+    cluster = build_cluster()
+    assert get_remedy(cluster, Usage.VOLUME, "current", GB).startswith("(enlarge the disk")
+    cluster.add_node("h2")
+    assert get_remedy(cluster, Usage.VOLUME, "current", GB) == f"cloudless volume move shop/{FOLDER} --to NODE"
+
+
+def test_a_remedy_says_what_it_deletes():
+    cluster = build_cluster()
+    assert get_remedy(cluster, Usage.VOLUME, "earlier", GB).endswith(
+        "# permanent; this may be the only copy of its data"
+    )
+    assert get_remedy(cluster, Usage.PUSHED, "artifacts", GB) == (
+        "cloudless image prune --keep-releases 2  # deletes the images of older releases"
+    )
