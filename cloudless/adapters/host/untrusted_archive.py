@@ -76,7 +76,7 @@ def extract(stream: IO[bytes], directory: Path) -> None:
     """Extract an untrusted tar archive from a blocking stream into `directory`. The stream is read to its end."""
     tree = _TreeWriter(directory)
     try:
-        with tarfile.open(fileobj=stream, mode="r|", tarinfo=_StrictTarInfo) as files:
+        with tarfile.open(fileobj=stream, mode="r|", tarinfo=StrictTarInfo) as files:
             while (member := files.next()) is not None:
                 tree.add(member, files.fileobj)
                 files.members.clear()  # type: ignore[attr-defined]
@@ -94,7 +94,7 @@ def extract(stream: IO[bytes], directory: Path) -> None:
             raise _archive_error("the archive has data after its end marker; concatenated archives cannot be imported")
 
 
-class _StrictTarInfo(tarfile.TarInfo):
+class StrictTarInfo(tarfile.TarInfo):
     """A TarInfo that rejects corrupt and oversized headers.
 
     By default, `tarfile` treats a corrupt header as the end of the archive and reads headers of any size into memory.

@@ -27,6 +27,7 @@ from cloudless.core.artifacts.file_index import Entry
 from cloudless.core.artifacts.index_encoding import Blob
 from cloudless.core.legacy_messages import KEPT_FILES_MARKER
 from cloudless.core.model import TaskDesired, Volume
+from cloudless.core.volumes.folder_sync import ROOT
 from cloudless.errors import PermanentError, TemporaryError
 from cloudless.ports import ArtifactProvider
 
@@ -164,6 +165,7 @@ def _remove(path: Path) -> None:
 
 
 def _describe_kept(volume: Volume, kept: list[str]) -> str:
+    kept = ["all files"] if ROOT in kept else kept
     names = ", ".join(ascii(path[-NAME_LENGTH_MAX:])[1:-1] for path in kept[:NAMES_SHOWN_MAX])
     more = f" and {len(kept) - NAMES_SHOWN_MAX} more" if len(kept) > NAMES_SHOWN_MAX else ""
     # An older CLI splits task messages at "; ", so this message must not contain that separator.

@@ -118,8 +118,9 @@ volume.add_command(volume_undo.revert)
     help="Node to create the volume on. Default: the node with the namespace's other volumes, if any; "
     "otherwise, a node with Docker and enough free space.",
 )
+@click.option("--subpath", default="", metavar="DIR", help="Import only this directory of the source.")
 @request_id_option
-def import_(name: str, source: str, node_id: str, request_id: str) -> None:
+def import_(name: str, source: str, node_id: str, subpath: str, request_id: str) -> None:
     """Create volume NAME from an archive or a directory, preserving file ownership and permissions.
 
     NAME is a claim, the path of a relative bind mount, or WORKLOAD.VOLUME.SLOT. The command fails if the volume already
@@ -127,6 +128,7 @@ def import_(name: str, source: str, node_id: str, request_id: str) -> None:
     """
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.object_views import qualified
+    from cloudless.client.operations.volumes.archive_subpath import select_subpath
     from cloudless.client.operations.volumes.volume_archive import read_archive, read_archive_descriptor
     from cloudless.client.operations.volumes.volume_import import import_volume
 
@@ -134,6 +136,8 @@ def import_(name: str, source: str, node_id: str, request_id: str) -> None:
     namespace, name = resolve_new_volume(name)
     with options.client() as client:
         archive = read_archive_descriptor(sys.stdin.fileno(), source) if source == "-" else read_archive(source)
+        if subpath:
+            archive = select_subpath(archive, subpath)
         node_id = import_volume(client, namespace, name, archive, node_id, request_id=request_id, warn_if_empty=True)
     show_done(options, "volume", qualified(namespace, name), f"imported on {node_id}")
 

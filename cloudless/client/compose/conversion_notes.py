@@ -10,13 +10,22 @@ from cloudless.core.cluster.seeds.common_ports import FREE_PORTS_COMMAND, UNCOMM
 from cloudless.core.compose.compose_terms import merge_warnings
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.conversion import list_conversion_notes
+from cloudless.core.text.control_characters import escape_controls
+from cloudless.core.text.folder_names import find_folder_path
+from cloudless.core.volumes.folder_sync import ROOT
 
 
 def report_conversion_notes(conversion: Conversion) -> None:
     for note in list_conversion_notes(conversion):
         report(f"note: {note}")
-    if sizes := measure_folders(conversion.prerequisites.folders.values()):
+    folders = conversion.prerequisites.folders.values()
+    if sizes := measure_folders(folder for folder in folders if folder.is_new):
         report(f"note: these local paths are copied to the cluster: {format_folders(sizes)}")
+    for folder in folders:
+        for path, kind in folder.databases.items():
+            top = find_folder_path(folder.name) or folder.path
+            local = escape_controls(top if path == ROOT else f"{top}/{path}")
+            report(f"note: {local} is not sent, because the cluster has its own {kind} data")
     for warning in conversion.warnings:
         warn(warning)
 

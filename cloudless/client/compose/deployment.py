@@ -37,6 +37,7 @@ from cloudless.client.compose.releases.previews import resolve_preview
 from cloudless.client.compose.safeguards.risk_review import RiskReview
 from cloudless.client.compose.service_lifecycle import describe_offline_nodes
 from cloudless.client.compose.stopwatch import Stopwatch
+from cloudless.client.compose.writable_folders.local_databases import LocalDatabases
 from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
 from cloudless.client.operations.feature_level import fetch_feature_level
 from cloudless.client.transport.pagination import pages
@@ -149,6 +150,7 @@ class Deployment:
         self.inventory = read_inventory(client, self.namespace, self.deployed)
         nodes = [node for page in pages(client, LIST_NODES, ListNodesRequest()) for node in page.nodes]
         self.volumes = list_volumes(client, self.namespace)
+        self._local_databases = LocalDatabases(client, self.namespace, self.volumes.keys())
         self._taken = list_taken_volumes(client, self.deployed)
         self.claims = assign_claims(self.project, self._taken, self.record.claims)
         local = replace(
@@ -294,9 +296,8 @@ class Deployment:
 
     def convert_variant(self, project: Project) -> Conversion:
         """Convert a modified copy of the project for the same cluster. The deployment does not change."""
-        return convert(
-            project, replace(self._facts, paths=conversion_inputs.collect_file_facts(self._choice, project).paths)
-        )
+        facts = replace(self._facts, paths=conversion_inputs.collect_file_facts(self._choice, project).paths)
+        return self._local_databases.mark_folders(convert(project, facts))
 
     def convert_with_images(self, unbuilt: Sequence[str]) -> None:
         """Convert the project again, with the ports of its images. The `unbuilt` services have no image yet."""
@@ -316,7 +317,7 @@ class Deployment:
         return self.selection.build or build.always or not self.inventory.is_image_stored(build.image)
 
     def _convert(self) -> tuple[Conversion, Conversion]:
-        whole = convert(self.project, self._facts)
+        whole = self._local_databases.mark_folders(convert(self.project, self._facts))
         for service in self.initial_hostnames.keys() & whole.manifests.keys():
             annotations = whole.manifests[service]["metadata"]["annotations"]
             annotations[INITIAL_HOSTNAMES_ANNOTATION] = self.initial_hostnames[service]

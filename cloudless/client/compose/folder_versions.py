@@ -1,4 +1,4 @@
-"""Read a project's folders so that another user's checkout of the same files does not become a new version."""
+"""Read a project's folders so that neither another user's checkout nor a local database becomes a new version."""
 
 from __future__ import annotations
 
@@ -13,16 +13,21 @@ from cloudless.core.artifacts.file_index import strip_irrelevant_owners
 from cloudless.core.artifacts.index_encoding import digest_of, encode_index
 from cloudless.core.compose.convert.inputs_and_outputs import Folder
 from cloudless.core.compose.plan.inventory import Inventory
+from cloudless.core.volumes.local_databases import list_database_paths, omit_databases
 from cloudless.errors import Denied, MethodNotAllowed, NotFound, Unavailable
 
 
-def read_version(client: Client, namespace: str, folder: Folder, inventory: Inventory) -> Tree:
-    """Return the tree to push for a folder.
+def read_version(client: Client, namespace: str, folder: Folder, inventory: Inventory) -> Tree | None:
+    """Return the tree to push for a folder, or None if the cluster keeps its version.
 
     If a read-only folder differs from a stored version only in the owners of world-readable files, the tree has the
     stored owners. Always resetting the owners would instead change the folders that earlier releases have pushed.
     """
-    tree = read_folder(None if folder.missing else Path(folder.path))
+    if folder.missing or folder.is_database:
+        return None if folder.name in inventory.folders else read_folder(None)
+    if folder.databases:
+        return _read_without_databases(client, namespace, folder, inventory)
+    tree = read_folder(Path(folder.path))
     for digest in dict.fromkeys(inventory.folder_digests.get(folder.name, ()) if folder.is_read_only else ()):
         if digest == digest_of(encode_index(tree.index)):
             break
@@ -30,4 +35,17 @@ def read_version(client: Client, namespace: str, folder: Folder, inventory: Inve
             stored = read_index(client, namespace, digest)
             if strip_irrelevant_owners(stored) == strip_irrelevant_owners(tree.index):
                 return replace(tree, index=stored)
+    return tree
+
+
+def _read_without_databases(client: Client, namespace: str, folder: Folder, inventory: Inventory) -> Tree | None:
+    """The stored version may contain the databases too, if they have filled the new volume."""
+    paths = list_database_paths(folder.databases)
+    tree = read_folder(Path(folder.path), paths)
+    tree = replace(tree, index=omit_databases(tree.index, paths))
+    for newest in inventory.folder_digests.get(folder.name, ())[-1:]:
+        with suppress(Denied, MethodNotAllowed, NotFound, Unavailable):
+            stored = omit_databases(read_index(client, namespace, newest), paths)
+            if stored[1:] == tree.index[1:]:  # A local database server may have changed the owner of the root.
+                return None
     return tree

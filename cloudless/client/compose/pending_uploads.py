@@ -105,7 +105,7 @@ def _compare_folders(deployment: Deployment, digests: Mapping[str, str]) -> Iter
         elif not folder.missing and not is_push_skipped(deployment.client, deployment.namespace, folder):
             try:
                 tree = read_version(deployment.client, deployment.namespace, folder, deployment.inventory)
-                if digest_of(encode_index(tree.index)) != digests[name]:
+                if tree is not None and digest_of(encode_index(tree.index)) != digests[name]:
                     yield Difference(f"folder {folder.path} has changed and would be pushed to the cluster", users)
             except UserError as error:
                 yield Difference(f"{folder.path} cannot be compared: {error.message}", users, is_certain=False)

@@ -16,6 +16,7 @@ from cloudless.client.compose.folder_versions import read_version
 from cloudless.client.compose.hooks import Hooks
 from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.compose.local_docker.local_images import ImageOrigin, detect_origin
+from cloudless.client.compose.placement.folder_sizes import list_pushed_files
 from cloudless.client.operations.artifacts.artifact_push import (
     PushedArtifact,
     list_pushed,
@@ -122,9 +123,8 @@ def push_folders(
                 f"skipped pushing directory {folder.path} because you do not have permission to read some of its files"
             )
             folder = replace(folder, missing=True)
-        if not (folder.missing and folder.name in inventory.folders):
+        if (tree := read_version(client, namespace, folder, inventory)) is not None:
             with report_step(f"push {folder.path}"):
-                tree = read_version(client, namespace, folder, inventory)
                 pushed = push_folder_tree(client, namespace, folder.name, tree, pending=pending)
             report_push_warnings(pushed)
             uploads.append(pushed)
@@ -139,11 +139,11 @@ def is_push_skipped(client: Client, namespace: str, folder: Folder) -> bool:
 
 
 def has_unreadable_files(folder: Folder) -> bool:
-    """Return whether a directory contains files or subdirectories that the current user cannot read."""
-    if folder.missing or folder.is_file:
+    """Return whether the current user cannot read some of the files or subdirectories that would be pushed."""
+    if folder.missing or folder.is_file or folder.is_database:
         return False
     errors: list[OSError] = []
-    paths = (os.path.join(top, name) for top, _, names in os.walk(folder.path, onerror=errors.append) for name in names)
+    paths = list_pushed_files(folder, errors.append)
     unreadable = (path for path in paths if not os.access(path, os.R_OK) and not os.path.islink(path))
     return any(unreadable) or any(isinstance(error, PermissionError) for error in errors)
 

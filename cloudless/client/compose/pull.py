@@ -178,7 +178,10 @@ def wait_for_pulls(client: Client, manifest: Manifest, timeout_s: float) -> list
         response = client.call(GET_ROLLOUT, GetRolloutRequest(namespace=namespace, name=name))
         tasks = list_tasks(client, namespace, name)
         is_done = sum(task.state in TERMINAL_STATES for task in tasks) >= response.workload.summary.desired
-        return is_done, tasks, "; ".join((f"nodes are pulling {manifest['spec']['image']}", *response.hindrances))
+        # A temporary task that has started has its image, and its warnings about data do not concern the service.
+        warnings = tuple(filter(None, (task.observed.message for task in tasks if task.observed.started_at_ms)))
+        reasons = (reason for reason in response.hindrances if not reason.endswith(warnings))
+        return is_done, tasks, "; ".join((f"nodes are pulling {manifest['spec']['image']}", *reasons))
 
     return wait_for(poll, timeout_s, "fetched")
 

@@ -8,11 +8,10 @@ deployed and local versions of the folder, so it cannot detect files that a task
 from __future__ import annotations
 
 from collections.abc import Iterator
-from pathlib import Path
 
 from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.folder_versions import read_version
 from cloudless.client.compose.project_resources import has_unreadable_files
-from cloudless.client.operations.artifacts.artifact_index import read_folder
 from cloudless.client.operations.artifacts.artifact_inspection import read_heads, read_index
 from cloudless.client.operations.artifacts.artifact_push import list_pushed
 from cloudless.core.artifacts.file_index import Index
@@ -59,13 +58,11 @@ def describe_folder_deletions(deployment: Deployment) -> Iterator[str]:
 
 def _list_deletions(deployment: Deployment, folder: Folder) -> list[str]:
     digest = _find_deployed_digest(deployment, folder.name)
-    if not digest:
-        return []
-    local = read_folder(Path(folder.path)).index
-    if digest == digest_of(encode_index(local)):
+    tree = read_version(deployment.client, deployment.namespace, folder, deployment.inventory) if digest else None
+    if tree is None or digest == digest_of(encode_index(tree.index)):
         return []
     deployed = read_index(deployment.client, deployment.namespace, digest)
-    candidates = predict_deletions(deployed, local, lambda path: False)
+    candidates = predict_deletions(deployed, tree.index, lambda path: False)
     databases = _find_sqlite_files(deployment, digest, deployed, set(candidates))
     return [path for path in candidates if path not in databases]
 

@@ -55,7 +55,7 @@ def _select_folders(deployment: Deployment, manifest: Manifest) -> Iterator[Fold
     claims = {mount.get("claim") for mount in manifest["spec"].get("volumes", ()) if not mount.get("readOnly")}
     ready = [workload for workload in deployment.deployed.services.values() if workload.summary.ready]
     for name, folder in deployment.conversion.prerequisites.folders.items():
-        if name not in claims or has_unreadable_files(folder):
+        if name not in claims or folder.is_database or has_unreadable_files(folder):
             continue
         if any(mounts_volume(workload, name) for workload in ready):
             report(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -10,10 +11,10 @@ from pathlib import Path, PurePosixPath
 from cloudless.client.compose.deployed_project import list_tasks
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.releases.history import format_selection
+from cloudless.client.compose.writable_folders.local_databases import is_sqlite_file
 from cloudless.client.progress import warn
 from cloudless.core.compose.convert.inputs_and_outputs import Folder
 from cloudless.core.legacy_messages import parse_folder_warning, parse_kept_paths
-from cloudless.core.volumes.database_detection import SQLITE_HEADER
 from cloudless.errors import RolloutFailed, StoreTimeout, Unavailable
 from cloudless.rpc.v1.workload_pb2 import Task
 
@@ -98,8 +99,4 @@ def _list_targets(deployment: Deployment, folder: Folder, path: PurePosixPath) -
 
 def _is_ordinary_file(path: Path) -> bool:
     """Return whether the path is a readable file and not a database, which overwriting could corrupt."""
-    with suppress(OSError):
-        if path.is_file():
-            with path.open("rb") as file:
-                return file.read(len(SQLITE_HEADER)) != SQLITE_HEADER
-    return False
+    return os.path.isfile(path) and os.access(path, os.R_OK) and not is_sqlite_file(path)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 import stat
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
@@ -49,8 +49,8 @@ class Tree:
             )
 
 
-def read_folder(path: Path | None) -> Tree:
-    """Return the file tree of a directory.
+def read_folder(path: Path | None, excluded: Collection[str] = ()) -> Tree:
+    """Return the file tree of a directory, without the relative paths in `excluded`.
 
     If `path` is a file, the tree contains only that file. If `path` is None, the tree is empty and owned by root.
     Symlinks under `path` are not followed. Raises NotFound, UserError or TooLarge.
@@ -77,9 +77,8 @@ def read_folder(path: Path | None) -> Tree:
                 paths.setdefault(entry.sha256, local_path)
             elif entry.kind is EntryKind.DIRECTORY:
                 children = sorted(local_path.iterdir(), key=lambda child: child.name, reverse=True)
-                pending += [
-                    (child.name if name == "." else f"{name}/{child.name}", child, child.lstat()) for child in children
-                ]
+                names = {child.name if name == "." else f"{name}/{child.name}": child for child in children}
+                pending += [(name, child, child.lstat()) for name, child in names.items() if name not in excluded]
                 check_index_limits(len(entries) + len(pending))
     except OSError as error:
         raise _build_read_error(error) from error

@@ -35,7 +35,7 @@ def extract_archive(chunks: Iterator[bytes], directory: str, name: str) -> None:
     """
     root_fd = os.open(directory, _DIRECTORY_FLAGS)
     try:
-        with tarfile.open(fileobj=io.BufferedReader(_ChunkReader(chunks)), mode="r|") as archive:
+        with tarfile.open(fileobj=io.BufferedReader(ChunkReader(chunks)), mode="r|") as archive:
             _Extraction(archive, directory, root_fd, name).extract_all()
     except tarfile.TarError as error:
         raise Conflict(f"the container sent an invalid archive: {error}", hint="try the copy again") from error
@@ -45,7 +45,7 @@ def extract_archive(chunks: Iterator[bytes], directory: str, name: str) -> None:
         pass
 
 
-class _ChunkReader(io.RawIOBase):
+class ChunkReader(io.RawIOBase):
     def __init__(self, chunks: Iterator[bytes]) -> None:
         self._chunks = filter(None, chunks)
         self._pending = memoryview(b"")

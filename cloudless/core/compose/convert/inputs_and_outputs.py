@@ -119,7 +119,9 @@ class Folder:
 
     If `path` is a file, the folder contains only that file. `missing` is true if `path` does not exist. In that case,
     an existing folder with this name is kept, or an empty folder is used if the cluster has none. `is_read_only` is
-    true if the folder is mounted directly, and false if it populates a volume.
+    true if the folder is mounted directly, and false if it populates a volume. `is_new` is true if the cluster has
+    neither the folder nor its volume. `databases` maps the local databases that are not pushed to their kinds. Their
+    paths are relative to `path`.
     """
 
     name: str
@@ -127,6 +129,13 @@ class Folder:
     is_file: bool = False
     is_read_only: bool = False
     missing: bool = False
+    is_new: bool = True
+    databases: Mapping[str, str] = field(default_factory=dict, hash=False)
+
+    @property
+    def is_database(self) -> bool:
+        """Return whether the whole path is a local database that is not pushed."""
+        return "." in self.databases
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

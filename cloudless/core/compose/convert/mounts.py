@@ -14,6 +14,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from posixpath import basename, normpath
 from typing import Any
 
@@ -44,11 +45,7 @@ _GLOBAL_SERVICE_ERROR = (
     "a global service cannot mount a volume that is stored on a single node; use an absolute path, or add "
     ":ro to mount local files read-only"
 )
-COPIED_NOTE = (
-    "the path is copied to the cluster by `compose up` and `compose run`, and the service gets the latest copy from "
-    "the next `compose up`, or from `compose stop` and `start`; to mount the path itself, run "
-    "`compose up --bind-mounts` on a node"
-)
+COPIED_NOTE = "the path is copied to the cluster, so the service gets your changes only with the next `cloudless up`"
 
 
 class MountConverter:
@@ -139,26 +136,25 @@ class MountConverter:
         source = self._paths.find_source(path)
         if problem := self._check_local_path(mount, path, source.folder):
             mount["source"].reject(problem)
-        self._prerequisites.folders[source.folder.name] = source.folder
-        fields: Fields = {"folder": source.folder.name} | ({"subPath": source.sub_path} if source.sub_path else {})
+        name = source.folder.name
+        is_new = name not in self._facts.pushed_folders and name not in self._facts.volumes
+        self._prerequisites.folders[name] = replace(source.folder, is_new=is_new)
+        fields: Fields = {"folder": name} | ({"subPath": source.sub_path} if source.sub_path else {})
         if source.is_retained:
-            mount["source"].mark_different(
-                f"this path still uses the existing volume {source.folder.name} and its data; to discard the data, "
-                "run `down` and then delete the volume"
-            )
+            mount["source"].mark_different(f"this path still uses the existing volume {name} and its data")
         elif separate_paths := self._paths.list_separate_subpaths(path):
             mount["source"].mark_different(
                 f"this mount does not include the subpaths {', '.join(separate_paths)}, which are stored in separate "
                 "volumes; add a mount for each subpath"
             )
-        elif source.folder.is_file and source.is_persistent and not mount["read_only"].value:
+        elif is_new and source.folder.is_file and source.is_persistent and not mount["read_only"].value:
             mount["source"].mark_different(
                 "the file is writable, so the service stays on one node, and by default stops before each update; "
                 "add :ro if the service only reads the file"
             )
-        if self._facts.preview is None:  # A preview always uses copies.
+        if is_new and self._facts.preview is None:  # A preview always uses copies.
             mount["source"].mark_different(COPIED_NOTE)
-        return fields | ({"persistent": True, "claim": source.folder.name} if source.is_persistent else {})
+        return fields | ({"persistent": True, "claim": name} if source.is_persistent else {})
 
     def _check_local_path(self, mount: ComposeSetting, path: str, folder: Folder) -> str:
         """Return the reason why a local path cannot be uploaded, or "" if it can."""

@@ -6,6 +6,7 @@ manifest is validated with the same parser that coordinators use, and validation
 
 from __future__ import annotations
 
+import posixpath
 from typing import Any
 
 from cloudless.core import feature_gates
@@ -49,12 +50,13 @@ from cloudless.core.compose.convert.swarm_defaults import describe_swarm_default
 from cloudless.core.compose.convert.traefik.own_traefik import pass_labels
 from cloudless.core.compose.convert.traefik.routes import RouterConverter
 from cloudless.core.compose.convert.unsupported_keys import report_unsupported_keys
-from cloudless.core.compose.convert.warnings import list_warnings, writes_to_folder
+from cloudless.core.compose.convert.warnings import list_warnings
 from cloudless.core.compose.names import to_object_name
 from cloudless.core.compose.project import Project
 from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.manifest.document import parse_manifest
 from cloudless.core.tasks.hostnames import INFERRED_HOSTNAME_ANNOTATION
+from cloudless.core.text.control_characters import escape_controls
 from cloudless.errors import InvalidSpec
 
 _TRAEFIK_REPLACED = (
@@ -122,12 +124,14 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
     mounts.mark_unused()
     _convert_top_level_keys(root, drafts, facts, prerequisites, has_routes=routers.has_routes)
     results = report.close()
+    new_volumes = (folder for folder in prerequisites.folders.values() if folder.is_new and not folder.is_read_only)
+    new_volume_paths = [] if facts.preview else [_format_local_path(project, folder.path) for folder in new_volumes]
     warnings = (
         *project.warnings,
         *routers.warnings,
         *placement_warnings,
         *describe_swarm_defaults(project, drafts),
-        *list_warnings(drafts, report.list_unused_ignores(), is_preview=facts.preview is not None),
+        *list_warnings(drafts, report.list_unused_ignores(), new_volume_paths),
     )
     return Conversion(
         namespace=namespace,
@@ -135,7 +139,7 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
         prerequisites=prerequisites,
         results=results,
         warnings=warnings,
-        warns_about_copies=any(map(writes_to_folder, drafts.values())),
+        warns_about_copies=bool(new_volume_paths),
         groups=tuple(groups),
         placement_reasons=reasons,
     )
@@ -208,3 +212,8 @@ def _convert_top_level_keys(
     convert_networks(root["networks"], drafts, facts, has_routes=has_routes)
     mark_unused_declarations(root["secrets"], prerequisites.secrets)
     mark_unused_declarations(root["configs"], prerequisites.configs)
+
+
+def _format_local_path(project: Project, path: str) -> str:
+    relative = posixpath.relpath(path, project.directory)
+    return escape_controls(relative if relative.split("/")[0] in (".", "..") else f"./{relative}")

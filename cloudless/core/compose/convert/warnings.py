@@ -12,16 +12,13 @@ from cloudless.core.volumes.database_server_identity import may_start_server
 
 _DATABASE = re.compile(r"(.*/)?(postgres|postgis|mysql|mariadb|mongo|influxdb|couchdb|neo4j|cassandra)([:@].*)?")
 """Database images that declare a data volume, which Compose preserves across updates even if the file omits it."""
-_COPY_ADVICE = (
-    "run `compose up` again to upload local changes, or `compose up --bind-mounts` on a node to mount the paths. "
-    "`compose run` also uploads a copy, which the service gets from `compose up`, or from `compose stop` and `start`"
-)
 _TASKS = re.compile(r"(?<![\w.])tasks\.([\w-]+)")
 
 
 def list_warnings(
-    drafts: Mapping[str, ManifestDraft], unused_ignores: Sequence[str], *, is_preview: bool
+    drafts: Mapping[str, ManifestDraft], unused_ignores: Sequence[str], new_volume_paths: Sequence[str]
 ) -> Iterator[str]:
+    """`new_volume_paths` has the writable local paths that get a volume for the first time."""
     awaited = {str(job.get("workload")) for draft in drafts.values() for job in _list_awaited_jobs(draft)}
     never_restarted = [
         service
@@ -48,9 +45,11 @@ def list_warnings(
             f"other services must use the name {', '.join(renamed)}, because names with dots require "
             f"feature level {feature_gates.COMPOSE_NETWORK_FEATURES}"
         )
-    copied = [service for service, draft in drafts.items() if writes_to_folder(draft)]
-    if copied and not is_preview:
-        yield f"the bind-mounted files of {', '.join(copied)} are copied one way, to the cluster; {_COPY_ADVICE}"
+    if new_volume_paths:
+        yield (
+            f"the data of {', '.join(new_volume_paths)} will be stored in the cluster; `up` sends your edits, but your "
+            "local copy does not receive what the services write"
+        )
     yield from _list_task_lookups(drafts)
     yield from _list_dropped_mounts(drafts)
     for key in unused_ignores:
@@ -94,12 +93,6 @@ def _has_container_name(draft: ManifestDraft, name: str) -> bool:
     names = draft.spec.get("networkNames")  # x-cloudless can set this field to any value.
     containers = names.get("containers") if isinstance(names, dict) else None
     return isinstance(containers, list) and name in containers
-
-
-def writes_to_folder(draft: ManifestDraft) -> bool:
-    volumes = draft.spec.get("volumes")
-    mounts = [mount for mount in volumes if isinstance(mount, dict)] if isinstance(volumes, list) else []
-    return any(mount.get("folder") and not mount.get("readOnly") for mount in mounts)
 
 
 def _list_task_lookups(drafts: Mapping[str, ManifestDraft]) -> Iterator[str]:

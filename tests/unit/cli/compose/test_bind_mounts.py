@@ -48,7 +48,7 @@ def test_without_a_terminal_the_paths_are_copied_and_their_size_is_reported(comp
     assert list_host_paths(cluster) == [None, None]
     assert f"copied to the cluster: {folder.parent}/home/Movies (3.0 kB)" in done.stderr
     assert "compose up --bind-mounts" in done.stderr
-    assert "are copied one way" in done.stderr
+    assert "will be stored in the cluster" in done.stderr
     assert "or from `compose stop` and `start`" in done.stderr
 
 
