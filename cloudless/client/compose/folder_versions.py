@@ -12,8 +12,8 @@ from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.file_index import strip_irrelevant_owners
 from cloudless.core.artifacts.index_encoding import digest_of, encode_index
 from cloudless.core.compose.convert.inputs_and_outputs import Folder
+from cloudless.core.compose.local_databases import list_database_paths, omit_databases
 from cloudless.core.compose.plan.inventory import Inventory
-from cloudless.core.volumes.local_databases import list_database_paths, omit_databases
 from cloudless.errors import Denied, MethodNotAllowed, NotFound, Unavailable
 
 

@@ -61,7 +61,7 @@ def find_protected_paths(
 
     markers = (path for path in paths if basename(path) in SERVER_MARKERS)
     databases = {parent_of(marker) for marker in markers if is_in_use(marker) or is_second_database(marker)}
-    databases.intersection_update(ancestor for path in changed for ancestor in _list_ancestors(path))
+    databases.intersection_update(ancestor for path in changed for ancestor in list_ancestors(path))
     protected = {} if is_rollback else _find_deleted_in_bulk(applied, new)
     directories = {entry.path for entry in (*applied, *new) if entry.kind is EntryKind.DIRECTORY}
     for main in sorted({_get_sqlite_main_file(path) for path in changed} - directories):
@@ -69,7 +69,7 @@ def find_protected_paths(
         if is_in_use(main) and (any(log in paths or exists(log) for log in side_files) or is_sqlite(main)):
             protected |= dict.fromkeys((main, *side_files), main)
     return protected | {
-        path: ancestor for path in paths if databases for ancestor in _list_ancestors(path) if ancestor in databases
+        path: ancestor for path in paths if databases for ancestor in list_ancestors(path) if ancestor in databases
     }
 
 
@@ -88,15 +88,15 @@ def predict_deletions(applied: Index, new: Index, is_sqlite: Callable[[str], boo
 def _find_deleted_in_bulk(applied: Index, new: Index) -> dict[str, str]:
     new_paths = {entry.path for entry in new}
     files = [entry.path for entry in applied if entry.kind is EntryKind.FILE]
-    file_counts = Counter(ancestor for path in files for ancestor in _list_ancestors(path))
-    deleted_counts = Counter(ancestor for path in files if path not in new_paths for ancestor in _list_ancestors(path))
+    file_counts = Counter(ancestor for path in files for ancestor in list_ancestors(path))
+    deleted_counts = Counter(ancestor for path in files if path not in new_paths for ancestor in list_ancestors(path))
     emptied = {
         ancestor
         for ancestor, count in deleted_counts.items()
         if count >= BULK_DELETION_MIN_FILES and 2 * count > file_counts[ancestor]
     }
     deleted = (entry.path for entry in applied if entry.path not in new_paths)
-    return {path: ancestor for path in deleted for ancestor in _list_ancestors(path) if ancestor in emptied}
+    return {path: ancestor for path in deleted for ancestor in list_ancestors(path) if ancestor in emptied}
 
 
 def _get_sqlite_main_file(path: str) -> str:
@@ -106,7 +106,7 @@ def _get_sqlite_main_file(path: str) -> str:
     )
 
 
-def _list_ancestors(path: str) -> Iterator[str]:
+def list_ancestors(path: str) -> Iterator[str]:
     """Yield a path followed by its parent directories, ending with the root."""
     while path != ROOT:
         yield path

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 
 from cloudless.core.compose.convert.inputs_and_outputs import Folder
+from cloudless.core.compose.local_databases import list_database_paths
 from cloudless.core.text.quantities import format_size
-from cloudless.core.volumes.local_databases import list_database_paths
 
 LISTED_MAX = 5
 

@@ -12,9 +12,9 @@ from cloudless.adapters.host.database_detection import find_databases
 from cloudless.client.compose.volume_search import search_volumes
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion, Folder
+from cloudless.core.compose.local_databases import Databases, select_duplicates
 from cloudless.core.volumes.database_detection import DATA_MARKERS, SERVER_MARKERS, SQLITE, SQLITE_HEADER
 from cloudless.core.volumes.folder_sync import ROOT
-from cloudless.core.volumes.local_databases import Databases, select_duplicates
 from cloudless.rpc.v1.database_check_pb2 import SearchVolumesRequest
 
 _SNAPSHOTS = {name: kind for name, kind in DATA_MARKERS.items() if name not in SERVER_MARKERS}

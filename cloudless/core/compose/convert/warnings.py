@@ -47,8 +47,8 @@ def list_warnings(
         )
     if new_volume_paths:
         yield (
-            f"the data of {', '.join(new_volume_paths)} will be stored in the cluster; `up` sends your edits, but your "
-            "local copy does not receive what the services write"
+            f"the data of {', '.join(new_volume_paths)} will be stored in the cluster; your local copy will not "
+            "receive what the services write, unless you use --bind-mounts on a node"
         )
     yield from _list_task_lookups(drafts)
     yield from _list_dropped_mounts(drafts)

@@ -17,7 +17,6 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Iterator
 from dataclasses import replace
-from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from cloudless.core.compose.bind_mounts import read_annotation
@@ -114,9 +113,11 @@ def _list_image_locations(layout: ServiceLayout, path: str) -> Iterator[Location
 
     The declared paths are unknown after `down`, unless this machine has the image.
     """
-    for declared in (PurePosixPath(path), *PurePosixPath(path).parents[:-1]):
-        inside = PurePosixPath(build_subdirectory_name(str(declared)), posixpath.relpath(path, declared))
-        yield Location(layout.image_volume, str(inside))
+    declared = path
+    while declared.strip("/"):
+        inside = build_subdirectory_name(declared) + path.removeprefix(declared)
+        yield Location(layout.image_volume, inside)
+        declared = posixpath.dirname(declared)
 
 
 def _build_layout(workload: str, spec: WorkloadSpec, *, with_read_only_paths: bool) -> ServiceLayout:

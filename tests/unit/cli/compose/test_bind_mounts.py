@@ -47,9 +47,8 @@ def test_without_a_terminal_the_paths_are_copied_and_their_size_is_reported(comp
     done = compose("up", "-d")
     assert list_host_paths(cluster) == [None, None]
     assert f"copied to the cluster: {folder.parent}/home/Movies (3.0 kB)" in done.stderr
-    assert "compose up --bind-mounts" in done.stderr
+    assert "--bind-mounts" in done.stderr
     assert "will be stored in the cluster" in done.stderr
-    assert "or from `compose stop` and `start`" in done.stderr
 
 
 def test_the_flag_mounts_the_paths_from_this_node_and_creates_missing_directories(compose, cluster, folder):

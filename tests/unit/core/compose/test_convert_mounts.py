@@ -178,8 +178,11 @@ def test_data_below_a_folder_of_the_system_keep_their_service_on_one_node_whatev
 
 
 def test_a_warning_explains_that_a_writable_directory_is_a_copy(convert):
-    assert "are copied" in "".join(convert(web("'./in:/in'"), ["in/a"]).conversion.warnings)
-    assert "are copied" not in "".join(convert(web("'./in:/in:ro'"), ["in/a"]).conversion.warnings)
+    assert "will be stored" in "".join(convert(web("'./in:/in'"), ["in/a"]).conversion.warnings)
+    assert "will be stored" not in "".join(convert(web("'./in:/in:ro'"), ["in/a"]).conversion.warnings)
+    assert "will be stored" not in "".join(
+        convert(web("'./in:/in'"), ["in/a"], volumes={"dir-in-22e854"}).conversion.warnings
+    )
 
 
 def test_a_mount_can_allow_several_writers(convert):

@@ -1,16 +1,15 @@
 """Select the databases in a local folder that must not be pushed, because the folder's volume has its own.
 
-The node would discard them (`folder_safeguards`), but only after the upload and a restart of the service.
+The node would discard them (`core.volumes.folder_safeguards`), but only after the upload and a restart of the service.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from pathlib import PurePosixPath
 
 from cloudless.core.artifacts.file_index import EntryKind, Index
 from cloudless.core.volumes.database_detection import SERVER_EXECUTABLES, SQLITE
-from cloudless.core.volumes.folder_safeguards import SQLITE_SIDE_FILE_SUFFIXES
+from cloudless.core.volumes.folder_safeguards import SQLITE_SIDE_FILE_SUFFIXES, list_ancestors
 from cloudless.core.volumes.folder_sync import ROOT
 
 Databases = Mapping[str, str]
@@ -40,10 +39,10 @@ def list_database_paths(databases: Databases) -> set[str]:
 
 def omit_databases(index: Index, paths: Collection[str]) -> Index:
     """Return an index without the `paths`, their contents, and the parent directories that contain nothing else."""
-    parents = {str(parent) for path in paths for parent in PurePosixPath(path).parents} - {ROOT}
+    parents = {parent for path in paths for parent in list_ancestors(path)} - {ROOT}
     remaining = [entry for entry in index if entry.path == ROOT or not any(_is_in(entry.path, top) for top in paths)]
     contents = (entry for entry in remaining if entry.kind is not EntryKind.DIRECTORY or entry.path not in parents)
-    needed = {str(parent) for entry in contents for parent in PurePosixPath(entry.path).parents}
+    needed = {parent for entry in contents for parent in list_ancestors(entry.path)}
     unneeded = parents - needed
     return tuple(entry for entry in remaining if entry.kind is not EntryKind.DIRECTORY or entry.path not in unneeded)
 

@@ -3,7 +3,7 @@
 import pytest
 
 from cloudless.core.artifacts.file_index import Entry, EntryKind
-from cloudless.core.volumes.local_databases import list_database_paths, omit_databases, select_duplicates
+from cloudless.core.compose.local_databases import list_database_paths, omit_databases, select_duplicates
 
 
 @pytest.mark.parametrize(
