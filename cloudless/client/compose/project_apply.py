@@ -61,7 +61,7 @@ def apply_with_startup(
     outdated = list_outdated(client, namespace, values) | _list_users(before, new_values)
     applies = plan_apply(desired, before, outdated)
     uploads = [*list_uploads(deployment), *new_values]
-    preview = _preview(deployment, conversion, uploads)
+    preview = _preview(deployment, conversion, images, uploads)
     updated = list_updated(deployment.observed, before)
     updated.update(
         service for service, result in zip(conversion.manifests, preview, strict=True) if result.starts_rollout
@@ -92,8 +92,10 @@ def _list_users(project: ObservedProject, values: Sequence[Upload]) -> set[str]:
     }
 
 
-def _preview(deployment: Deployment, conversion: Conversion, uploads: Sequence[Upload]) -> Sequence[ApplyResult]:
-    options = ApplyWorkloadRequest(dry_run=True, uploads=uploads)
+def _preview(
+    deployment: Deployment, conversion: Conversion, images: ResolvedImages | None, uploads: Sequence[Upload]
+) -> Sequence[ApplyResult]:
+    options = ApplyWorkloadRequest(dry_run=True, images=images, uploads=uploads)
     return apply_project(deployment.client, conversion, conversion.manifests, options).results
 
 
@@ -158,7 +160,7 @@ def _apply(
 ) -> dict[str, ApplyResult]:
     """Apply all manifests in a single request. Stopping a deferred service is not reported as a change."""
     conversion, deferred, uploads = desired.conversion, list_deferred(applies), list_uploads(deployment)
-    dry_run = _preview(deployment, conversion, uploads) if deferred else ()
+    dry_run = _preview(deployment, conversion, images, uploads) if deferred else ()
     manifests = build_manifests(desired, applies)
     response = (
         _submit(deployment, conversion, manifests, None, images, uploads) if manifests else ApplyWorkloadResponse()

@@ -25,7 +25,7 @@ from cloudless.coordinator.api.releases.deployments import (
     plan_data_switches,
     read_source,
 )
-from cloudless.coordinator.api.releases.uploads import select_uploads
+from cloudless.coordinator.api.releases.uploads import select_pulls, select_uploads
 from cloudless.coordinator.api.state_access import (
     StateAccess,
     WriteDecision,
@@ -294,6 +294,7 @@ class WorkloadHandlers:
     ) -> tuple[WriteDecision, _Changes]:
         _check_planned_revisions(view, manifests, request)
         view, promotions = select_uploads(view, manifests, request.uploads)
+        view, pulls = select_pulls(view, manifests, request.images.pulled, self._access.clock.wall_ms())
         is_up = request.HasField("compose")
         origin = ApplyOrigin.UP if is_up else _get_origin(request)
         validated, guard = self._validate(view, manifests, request.new_defaults, request.options, origin=origin)
@@ -327,6 +328,8 @@ class WorkloadHandlers:
                 removed_orphans=set(request.compose.removed),
                 source=read_source(request),
             )
+        if not pulls.keys() <= change.keys():  # A new release has already stored the project record with the pulls.
+            change = merge_changes(change, pulls)
         by_name = {(after.namespace, after.name): (before, after) for before, after in pairs}
         return WriteDecision(change if change.keys() else None, {"results": results, **release}), by_name
 

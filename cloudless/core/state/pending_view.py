@@ -1,4 +1,4 @@
-"""Present the cluster state as if some workloads, artifacts, secrets and configs had already been written.
+"""Present the cluster state as if some records had already been written.
 
 A later step of a transaction can then build on an earlier step. Records keep their stored revision, which is 0 for a
 new record, so preconditions that are derived from this view apply to the real state.
@@ -11,14 +11,14 @@ from dataclasses import replace
 from typing import Any, cast
 
 from cloudless.core import keys
-from cloudless.core.model import ArtifactRecord, ConfigRecord, SecretRecord, WorkloadRecord
+from cloudless.core.model import ArtifactRecord, ComposeProjectRecord, ConfigRecord, SecretRecord, WorkloadRecord
 from cloudless.core.plan import PutRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.store_events import R, StoredEntry
 
 
 def with_pending_writes(view: View, puts: Iterable[PutRecord]) -> View:
-    """Apply the writes to images, folders, secrets, configs and existing workloads. Other writes are ignored."""
+    """Apply the writes to artifacts, secrets, configs, projects and existing workloads. Other writes are ignored."""
     return cast("View", _PendingView(view, puts))
 
 
@@ -27,14 +27,16 @@ class _PendingView:
         self._view = view
         self._entries: dict[type[Any], dict[tuple[str, ...], StoredEntry[Any]]] = {
             record_class: dict(view.entries_of(record_class))
-            for record_class in (ArtifactRecord, SecretRecord, ConfigRecord)
+            for record_class in (ArtifactRecord, ComposeProjectRecord, SecretRecord, ConfigRecord)
         }
         self.workloads = dict(view.workloads)
         for put in puts:
             record = put.record
             if isinstance(record, WorkloadRecord) and (ref := (record.namespace, record.name)) in self.workloads:
                 self.workloads[ref] = replace(self.workloads[ref], record=record)
-            elif isinstance(record, ArtifactRecord | SecretRecord) and (key := keys.parse(put.key)):
+            elif isinstance(record, ArtifactRecord | ComposeProjectRecord | SecretRecord) and (
+                key := keys.parse(put.key)
+            ):
                 entry = self._entries[type(record)].get(key.parts) or StoredEntry(put.key, key, record, 0, 0, 0)
                 self._entries[type(record)][key.parts] = entry._replace(record=record)
         self.aliased = {ref: self.workloads[ref] for ref in view.aliased}

@@ -123,8 +123,8 @@ def start(services: tuple[str, ...], wait_timeout: float) -> None:
 def restart(services: tuple[str, ...], no_deps: bool, wait_timeout: float) -> None:
     """Restart the services by replacing their tasks.
 
-    By default, each task stops before its replacement starts. Changes to the Compose files are not applied, but an
-    image that was pulled or pushed since the last deployment is deployed as a release.
+    By default, each task stops before its replacement starts. Changes to the Compose files are not applied, but a
+    newer image from `compose build`, `compose pull` or `image push` is deployed as a release.
     """
     from cloudless.client.compose.releases.restart_release import follow_releases
     from cloudless.client.compose.service_startup import restart_services

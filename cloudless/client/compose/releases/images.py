@@ -29,14 +29,17 @@ class SelectedImages(NamedTuple):
 def select_images(deployment: Deployment, timeout_s: float) -> SelectedImages:
     """Raises ImageMissing if `--pull always` fails, and RolloutFailed if a service could not start with its image."""
     client, conversion, pull = deployment.client, deployment.conversion, deployment.selection.pull
-    outdated = []
+    outdated, pending = [], deployment.supports(feature_gates.PENDING_UPLOADS)
     if pull == "always":
-        outdated = _list_outdated(deployment, pull_images(client, conversion, timeout_s, deployment.hooks))
+        pulled = pull_images(client, conversion, timeout_s, deployment.hooks, pending=pending)
+        outdated = _list_outdated(deployment, pulled)
     if not deployment.supports(feature_gates.REGISTRY_DIGESTS):
         _warn_about_pull_policies(deployment)
         return SelectedImages(None, outdated)
+    is_recorded = pull == "always" and not pending
+    manifests = conversion.manifests.values()
     response = resolve_images(
-        client, conversion, deployment.inventory, conversion.manifests.values(), "missing" if pull == "always" else pull
+        client, conversion, deployment.inventory, manifests, "missing" if is_recorded else pull, pending=pending
     )
     if response.errors:
         hint = "no service was changed; check the image in its registry, or use `--pull missing` to pull only new tags"

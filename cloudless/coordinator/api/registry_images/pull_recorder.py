@@ -27,12 +27,15 @@ class PullRecorder:
         self._nodes = nodes
 
     async def record(self, namespace: str, digests: Digests, context: Any, retries: bool) -> None:
+        await self.pin_services(namespace, digests, context)
+        await self._store(namespace, digests, context, retries)
+
+    async def pin_services(self, namespace: str, digests: Digests, context: Any) -> None:
         """An unpinned service first adopts the digest that it runs, so that only another digest restarts it."""
         for record in list_services(self._access.view, namespace).values():
             for image, digest in read_digests(record.spec).items():
                 if not digest and image in digests:
                     await self._adopt(record, image, context)
-        await self._store(namespace, digests, context, retries)
 
     async def _adopt(self, record: WorkloadRecord, image: str, context: Any) -> None:
         tasks = list_image_tasks(self._access.view, record, image)

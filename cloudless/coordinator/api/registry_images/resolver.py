@@ -108,15 +108,17 @@ class ImageResolver:
 
     async def record(self, resolutions: Sequence[Resolution], context: Any, *, retries: bool = True) -> None:
         """Store the digests as the pulls of their Compose projects. See `record_pulls` for `retries`."""
-        pulled = [
-            item
-            for item in resolutions
-            if item.digest and item.lookup.pulls and any(map(is_in_project, item.lookup.workloads))
-        ]
+        pulled = _list_pulled(resolutions)
         for namespace in sorted({item.lookup.namespace for item in pulled}):
             await PullRecorder(self._access, self.nodes).record(
                 namespace, _map_digests(pulled, namespace), context, retries
             )
+
+    async def defer_pulls(self, namespace: str, resolutions: Sequence[Resolution], context: Any) -> Digests:
+        """Return the pulls of a project without storing them, so that only its next release can deploy them."""
+        digests = _map_digests(_list_pulled(resolutions), namespace)
+        await PullRecorder(self._access, self.nodes).pin_services(namespace, digests, context)
+        return digests
 
     async def find_newer_local(self, record: WorkloadRecord, context: Any) -> Digests:
         """Return the image that a user has pulled or built on a node under the tag of a pinned workload."""
@@ -196,6 +198,14 @@ def with_resolved(workload: W, resolutions: Iterable[Resolution]) -> W:
 def list_failed_pulls(workload: AnyWorkload, resolutions: Iterable[Resolution]) -> list[str]:
     failed = (item for item in resolutions if item.error and item.lookup.pulls and workload in item.lookup.workloads)
     return [f"{ReasonCode.IMAGE_NOT_UPDATED.marker}: {item.error}" for item in failed]
+
+
+def _list_pulled(resolutions: Iterable[Resolution]) -> list[Resolution]:
+    return [
+        item
+        for item in resolutions
+        if item.digest and item.lookup.pulls and any(map(is_in_project, item.lookup.workloads))
+    ]
 
 
 def _map_digests(resolutions: Iterable[Resolution], namespace: str) -> dict[str, str]:

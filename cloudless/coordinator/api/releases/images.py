@@ -7,14 +7,19 @@ from typing import Any
 
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.registry_images.resolver import Resolution
+from cloudless.coordinator.api.releases.uploads import select_pulls
 from cloudless.coordinator.api.state_access import deadline_s
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.workers.manifest_cache import Manifests, ReadManifests, read_once
+from cloudless.core import feature_gates
 from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.registry_images.lookups import ON_START, PULL_OPTIONS
 from cloudless.core.registry_images.rollbacks import describe_rejected_pulls
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import feature_level_of
+from cloudless.core.state.releases import find_project
 from cloudless.core.tasks.registry_digests import read_digests
+from cloudless.core.versions import has_reached
 from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
@@ -37,10 +42,12 @@ class ImageHandlers:
         resolutions = await self._resolver.resolve(
             manifests, pull, LOOKUP_SHARE * deadline_s(context), skipped, only_pulls=request.dry_run
         )
-        if not request.dry_run:
+        namespace, pulled = manifests[0].namespace, dict[str, str]()
+        if request.pending and not request.dry_run and _may_defer_pulls(self._access.view, namespace):
+            pulled.update(await self._resolver.defer_pulls(namespace, resolutions, context))
+        elif not request.dry_run:
             await self._resolver.record(resolutions, context, retries=pull != ON_START)
-        response = pb.ResolveImagesResponse(header=self._access.header())
-        response.images.SetInParent()
+        response = pb.ResolveImagesResponse(header=self._access.header(), images=pb.ResolvedImages(pulled=pulled))
         for item in resolutions:
             names = ", ".join(workload.name for workload in item.lookup.workloads)
             if item.digest:
@@ -50,10 +57,9 @@ class ImageHandlers:
             if message := item.error or item.warning:
                 is_error = item.error if pull == "always" else item.blocks_deployment
                 (response.errors if is_error else response.warnings).append(f"{names}: {message}")
+        view, _ = select_pulls(self._access.view, manifests, pulled, self._access.clock.wall_ms())
         for manifest in () if request.dry_run or response.errors else manifests:
-            response.warnings.extend(
-                f"{manifest.name}: {text}" for text in describe_rejected_pulls(self._access.view, manifest)
-            )
+            response.warnings.extend(f"{manifest.name}: {text}" for text in describe_rejected_pulls(view, manifest))
         return response
 
 
@@ -65,6 +71,11 @@ async def read_image_request(read: ReadManifests, text: str, pull: str) -> Manif
     if len({manifest.namespace for manifest in manifests}) != 1:
         raise InvalidSpec([FieldViolation("manifest", "must contain the workloads of exactly one namespace")])
     return manifests
+
+
+def _may_defer_pulls(view: View, namespace: str) -> bool:
+    has_history = find_project(view, namespace) is not None
+    return has_history and has_reached(feature_level_of(view), feature_gates.PENDING_UPLOADS)
 
 
 def _list_outdated(view: View, resolution: Resolution) -> Iterator[str]:

@@ -1,12 +1,14 @@
 """The uploads of `up` take effect only with its release."""
 
 import asyncio
+import json
 from dataclasses import replace
 
 import pytest
 
 from cloudless.client.operations.artifacts.artifact_index import read_folder
 from cloudless.client.operations.artifacts.artifact_push import push_folder_tree
+from cloudless.coordinator.api.releases.images import ImageHandlers
 from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import find_artifact
 from cloudless.core.artifacts.replication import GRACE_MS, plan_replication
@@ -14,13 +16,23 @@ from cloudless.core.compose.releases.uploads import add_pending_version
 from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind, ArtifactRecord, ArtifactVersion
 from cloudless.core.secrets import find_secret
+from cloudless.core.state.releases import find_project
 from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1 import secret_pb2, workload_pb2
 from cloudless.rpc.v1.common_pb2 import Upload
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.api.artifacts_fixtures import serving
 from tests.unit.coordinator.identity.serving import context
-from tests.unit.coordinator.releases.registry_images_fixtures import restart
+from tests.unit.coordinator.releases.registry_images_fixtures import (
+    NEW,
+    OLD,
+    TAG,
+    list_running,
+    restart,
+    run_cluster,
+    service,
+    up,
+)
 from tests.unit.coordinator.releases.shop import build_manifest, run_shop
 
 WEB = build_manifest("web", secrets=[{"name": "key", "env": "KEY"}], files=[{"path": "/a", "config": "settings"}])
@@ -127,3 +139,33 @@ async def test_a_pending_push_leaves_the_newest_version_unchanged(tmp_path, leve
         assert await list_newest() == [third if level == "0.14" else first]
         stored = find_artifact(made.cluster.replica.machine, "default", ArtifactKind.FOLDER, "site")
         assert not stored.find(first).pending
+
+
+@virtually
+async def test_only_the_release_deploys_its_pulls(tmp_path):
+    async def pull():
+        request = workload_pb2.ResolveImagesRequest(manifest=json.dumps(service()), pull="always", pending=True)
+        return await ImageHandlers(shop.parts).ResolveImages(request, context())
+
+    async def deploy(resolved):
+        await shop.apply(service(), compose=workload_pb2.ComposeStartup(), images=resolved.images)
+        await restart(shop)
+
+    async with run_cluster(tmp_path, "0.14") as shop:
+        await up(shop, service())
+        await deploy(await pull())
+        assert [tag.digest for tag in find_project(shop.view, "shop").pulled_tags] == [OLD]
+        shop.images.registry[TAG] = NEW
+        resolved = await pull()
+        await restart(shop)
+        await up(shop, service())
+        assert list_running(shop) == [OLD]
+        await deploy(resolved)
+        assert list_running(shop) == [NEW]
+        await shop.roll_back()
+        resolved = await pull()
+        assert not resolved.warnings
+        await restart(shop)
+        assert list_running(shop) == [OLD]
+        await deploy(resolved)
+        assert list_running(shop) == [NEW]
