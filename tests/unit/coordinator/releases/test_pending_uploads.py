@@ -8,21 +8,26 @@ import pytest
 
 from cloudless.client.operations.artifacts.artifact_index import read_folder
 from cloudless.client.operations.artifacts.artifact_push import push_folder_tree
+from cloudless.coordinator.api.compose_plan.data_upgrades import DataUpgradeHandlers
 from cloudless.coordinator.api.releases.images import ImageHandlers
 from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import find_artifact
+from cloudless.core.artifacts.image_layout import ImageLayout
 from cloudless.core.artifacts.replication import GRACE_MS, plan_replication
+from cloudless.core.backups.restores.data_upgrades import get_upgrade, list_upgrading
 from cloudless.core.compose.releases.uploads import add_pending_version
 from cloudless.core.keys import Kind
-from cloudless.core.model import ArtifactKind, ArtifactRecord, ArtifactVersion
+from cloudless.core.model import ArtifactHolder, ArtifactKind, ArtifactRecord, ArtifactVersion
 from cloudless.core.secrets import find_secret
 from cloudless.core.state.releases import find_project
 from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1 import secret_pb2, workload_pb2
 from cloudless.rpc.v1.common_pb2 import Upload
+from cloudless.rpc.v1.database_check_pb2 import StartDataUpgradesRequest
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.api.artifacts_fixtures import serving
 from tests.unit.coordinator.identity.serving import context
+from tests.unit.coordinator.releases.database_check_fixtures import run_database
 from tests.unit.coordinator.releases.registry_images_fixtures import (
     NEW,
     OLD,
@@ -33,7 +38,7 @@ from tests.unit.coordinator.releases.registry_images_fixtures import (
     service,
     up,
 )
-from tests.unit.coordinator.releases.shop import build_manifest, run_shop
+from tests.unit.coordinator.releases.shop import build_manifest, mount, run_shop
 
 WEB = build_manifest("web", secrets=[{"name": "key", "env": "KEY"}], files=[{"path": "/a", "config": "settings"}])
 
@@ -169,3 +174,23 @@ async def test_only_the_release_deploys_its_pulls(tmp_path):
         assert list_running(shop) == [OLD]
         await deploy(resolved)
         assert list_running(shop) == [NEW]
+
+
+@virtually
+async def test_a_data_upgrade_uses_the_pending_image_and_keeps_it_stored(tmp_path, monkeypatch):
+    layouts = {"": ImageLayout("16", "/data"), "built": ImageLayout("17", "/data")}
+    async with run_database(tmp_path, monkeypatch) as shop:
+        await shop.set_level("0.14")
+        shop.images.find_layout.side_effect = lambda *args, may_pull: layouts[args[-1].image_digest]
+        holder = ArtifactHolder(node_id="n1", agent_id="a1")
+        version = ArtifactVersion(digest="built", holders=(holder,), pending=True)
+        record = ArtifactRecord(namespace="shop", kind=ArtifactKind.IMAGE, name=TAG, versions=(version,))
+        await shop.put(keys.artifact("shop", "image", TAG), record)
+        request = StartDataUpgradesRequest(
+            manifest=json.dumps(service("db", volumes=mount("data"))),
+            uploads=[Upload(kind="image", name=TAG, version="built")],
+        )
+        await DataUpgradeHandlers(shop.parts).StartDataUpgrades(request, context())
+        assert [get_upgrade(volume).new.image.digest for volume in list_upgrading(shop.view)] == ["built"]
+        assert find_artifact(shop.view, "shop", ArtifactKind.IMAGE, TAG).newest.pending
+        assert not plan_replication(shop.view, GRACE_MS).changes
