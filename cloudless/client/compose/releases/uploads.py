@@ -1,7 +1,7 @@
 """Build and upload the resources of a release.
 
 From feature level 0.14, the uploads stay pending until the apply selects them (`core.compose.releases.uploads`). Below
-that level, they become the newest versions at once, and are uploaded again if another deployment replaces them.
+that level, they become the newest versions immediately, and are repeated if another deployment replaces them.
 """
 
 from __future__ import annotations

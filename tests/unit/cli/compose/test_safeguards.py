@@ -12,7 +12,7 @@ from cloudless.client.compose.releases import uploads
 from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.model import ArtifactKind
-from cloudless.errors import Conflict
+from cloudless.errors import Conflict, NotFound
 from cloudless.rpc.v1.objects_pb2 import ReleaseSummary
 from tests.unit.cli.compose.projects import write
 
@@ -297,17 +297,23 @@ def test_a_selected_service_is_compared_only_with_its_own_releases(up, git, rele
     assert ("older-commit" in up("", "web", code=code)) == bool(code)
 
 
-def test_an_upload_that_was_replaced_is_pushed_again(up, cluster, coordinator, monkeypatch):
-    digests = ["second", "replaced"]
+@pytest.mark.parametrize("level", ["0.13", "0.14"])
+def test_an_upload_that_was_replaced_or_has_expired_is_pushed_again(up, cluster, coordinator, monkeypatch, level):
+    digests = ["second", "first"]
 
     def push(client, namespace, name, tree, pending):
+        assert pending == (level == "0.14")
         return PushedArtifact(kind=ArtifactKind.FOLDER, namespace=namespace, name=name, digest=digests.pop())
 
     def apply(request):
-        if "replaced" in request.if_newest_digests:
+        if "first" in request.if_newest_digests:
             raise Conflict("the folder was replaced")
+        if any(upload.version == "first" for upload in request.uploads):
+            raise NotFound("the folder is no longer stored")
         return cluster._apply(request)
 
+    status = rpc_catalog.GET_STATUS.response(feature_level=level, header={"cluster_id": CLUSTER_ID})
+    coordinator.answer(rpc_catalog.GET_STATUS, status)
     monkeypatch.setattr(project_resources, "push_folder_tree", push)
     coordinator.answer(rpc_catalog.APPLY_WORKLOAD, apply)
     Path("site").mkdir()
