@@ -135,3 +135,15 @@ async def test_a_site_that_stays_down_with_an_edited_file_fails_early(tmp_path, 
             assert get_release(shop, 2).reason.endswith("after its start with the changed files: status 502")
         else:
             assert shop.list_statuses()[2] == "DEPLOYING"
+
+
+@pytest.mark.parametrize(("image", "status"), [("nginx:1", "FAILED"), ("postgres:17", "DEPLOYING")])
+@virtually
+async def test_a_published_port_counts_as_a_site_unless_it_belongs_to_a_database(tmp_path, image, status):
+    ports = [{"name": "http", "containerPort": 80, "publish": 8080}]
+    web = service("web", image=image, volumes=mount_folder(FILE), ports=ports, readinessProbe=ROUTED["readinessProbe"])
+    async with run_shop(tmp_path, "0.14") as shop:
+        await release(shop, "good", web)
+        await release(shop, "typo", web, wait_s=0)
+        await fail(shop, "web", wait_s=70, **STARTING)
+        assert shop.list_statuses()[2] == status

@@ -89,7 +89,7 @@ class FailureAnalysis:
         return Failure(DEADLINE_MISSED, "; ".join(explanation.hindrances))
 
     def _find_slow_start(self, state: ServiceState) -> Failure | None:
-        is_comparable = self._startup_ms and state.record.name in self._changed
+        is_comparable = self._startup_ms and state.record.name in self._changed and not is_database(state)
         return find_slow_start(state, self._startup_ms, self._now_ms) if is_comparable else None
 
     def _awaits_stopped_service(self, state: ServiceState) -> bool:

@@ -48,9 +48,10 @@ def measure_startup_ms(states: Iterable[ServiceState]) -> int:
 
 
 def find_slow_start(state: ServiceState, startup_ms: int, now_ms: int) -> Failure | None:
-    """Return a failure if a routed service is down, and its new task needs much longer than `startup_ms` to start."""
+    """Return a failure if a site is down, and its new task needs much longer than `startup_ms` to start."""
     spec = state.record.spec
-    if not spec.service.routes or spec.readiness_probe is None or any(o.available for o in state.occupants):
+    is_site = spec.service.routes or any(port.published for port in spec.service.ports)
+    if not is_site or spec.readiness_probe is None or any(o.available for o in state.occupants):
         return None
     limit_ms = max(STARTUP_MIN_MS, STARTUP_FACTOR * startup_ms, spec.readiness_probe.start_period_s * 1000)
     for report in (occupant.task.observed for occupant in state.new_occupants if not occupant.unknown):
