@@ -166,7 +166,7 @@ class ArtifactReporter:
     async def release_space(self, namespace: str) -> tuple[set[str], list[PruneCommand]]:
         """Delete the unneeded artifacts now. Raises CloudlessError.
 
-        Return the images that Docker does not have to keep, and the commands that would make room for `namespace`.
+        Return the images that Docker does not have to keep, and the commands that would free space for `namespace`.
         """
         with suppress(OSError):  # A full disk fails a write that follows the deletions.
             await self._report(LOW_SPACE_GRACE_S)

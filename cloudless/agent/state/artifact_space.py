@@ -1,4 +1,4 @@
-"""Make room for a pushed image or folder, or report the command that would."""
+"""Free disk space for a pushed image or folder, or report the command that would."""
 
 from __future__ import annotations
 

@@ -170,8 +170,8 @@ def map_uses(view: View, limits: Limits | None = None) -> Uses:
         for pin in list_pins(spec):
             if keeps_images or pin.kind is not ArtifactKind.IMAGE:
                 uses.setdefault((namespace, pin.kind, pin.name), []).append(Use(pin.digest, workload, live))
-    for namespace, image, digest, backup in list_database_images(view):
-        key = namespace, ArtifactKind.IMAGE, get_image_tag(image)
+    for namespace, name, digest, backup in list_database_images(view):
+        key = namespace, ArtifactKind.IMAGE, get_image_tag(name)
         uses.setdefault(key, []).append(Use(digest, "", live=False, backup=backup))
     for volume in list_upgrading(view):  # The new image is pending until the data has been converted.
         image = get_upgrade(volume).new.image

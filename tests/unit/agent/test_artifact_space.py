@@ -1,4 +1,4 @@
-"""A node makes room for an artifact that does not fit, and otherwise names a command that frees enough."""
+"""A node frees space for an artifact that does not fit, and otherwise names a command that frees enough."""
 
 import asyncio
 import time
@@ -54,7 +54,7 @@ async def test_the_error_names_the_first_command_that_frees_enough(store):
     assert len(await store.list_digests()) == 3
 
 
-async def test_a_transfer_succeeds_if_the_node_can_make_room(store):
+async def test_a_transfer_succeeds_if_the_node_can_free_space(store):
     first, *others = [await push(store, name) for name in "abc"]
 
     async def reclaim(namespace):
