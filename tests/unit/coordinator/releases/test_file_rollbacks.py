@@ -132,7 +132,7 @@ async def test_a_site_that_stays_down_with_an_edited_file_fails_early(tmp_path, 
         await CLOCK.sleep(25)
         if limit_s:
             assert shop.list_statuses() == ROLLED_BACK
-            assert get_release(shop, 2).reason.endswith("after its start with the changed files: status 502")
+            assert get_release(shop, 2).reason.endswith("after its start with the changed files: not ready: status 502")
         else:
             assert shop.list_statuses()[2] == "DEPLOYING"
 

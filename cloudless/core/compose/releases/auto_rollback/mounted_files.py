@@ -57,8 +57,8 @@ def find_slow_start(state: ServiceState, startup_ms: int, now_ms: int) -> Failur
     for report in (occupant.task.observed for occupant in state.new_occupants if not occupant.unknown):
         is_starting = report is not None and report.state is TaskState.RUNNING and not report.ready
         if report is not None and is_starting and now_ms - report.started_at_ms >= limit_ms:
-            summary = f"is not ready {format_duration(round(limit_ms / 1000))} after its start with the changed files"
-            return Failure(summary, report.message.removeprefix("not ready: "))
+            summary = f"is still down {format_duration(round(limit_ms / 1000))} after its start with the changed files"
+            return Failure(summary, report.message)
     return None
 
 
