@@ -1,5 +1,6 @@
-"""The claim, the writable folder and the image volume of a Compose service are restored together."""
+"""The writable folder of a Compose service is as safe as its claim and its image volume."""
 
+import json
 import shlex
 from contextlib import closing
 
@@ -29,6 +30,16 @@ services:
     x-cloudless: {rollout: {minReady: 0s}}
 volumes:
   data:
+"""
+FOLDER_FILE = f"""
+name: wiki
+services:
+  app:
+    image: {IMAGE}
+    command: [sleep, "1000000"]
+    stop_grace_period: 1s
+    volumes: ["./db:/db"]
+    x-cloudless: {{rollout: {{minReady: 0s}}}}
 """
 FILES = "/claim/row /site/row /image/row"
 
@@ -66,3 +77,45 @@ def test_all_kinds_of_volumes_are_restored_in_place_and_after_their_deletion(clu
     must(run("backup restore shop/data -y --wait"))
     must(run(f"{compose} up -d -y"))
     assert has_old_rows_and_new_page()
+
+
+def test_a_folder_survives_each_operation_that_selects_it_by_its_path(cluster, docker_daemon, tmp_path):
+    (tmp_path / "db").mkdir()
+    (tmp_path / "db" / "install").write_text("uploaded\n")
+    (tmp_path / "compose.yaml").write_text(FOLDER_FILE)
+    compose = f"compose -f {tmp_path}/compose.yaml"
+
+    def run(line):
+        result = run_cli(cluster, *shlex.split(line), docker_host=docker_daemon.host)
+        print(f"$ cloudless {line}\n{result.text}")
+        return result
+
+    def deploy_and_list_files():
+        must(run(f"{compose} up -d -y"))
+        return run(f"{compose} exec -T app ls /db").text.split()
+
+    assert deploy_and_list_files() == ["install"]
+    must(run(f"{compose} exec -T app mv /db/install /db/row"))
+    (volume,) = json.loads(run("volume list -o json").text)
+    assert (volume["name"], volume["path"]) == ("dir-db-ac4780", "./db")
+    assert "dir-db-ac4780 (./db)" in run("protect wiki --check").text
+    assert "in use" in run("volume delete wiki/./db -y").text
+    must(run("backup run wiki/db --wait"))
+    assert "./db" in run("backup status -n wiki").text
+    assert "does not exist" in run("backup restore wiki/dbb -y").text
+    must(run(f"volume export -n wiki ./db -f {tmp_path}/db.tar"))
+    (other_node,) = {"agent-1", "agent-2"} - {volume["nodeId"]}
+    must(run(f"volume move wiki/./db --to {other_node} --wait"))
+    assert deploy_and_list_files() == ["row"]
+
+    for line in (f"{compose} stop", f"{compose} rm -v -f", "volume delete wiki/./db -y", "volume undelete wiki/./db"):
+        must(run(line))
+    assert deploy_and_list_files() == ["row"]
+
+    for line in (f"{compose} down", "volume delete wiki/./db --purge -y", "backup restore wiki/./db -y --wait"):
+        must(run(line))
+    assert deploy_and_list_files() == ["row"]
+
+    must(run(f"volume import wiki/./imported -f {tmp_path}/db.tar"))
+    (tmp_path / "compose.yaml").write_text(FOLDER_FILE.replace("./db", "./imported"))
+    assert deploy_and_list_files() == ["row"]

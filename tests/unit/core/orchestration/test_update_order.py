@@ -186,3 +186,10 @@ def test_a_stop_first_notice_has_a_code_that_is_stored_only_after_the_upgrade(le
     assert site.cluster.machine.tasks[task_id].desired.reason_code == stored
     explanation = explain_workload(site.cluster.machine, *REF, site.now_ms)
     assert "stops-first" in map(explanation.reason_codes.get, explanation.lines)
+
+
+@pytest.mark.parametrize(("mount", "kind"), [(replace(DATA, folder="dir-db-ac4780"), "volume"), (BIND, "bind mount")])
+def test_only_a_host_path_is_called_a_bind_mount(mount, kind):
+    site = Site()
+    site.cluster.update_workload(volumes=(mount,))
+    assert site.predict() == f"it has a writable {kind} at {mount.mount_path}"
