@@ -68,7 +68,7 @@ def get(name: str) -> None:
     from cloudless.cli.output.object_views import VOLUMES
     from cloudless.cli.output.serialization import to_plain
     from cloudless.cli.output.standby_views import describe_copy, describe_protection
-    from cloudless.client.operations.volumes.volume_lookup import get_volume
+    from cloudless.client.operations.volumes.volume_lookup import get_volume, list_folder_mounts
 
     options = current()
     with options.client() as client:
@@ -77,11 +77,12 @@ def get(name: str) -> None:
             response = None if is_path(name) else get_volume(client, *options.target(name), read=options.read())
         if response is None:
             response = get_volume(client, *resolve_volume(name), read=options.read())
+        mounts = list_folder_mounts(client, response.volume, read=options.read())
     if options.output in ("json", "yaml"):
         return show_plain(options, to_plain(response))
     show_list(options, VOLUMES, [*([response.volume] if response.HasField("volume") else []), *response.copies])
     copies = (describe_copy(response.volume, copy) for copy in response.copies)
-    details = [*describe_protection(response.volume), *copies]
+    details = [*(("Mounted at", mount) for mount in mounts), *describe_protection(response.volume), *copies]
     if options.output != "name" and details:
         click.echo()
         show_fields(options, details)

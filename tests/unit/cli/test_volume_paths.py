@@ -39,6 +39,8 @@ def names(coordinator):
     coordinator.answer(rpc.LIST_VOLUME_BACKUPS, list_backups)
     coordinator.answer(rpc.GET_VOLUME, lambda r: rpc.GET_VOLUME.response(volume=build(r.namespace, r.name)))
     answer(coordinator, rpc.RUN_VOLUME_BACKUP)
+    record = {"name": "app", "spec": {"volumes": [{"claim": DB, "mount_path": "/var/lib/mysql"}]}}
+    answer(coordinator, rpc.LIST_WORKLOADS, workloads=[{"record": record}])
     return names
 
 
@@ -196,6 +198,7 @@ def test_tables_show_the_path_and_other_formats_keep_the_name(run, names):
     assert json.loads(run("volume list -n other -o json").stdout)[0]["name"] == DB
     for command in ("list", "status"):
         assert run(f"backup {command} -n wiki").stdout.splitlines()[1].split()[:2] == [f"wiki/{OLD}", "./old"]
+    assert "app:/var/lib/mysql" in run("volume get wiki/./db").stdout
     assert "once an hour" in run("backup status -n wiki").stdout
     names["other"] = ["db"]
     assert "FOLDER" not in run("volume list -n other").stdout

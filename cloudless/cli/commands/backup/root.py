@@ -28,4 +28,6 @@ def backup() -> None:
 
     To protect all volumes, run `backup target add` and then `backup enable --all`. For backups of only the cluster
     state, see `cluster snapshot`.
+
+    For a relative bind mount, VOLUME is the path: ./db in the project's directory, or PROJECT/./db.
     """

@@ -6,8 +6,10 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 
+from cloudless.client.operations.workloads.queries import list_workloads
 from cloudless.client.transport.rpc_catalog import GET_VOLUME, INSPECT_VOLUMES, LIST_VOLUMES
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.text.folder_names import is_folder_name
 from cloudless.core.volumes.data_directory_selection import COPY, DELETED, build_ambiguity_error, select_data
 from cloudless.errors import CloudlessError, NotFound, UserError
 from cloudless.rpc.v1.common_pb2 import ReadOptions
@@ -35,6 +37,17 @@ def list_volumes(
 def get_volume(client: Client, namespace: str, name: str, *, read: ReadOptions | None = None) -> GetVolumeResponse:
     """Return a volume and its copies. The `volume` field is unset if only copies exist. Raises NotFound."""
     return client.call(GET_VOLUME, GetVolumeRequest(read=read, namespace=namespace, name=name))
+
+
+def list_folder_mounts(client: Client, volume: PersistentVolume, *, read: ReadOptions | None = None) -> list[str]:
+    """Return where services mount a folder's volume, as `SERVICE:PATH`. A named volume needs no such explanation."""
+    workloads = list_workloads(client, volume.namespace, read=read) if is_folder_name(volume.name) else ()
+    return [
+        f"{workload.record.name}:{mount.mount_path}"
+        for workload in workloads
+        for mount in workload.record.spec.volumes
+        if mount.claim == volume.name
+    ]
 
 
 def find_data(

@@ -8,6 +8,7 @@ from cloudless.core.compose.convert.colocation.links import join_names, list_gat
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, ServiceGroup
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 from cloudless.core.compose.convert.placement import NODE_LABEL, has_explicit_placement, is_global, select_volumes
+from cloudless.core.text.folder_names import find_folder_path
 
 _NAMES_MAX = 3
 
@@ -31,7 +32,7 @@ def _list_reasons(draft: ManifestDraft, groups: Sequence[ServiceGroup], facts: D
     mounts = [mount for mount in draft.spec.get("volumes", ()) if mount.get("persistent")]
     volumes = [mount.get("claim") or f"{draft.name}.{mount['name']}" for mount in mounts]
     if volumes := volumes or list(select_volumes(draft.name, draft.spec, facts.volume_nodes)):
-        yield f"stays with volume {_abbreviate(volumes)}"
+        yield f"stays with volume {_abbreviate([find_folder_path(name) or name for name in volumes])}"
     if modes := {str(mount["protect"]["failover"]).lower() for mount in mounts if "protect" in mount}:
         # A volume that already has automatic failover keeps it, so `manual` in the file does not determine the mode.
         yield f"is protected by an asynchronous standby{' with automatic failover' if 'auto' in modes else ''}"
