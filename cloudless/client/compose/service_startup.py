@@ -245,7 +245,8 @@ class _StartupTracker:
                 return ""  # The whole release was rolled back, possibly because of another service.
             report(f"{self.service_of[name]} failed")
             if response.second_server or response.prefetch_error:  # The new task has never run, so it has no output.
-                self.start_failure_hints[name] = _SECOND_SERVER_HINT if response.second_server else _IMAGE_HINT
+                image_hint = _START_HINT if workload.record.spec.image_digest else _IMAGE_HINT
+                self.start_failure_hints[name] = _SECOND_SERVER_HINT if response.second_server else image_hint
             elif response.start_failed:
                 self.start_failure_hints[name] = _START_HINT
             else:
