@@ -34,7 +34,7 @@ async def test_a_cluster_whose_tasks_only_crash_is_not_called_healthy() -> None:
         await cluster.add_task("t1", "n1")
         await cluster.put(keys.task_observed("t1"), report("t1", 1))
         assert (await ask()).health == "ok"
-        crashing = replace(report("t1", 2, TaskState.BACKOFF), restarts=RESTARTS_MIN)
+        crashing = replace(report("t1", 2, TaskState.BACKOFF), restarts=RESTARTS_MIN, exit_code=1)
         await cluster.put(keys.task_observed("t1"), crashing)
         said = await ask()
         assert said.health == "degraded"
