@@ -37,7 +37,9 @@ def test_releases_continue_after_one_advised_command(shell):
         return shell.compose("up", "-d", "--build", code=code)
 
     def count_loaded():
-        return len(shell.docker("images", "--quiet", "--filter", "reference=cloudless.invalid/*").split())
+        """The agents of other tests have left images in other repositories."""
+        repository = shell.docker("ps", "--latest", "--format", "{{.Image}}").partition(":")[0]
+        return len(shell.docker("images", "--quiet", repository).split())
 
     shell.write("Dockerfile", f"FROM {IMAGE}\nCOPY layer /layer\nCOPY number /number\n")
     shell.write("compose.yaml", f"services: {{web: {{build: ., command: sleep 999, {QUICK}}}}}")
