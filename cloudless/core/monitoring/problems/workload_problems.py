@@ -445,7 +445,7 @@ class WorkloadAnalysis:
         tasks = (task for tasks in self._tasks_by_slot.values() for task in tasks)
         generation = self._record.task_generation
         return find_repeated_crashes(
-            [t for t in tasks if t.active or t.desired.task_generation == generation], self._now_ms
+            self._view, [t for t in tasks if t.active or t.desired.task_generation == generation], self._now_ms
         )
 
     def _is_ready(self, slot: Slot) -> bool:

@@ -8,12 +8,13 @@ from itertools import pairwise
 
 from cloudless.core.model.task import CrashHistory
 from cloudless.core.orchestration.restart_backoff import describe_exit, has_failed_to_start
-from cloudless.core.state.cluster_view import Task
+from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.tasks.crash_history import WINDOW_MS, FailureReason, classify_exit, merge_incidents
 
 INCIDENTS_MIN = 3
 RECOVERY_MIN_MS = 600_000
 """A series ends after this time without a crash, or after twice the longest gap between its last incidents."""
+NODE_FAILURE_MARGIN_MS = 60_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +31,7 @@ def find_history(task: Task) -> CrashHistory | None:
     return task.observed.crash_history if task.observed else None
 
 
-def find_repeated_crashes(tasks: Sequence[Task], now_ms: int) -> CrashSeries | None:
+def find_repeated_crashes(view: View, tasks: Sequence[Task], now_ms: int) -> CrashSeries | None:
     """Return the ongoing series of crashes, provided that it has had `INCIDENTS_MIN` incidents within an hour."""
     crashed = [(task, history) for task in tasks if (history := find_history(task))]
     series, since_ms = [], now_ms
@@ -39,6 +40,8 @@ def find_repeated_crashes(tasks: Sequence[Task], now_ms: int) -> CrashSeries | N
             series.append((task, history))
             since_ms = min(since_ms, history.first_at_ms)
     times_ms = merge_incidents([time_ms for _, history in series for time_ms in history.incidents_ms])
+    if len(times_ms) >= INCIDENTS_MIN and series[0][1].reason != FailureReason.OUT_OF_MEMORY:
+        times_ms = _exclude_node_failures(view, times_ms)
     if all(last - first > WINDOW_MS for first, last in zip(times_ms, times_ms[INCIDENTS_MIN - 1 :], strict=False)):
         return None
     longest_gap_ms = max(later - earlier for earlier, later in pairwise(times_ms[-INCIDENTS_MIN:]))
@@ -46,6 +49,16 @@ def find_repeated_crashes(tasks: Sequence[Task], now_ms: int) -> CrashSeries | N
         return None
     count = sum(history.count for _, history in series)
     return CrashSeries(tuple(task for task, _ in series), count, since_ms, series[0][1].last_at_ms)
+
+
+def _exclude_node_failures(view: View, times_ms: Sequence[int]) -> tuple[int, ...]:
+    """Drop the incidents around a node's failure or return, because programs exit when they lose their database."""
+    changes = [event for event in view.events.values() if event.kind in ("NodeOffline", "NodeReachable")]
+    failed_nodes = {event.subject for event in changes if event.kind == "NodeOffline"}
+    changes_ms = [event.at_ms for event in changes if event.subject in failed_nodes]
+    return tuple(
+        time_ms for time_ms in times_ms if all(abs(time_ms - at_ms) > NODE_FAILURE_MARGIN_MS for at_ms in changes_ms)
+    )
 
 
 def describe_crash(task: Task) -> tuple[str, str]:

@@ -7,6 +7,7 @@ import pytest
 from cloudless.core import keys
 from cloudless.core.model import (
     Desired,
+    EventRecord,
     Instance,
     Probe,
     ProbeKind,
@@ -131,6 +132,17 @@ def test_exits_that_the_host_has_caused_are_no_crashes_and_use_up_no_retries(eve
         assert (site.problem, site.task("web").crashes) == (None, 0)
         site.start()
         assert site.problem is None
+
+
+@pytest.mark.parametrize(("detected_after_s", "is_problem"), [(20, False), (100, True)])
+def test_exits_after_the_failure_of_another_node_are_no_series_of_crashes(detected_after_s, is_problem):
+    site = Site()
+    for number in range(3):
+        site.crash(1, 300, exit_code=1)
+        site.wait(detected_after_s)
+        event = EventRecord(id=f"e{number}", kind="NodeOffline", subject="node/h2", at_ms=site.now_ms, message="")
+        site.cluster.put(keys.event(event.id), event)
+    assert (site.problem is not None) is is_problem
 
 
 @pytest.mark.parametrize("is_fenced", [False, True])
