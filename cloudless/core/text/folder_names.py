@@ -16,7 +16,7 @@ from posixpath import normpath
 from cloudless.core.text.derived_names import compute_digest, to_hashed_name
 
 SPELLINGS_MAX = 5_000
-"""The number of spellings to test for one name. The search then takes a few milliseconds at most."""
+"""The number of spellings to test for one name. A search that fails then takes 5 to 30 ms."""
 _NAME = re.compile(r"(dir|file)-(?:([a-z0-9-]+)-)?([0-9a-f]{6})")
 _COMMAND_OR_NAME = re.compile(rf"`[^`]*`|cloudless .*|(?<![^\s(])(?:[a-z0-9-]+/)?{_NAME.pattern}(?=[,;:.)]?(?:\s|$))")
 _PATH_ARGUMENT = re.compile(r"(?:([a-z0-9][a-z0-9.-]*)/)??((?:\.\.?|~)(?:/.*)?)", re.DOTALL)

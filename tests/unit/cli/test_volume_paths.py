@@ -23,7 +23,7 @@ def names(coordinator):
     names = {"wiki": [DB, NESTED, SHARED, MEDIA, SETTINGS], "other": [DB]}
 
     def build(namespace, name):
-        return {"namespace": namespace, "name": name, "id": "v1", "node_id": "h1", "state": "FREE"}
+        return {"namespace": namespace or "wiki", "name": name, "id": "v1", "node_id": "h1", "state": "FREE"}
 
     def list_volumes(request):
         existing = () if request.deleted else names.get(request.namespace, ())
@@ -207,3 +207,9 @@ def test_tables_show_the_path_and_other_formats_keep_the_name(run, names):
 def test_prompts_show_the_path_and_that_a_released_folder_is_refilled(run, project):
     assert f"  {DB} (./db) (" in run("volume delete ./db", "n\n").stderr
     assert "gets the files that `up` last uploaded from ./db" in run("volume release ./db", "n\n").stderr
+
+
+def test_the_removal_of_a_node_warns_about_the_only_copy_of_a_folder(coordinator, run, names):
+    names[""] = [DB]
+    answer(coordinator, rpc.REMOVE_NODE)
+    assert f"{DB} (./db). Tasks that use them will wait" in run("node remove h1 -y").stderr

@@ -1,5 +1,6 @@
 import pytest
 
+from cloudless.core.monitoring.problems.catalog import build_problem
 from cloudless.core.text.folder_names import (
     add_folder_paths,
     describe_volume_name,
@@ -65,3 +66,9 @@ def test_only_an_explicit_path_is_a_path_argument(text, expected):
 def test_a_message_gets_the_path_once_and_keeps_its_commands(message, expected):
     message, expected = (text.replace("DB", "dir-db-ac4780") for text in (message, expected or message))
     assert add_folder_paths(message) == expected
+
+
+def test_a_problem_shows_the_path_and_keeps_the_name_in_its_fields():
+    name = "wiki/dir-db-ac4780"
+    problem = build_problem("backup-failed", name, f"volume {name} failed", "", severity="error", volumes=[name])
+    assert (problem.message, problem.volumes) == (f"volume {name} (./db) failed", (name,))
