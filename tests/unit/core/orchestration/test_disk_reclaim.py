@@ -10,8 +10,7 @@ from cloudless.core.model import ClusterRecord, NodeCondition, PrefetchStatus, R
 from cloudless.core.model.node_condition import DISK_PRESSURE, DiskDiagnosis
 from cloudless.core.tasks.node_features import START, field_feature_of
 from tests.unit.core.orchestration.condition_evictions_fixtures import ConditionStage
-from tests.unit.core.orchestration.rollouts import REF
-from tests.unit.core.orchestration.test_pressure_rules import (
+from tests.unit.core.orchestration.pressure_fixtures import (
     PER_NODE,
     RECREATE,
     STOP_FIRST,
@@ -20,6 +19,7 @@ from tests.unit.core.orchestration.test_pressure_rules import (
     list_nodes,
     update_info,
 )
+from tests.unit.core.orchestration.rollouts import REF
 
 GB = 1_000_000_000
 START_FIRST = {"rollout": Rollout(max_surge=0, max_unavailable=1, prefer_start_first=True)}

@@ -6,28 +6,19 @@ import pytest
 
 from cloudless.core import keys
 from cloudless.core.compose_labels import PROJECT_LABEL
-from cloudless.core.model import ClusterRecord, Resources, Rollout, RolloutStrategy, TaskState, Volume, WorkloadMode
+from cloudless.core.model import ClusterRecord, Resources, TaskState
 from cloudless.core.model.node_condition import DISK_PRESSURE, INODE_PRESSURE, MEMORY_PRESSURE
-from cloudless.core.orchestration import explain_workload
 from tests.unit.core.orchestration.condition_evictions_fixtures import NEVER, ConditionStage
+from tests.unit.core.orchestration.pressure_fixtures import (
+    PER_NODE,
+    RECREATE,
+    STOP_FIRST,
+    WITH_VOLUME,
+    explain,
+    list_nodes,
+    update_info,
+)
 from tests.unit.core.orchestration.rollouts import REF
-
-RECREATE = {"rollout": Rollout(strategy=RolloutStrategy.RECREATE)}
-WITH_VOLUME = {"volumes": (Volume(name="data", mount_path="/data", persistent=True),)}
-PER_NODE = {"mode": WorkloadMode.PER_NODE}
-STOP_FIRST = {"rollout": Rollout(max_surge=0, max_unavailable=1)}
-
-
-def explain(stage):
-    return explain_workload(stage.cluster.machine, *REF, stage.now_ms)
-
-
-def list_nodes(stage):
-    return sorted(task.desired.node_id for task in stage.active())
-
-
-def update_info(stage, node_id, **fields):
-    stage.cluster.put(keys.node_info(node_id), replace(stage.cluster.machine.nodes[node_id].info, **fields))
 
 
 @pytest.mark.parametrize("kind", [DISK_PRESSURE, INODE_PRESSURE, MEMORY_PRESSURE])
