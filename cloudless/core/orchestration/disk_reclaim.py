@@ -96,7 +96,7 @@ def fits_after_removal(request: PlacementRequest, old: Task, capacity: FreeCapac
 
 
 def advise_on_update(view: View, record: WorkloadRecord, old_tasks: Sequence[Task]) -> str:
-    """Return the command that lets an update continue whose old tasks run on full disks."""
+    """Return the command that lets an update continue whose old tasks run on full disks, or ""."""
     task = next((task for task in old_tasks if fills_disk(view, task)), None)
     if task is None:
         return _advise_on_node(view.nodes[old_tasks[0].desired.node_id])
@@ -118,7 +118,9 @@ def advise_on_placement(view: View) -> str:
 
 
 def _advise_on_node(node: Node) -> str:
-    return f"{describe_full_disk(node)}; to see how to free space, run `cloudless node top --disk`"
+    if find_disk_diagnosis(node) is None:  # The disk has another fault, or the agent is older.
+        return ""
+    return f"the disk of node {node.id} is full; to see how to free it, run `cloudless node top --disk`"
 
 
 def _is_discardable(view: View, task: Task) -> bool:

@@ -226,12 +226,13 @@ class SlotReconciler(StopPlanner):
         elif blocked:
             old_tasks = [outgoing.occupant.task for outgoing in blocked]
             self._report_full_disk(disk_reclaim.advise_on_update(self.view, self.workload.record, old_tasks))
-        elif self.unplaced and (advice := disk_reclaim.advise_on_placement(self.view)):
-            self._report_full_disk(advice)
+        elif self.unplaced:
+            self._report_full_disk(disk_reclaim.advise_on_placement(self.view))
 
     def _report_full_disk(self, advice: str) -> None:
-        self.blockers.append(advice)
-        self.waiting.insert(0, WaitReason.NODE_CONDITION.describe(advice))  # Clients show only the first wait.
+        if advice:
+            self.blockers.append(advice)
+            self.waiting.insert(0, WaitReason.NODE_CONDITION.describe(advice))  # Some clients show only the first wait.
 
     def _may_stop_to_free_disk(self, outgoing: OutgoingTask) -> bool:
         """Return whether the replacement could start on the same node after the old container has been removed."""

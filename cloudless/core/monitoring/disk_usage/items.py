@@ -15,7 +15,7 @@ from cloudless.core.backups.recovery.state_backups import list_retained_versions
 from cloudless.core.backups.volumes import catalog, placement
 from cloudless.core.model import BackupRepository
 from cloudless.core.monitoring.disk_usage.measurements import Measurement, Usage, merge_measurements
-from cloudless.core.orchestration.pressure_rules import find_disk_diagnosis
+from cloudless.core.orchestration.pressure_rules import describe_full_disk, find_disk_diagnosis
 from cloudless.core.state.cluster_view import Node, View, feature_level_of
 from cloudless.core.versions import has_reached
 from cloudless.core.volumes.volume_lookup import find_volume
@@ -86,16 +86,18 @@ def _describe_directory(view: View, node: Node, directory_id: str) -> tuple[str,
         return TEMPORARY, directory_id, "(a running transfer or backup frees it)"
     name, stored = f"{volume.namespace}/{volume.name}", find_volume(view, volume.namespace, volume.name)
     if stored is not None and (stored.record.id, stored.record.node_id) == (directory_id, node.id):
-        return Usage.VOLUME, name, _advise_on_volume(view, node, name)
+        return Usage.VOLUME, name, _advise_on_volume(view, node, name, directory_id)
     command = f"cloudless volume delete {name} --node {node.id} --id {directory_id} --purge"
     remedy = f"{command}  # permanent; this may be the only copy of its data"
     return DELETED_VOLUME if volume in deleted else COPY, name, remedy
 
 
-def _advise_on_volume(view: View, node: Node, name: str) -> str:
+def _advise_on_volume(view: View, node: Node, name: str, directory_id: str) -> str:
     if any(other.schedulable and not other.conditions for other in view.nodes.values() if other.id != node.id):
         return f"cloudless volume move {name} --to NODE"
-    return "(enlarge the disk, or delete files that you do not need with `cloudless exec`)"
+    if describe_full_disk(node):  # Docker writes a file to /tmp for each exec.
+        return f"(enlarge the disk, or delete unneeded files from volumes/{directory_id} in the agent's data directory)"
+    return "(enlarge the disk, or delete unneeded files with `cloudless exec`)"
 
 
 def _list_repository_items(view: View, now_ms: int) -> Iterator[UsageItem]:

@@ -23,7 +23,7 @@ from tests.unit.core.orchestration.rollouts import REF
 
 GB = 1_000_000_000
 START_FIRST = {"rollout": Rollout(max_surge=0, max_unavailable=1, prefer_start_first=True)}
-NODE_TOP = "node n0 reports disk-pressure (full); to see how to free space, run `cloudless node top --disk`"
+NODE_TOP = "the disk of node n0 is full; to see how to free it, run `cloudless node top --disk`"
 
 
 def fill_disk(stage, task, size_bytes=5 * GB, *, warning=False, **fields):

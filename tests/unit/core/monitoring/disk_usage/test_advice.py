@@ -78,7 +78,7 @@ def test_a_restart_is_advised_only_if_it_can_happen():
 
 def test_a_move_is_advised_only_if_there_is_another_node():
     cluster = build_cluster()
-    assert get_remedy(cluster, Usage.VOLUME, "current", GB).startswith("(enlarge the disk")
+    assert "delete unneeded files from volumes/current in" in get_remedy(cluster, Usage.VOLUME, "current", GB)
     cluster.add_node("h2")
     assert get_remedy(cluster, Usage.VOLUME, "current", GB) == f"cloudless volume move shop/{FOLDER} --to NODE"
 
