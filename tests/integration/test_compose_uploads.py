@@ -80,6 +80,14 @@ def test_abandoned_uploads_are_never_deployed(shell):
     write_version("released")
     shell.compose("up", "-d")
 
+    write_version("killed")
+    with shell.start("compose", "up", "-d", "--build", "--update-secrets", stdout=subprocess.DEVNULL) as killed:
+        has_pushed = any("push abandoned-web" in line for line in killed.stderr)
+        killed.kill()
+    assert has_pushed
+    shell.compose("restart", "web")
+    assert read_versions() == ["released"] * len(FILES)
+
     # Another release is created while this command uploads, so it is refused after all of its uploads.
     write_version("abandoned")
     with shell.start("compose", "up", "-d", "--build", "--update-secrets", stdout=subprocess.DEVNULL) as slow:
