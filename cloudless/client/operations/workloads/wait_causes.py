@@ -9,6 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable
 
+from cloudless.core.waits import WaitReason
 from cloudless.errors import WaitTimeout
 from cloudless.rpc.v1.workload_pb2 import GetRolloutResponse, RolloutWait
 
@@ -33,9 +34,12 @@ class WaitCauses:
 
     def add_cause(self, progress: str, response: GetRolloutResponse) -> str:
         """Append the cause to a description of a workload's progress, unless the description already has it."""
-        cause = self._get_cause(response).message
-        is_known = cause in progress or any(line in cause and line in progress for line in response.hindrances)
-        return progress if is_known else f"{progress}; {cause}"
+        cause = self._get_cause(response)
+        shown = [line for line in response.hindrances if line in progress]
+        repeats_exit = bool(shown or response.crashing) and cause.reason == WaitReason.RESTART_BACKOFF.code
+        if repeats_exit or cause.message in progress or any(line in cause.message for line in shown):
+            return progress
+        return f"{progress}; {cause.message}"
 
     def needs_user(self, response: GetRolloutResponse) -> bool:
         return self._get_cause(response).needs_user

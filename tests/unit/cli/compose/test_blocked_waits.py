@@ -104,3 +104,11 @@ def test_a_task_that_never_started_is_not_called_crashing(coordinator, command):
     done = run(coordinator, *command)
     assert (done.exit_code, "crash" in done.stderr, " logs " in done.stderr) == (10, False, False)
     assert f"cannot start ({cause})" in done.stderr
+
+
+@pytest.mark.usefixtures("_no_delay")
+def test_a_backoff_does_not_repeat_the_error_of_the_task(coordinator):
+    backoff = {"reason": "restart-backoff", "message": "task web-1 terminated (no such path)"}
+    serve(coordinator, pending(wait=backoff, hindrances=["1 task: no such path"]))
+    text = run(coordinator, *START, "--wait-timeout", "0.2").stderr
+    assert ("1 task: no such path" in text, "terminated" in text) == (True, False)
