@@ -49,6 +49,7 @@ class DiskDiagnoser:
 
     async def _report_periodically(self) -> None:
         while True:
+            self.growth.forget_deleted()
             horizons = self.growth.list_horizons()
             paths = (*horizons, *self.disks.list_low_paths())
             self.disks.set_findings(horizons, {path: self._diagnose(path) for path in paths})

@@ -40,6 +40,7 @@ class GrowthMonitor:
     clock: Clock
     causes: dict[Path, Growth] = field(default_factory=dict)
     _trends: dict[Path, list[Trend]] = field(default_factory=dict)
+    _pool_free_bytes: dict[Path, int] = field(default_factory=dict)
     _slots: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(MEASUREMENTS_MAX))
 
     def list_horizons(self) -> dict[Path, str]:
@@ -50,6 +51,14 @@ class GrowthMonitor:
             for trend in reversed(trends)
             if trend.alarm
         }
+
+    def forget_deleted(self) -> None:
+        """Start over once the cause's data is gone. Another writer could fill the disk again before the next sample."""
+        for path, cause in list(self.causes.items()):
+            space = self.disks.spaces[path]
+            if cause.is_undone(space.total_bytes - space.root_free_bytes - self._pool_free_bytes[path]):
+                del self.causes[path]
+                self._trends[path][:] = [Trend(timescale) for timescale in TIMESCALES]
 
     async def run(self) -> None:
         while True:
@@ -65,14 +74,14 @@ class GrowthMonitor:
             sample = replace(sample, is_transferring=await self._is_transferring(), sizes_bytes=await self._measure())
         for trend in trends:
             trend.add(sample)
-        self._update_cause(path, sample)
+        self._update_cause(path, sample.at_s)
 
-    def _update_cause(self, path: Path, sample: Sample) -> None:
+    def _update_cause(self, path: Path, now_s: float) -> None:
         cause, latest = self.causes.pop(path, None), next(_list_growths(self._trends[path]), None)
-        if latest is not None and (cause is None or latest.seen_at_s > cause.seen_at_s or cause.is_undone(sample)):
+        if latest is not None and (cause is None or latest.seen_at_s > cause.seen_at_s):
             cause = latest
         is_relevant = latest is not None or path in self.disks.list_low_paths()
-        if cause and is_relevant and not cause.is_undone(sample) and sample.at_s - cause.seen_at_s < CAUSE_RETENTION_S:
+        if cause is not None and is_relevant and now_s - cause.seen_at_s < CAUSE_RETENTION_S:
             self.causes[path] = cause
 
     def _sample_space(self, path: Path) -> Sample:
@@ -80,6 +89,7 @@ class GrowthMonitor:
         disk, pool = measure_space(path), DiskSpace(0, 0, 0, 0)
         if path == self.data_dir and (path / POOL_FILE).exists() and (path / POOL).is_mount():
             pool = measure_btrfs_space(path / POOL)
+        self._pool_free_bytes[path] = pool.free_bytes
         return Sample(
             at_s=self.clock.monotonic_s(),
             free_bytes=disk.free_bytes,

@@ -16,7 +16,7 @@ from dataclasses import replace
 
 from cloudless.core import keys
 from cloudless.core.model import WorkloadRecord
-from cloudless.core.model.node_condition import DISK_PRESSURE
+from cloudless.core.model.node_condition import DISK_PRESSURE, DiskDiagnosis
 from cloudless.core.orchestration.pressure_rules import describe_full_disk, describe_full_disk_of, find_disk_diagnosis
 from cloudless.core.orchestration.task_inventory import Occupant, Slot, TaskInventory, tasks_of
 from cloudless.core.orchestration.task_start_requests import OutgoingTask
@@ -27,7 +27,7 @@ from cloudless.core.state.cluster_view import Node, Task, View
 from cloudless.core.tasks.node_features import START
 from cloudless.core.text.quantities import format_size
 
-REPLACEMENT_S = 60
+REPLACEMENT_S = 15
 """The freed space must last this long if something else keeps filling the disk."""
 
 
@@ -56,9 +56,13 @@ def fills_disk(view: View, task: Task) -> bool:
     diagnosis = find_disk_diagnosis(node)
     if diagnosis is None or not diagnosis.missing_bytes or not describe_full_disk(node):
         return False
-    is_writer = diagnosis.subject == _get_workload_name(task)
-    expected_bytes = 0 if is_writer else diagnosis.growth_bytes_per_s * REPLACEMENT_S
-    return _get_container_bytes(view, task) >= diagnosis.missing_bytes + expected_bytes
+    return _get_container_bytes(view, task) >= estimate_required_bytes(diagnosis, _get_workload_name(task))
+
+
+def estimate_required_bytes(diagnosis: DiskDiagnosis, workload: str) -> int:
+    """Return how large a workload's container must be for its removal to let the replacement start."""
+    is_other_writer = diagnosis.missing_bytes > 0 and diagnosis.subject != workload
+    return diagnosis.missing_bytes + (diagnosis.growth_bytes_per_s * REPLACEMENT_S if is_other_writer else 0)
 
 
 def is_being_freed(view: View, node_id: str) -> bool:

@@ -64,6 +64,7 @@ async def test_each_byte_is_attributed_once_and_the_largest_item_is_found(disk):
 
 
 async def test_the_volume_that_grows_in_the_pool_is_named_although_the_pool_file_does_not_grow(disk):
+    write(disk / "other", 60)
     clock = SimpleNamespace(monotonic_s=lambda: 20.0 * period)
     desired = SimpleNamespace(volume_ids={"data": "v"}, prefetch=None, namespace="shop", workload="db")
     task = SimpleNamespace(state=TaskState.RUNNING, wanted=True, desired=desired)
@@ -74,4 +75,10 @@ async def test_the_volume_that_grows_in_the_pool_is_named_although_the_pool_file
             assert growth.list_horizons() == {}
             write(disk / SUBVOLUMES / f"v/{period}", 16)
             await growth.update(disk)
-    assert (growth.list_horizons(), growth.causes[disk].item) == ({disk: "10 minutes"}, ("volume", "v"))
+        await monitor.check()
+        growth.forget_deleted()
+        assert (growth.list_horizons(), growth.causes[disk].item) == ({disk: "10 minutes"}, ("volume", "v"))
+        (disk / "other").unlink()
+        await monitor.check()
+        growth.forget_deleted()
+        assert (growth.list_horizons(), growth.causes) == ({}, {})

@@ -52,16 +52,18 @@ class Sample:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Growth:
-    """`initial_bytes` is the used space of the disk when the growth was first seen."""
+    """`initial_bytes` and `final_bytes` are the used space of the disk before and after the growth."""
 
     item: Item
     bytes_per_s: int
     initial_bytes: int
+    final_bytes: int
     seen_at_s: float
     periods: int = 1
 
-    def is_undone(self, sample: Sample) -> bool:
-        return sample.used_bytes <= self.initial_bytes
+    def is_undone(self, used_bytes: int) -> bool:
+        """Return whether most of the written data has been deleted."""
+        return used_bytes < (self.initial_bytes + self.final_bytes) // 2
 
 
 @dataclass(slots=True)
@@ -102,7 +104,7 @@ class Trend:
 
     def _has_ended(self, alarm: Growth, sample: Sample) -> bool:
         hold_s = max(HOLD_MIN_S, 2 * self.timescale.period_s)
-        return alarm.is_undone(sample) or sample.at_s - alarm.seen_at_s > hold_s
+        return alarm.is_undone(sample.used_bytes) or sample.at_s - alarm.seen_at_s > hold_s
 
     def _find_growth(self, sample: Sample) -> Growth | None:
         previous = self._previous
@@ -118,6 +120,7 @@ class Trend:
             item=item,
             bytes_per_s=round(added_bytes[item] / (sample.at_s - previous.at_s)),
             initial_bytes=earlier.initial_bytes if earlier else previous.used_bytes,
+            final_bytes=sample.used_bytes,
             seen_at_s=sample.at_s,
             periods=earlier.periods + 1 if earlier else 1,
         )

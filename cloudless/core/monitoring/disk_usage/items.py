@@ -15,6 +15,7 @@ from cloudless.core.backups.recovery.state_backups import list_retained_versions
 from cloudless.core.backups.volumes import catalog, placement
 from cloudless.core.model import BackupRepository
 from cloudless.core.monitoring.disk_usage.measurements import Measurement, Usage, merge_measurements
+from cloudless.core.orchestration.disk_reclaim import estimate_required_bytes
 from cloudless.core.orchestration.pressure_rules import describe_full_disk, find_disk_diagnosis
 from cloudless.core.state.cluster_view import Node, View, feature_level_of
 from cloudless.core.versions import has_reached
@@ -73,7 +74,7 @@ def _advise_on_images(view: View, namespace: str = "") -> str:
 
 def _advise_on_container(node: Node, measured: Measurement) -> str:
     diagnosis = find_disk_diagnosis(node)
-    if diagnosis is not None and 0 < measured.size_bytes < diagnosis.missing_bytes:
+    if diagnosis is not None and 0 < measured.size_bytes < estimate_required_bytes(diagnosis, measured.subject):
         return "(too little to let a new container start; free other space first)"
     return f"cloudless workload restart {measured.subject}  # deletes these files"
 

@@ -90,7 +90,7 @@ def test_a_replacement_that_was_placed_before_the_disk_filled_up_is_unblocked_un
     [
         {"missing_bytes": 6 * GB},
         {"missing_bytes": 0},
-        {"kind": "volume", "subject": "uploads", "growth_bytes_per_s": GB // 10},
+        {"kind": "volume", "subject": "uploads", "growth_bytes_per_s": GB // 2},
     ],
     ids=["too small", "another fault", "another writer"],
 )

@@ -91,3 +91,8 @@ def test_a_remedy_says_what_it_deletes():
     assert get_remedy(cluster, Usage.PUSHED, "artifacts", GB) == (
         "cloudless image prune --keep-releases 2  # deletes the images of older releases"
     )
+
+
+def test_a_restart_is_not_advised_if_another_writer_would_take_the_freed_space():
+    cluster = build_cluster(missing_bytes=GB, kind=Usage.VOLUME, subject="current", growth_bytes_per_s=GB // 10)
+    assert get_remedy(cluster, Usage.CONTAINER, "shop/web", 2 * GB).startswith("(too little")
