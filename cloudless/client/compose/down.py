@@ -11,7 +11,6 @@ from cloudless.client.compose.deployed_project import list_volume_copies, list_v
 from cloudless.client.compose.hooks import Confirmation, Hooks
 from cloudless.client.compose.identity.project_metadata import update_record
 from cloudless.client.compose.identity.project_name_conflicts import (
-    RENAME_REMEDY,
     describe_unknown_origin,
     open_project,
 )
@@ -27,7 +26,7 @@ from cloudless.core.compose.plan.down import DownPlan, DownSelection, plan_down
 from cloudless.core.compose.plan.metadata import record_removal
 from cloudless.core.compose.plan.project_workloads import get_service_name, strip_slot
 from cloudless.core.compose.project_record import ProjectRecord
-from cloudless.core.compose.safeguards.risk import Risk, RiskKind
+from cloudless.core.compose.safeguards.risk import RENAME_REMEDY, Risk, RiskKind
 from cloudless.core.text.folder_names import describe_volume_name, is_folder_name
 from cloudless.errors import NoSpace
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume

@@ -18,7 +18,6 @@ from cloudless.core.compose.project_identity import (
     shorten_image,
 )
 from cloudless.core.compose.project_record import ProjectRecord
-from cloudless.core.compose.safeguards.risk import RENAME_REMEDY as RENAME_REMEDY
 from cloudless.errors import Conflict
 
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.core.compose.plan.manifests import list_values
-from cloudless.core.compose.project import Origin
-from cloudless.core.compose.safeguards.facts import CheckoutFacts, NewerCommit, SafeguardFacts
+from cloudless.core.compose.project_identity import list_images
+from cloudless.core.compose.project_record import ProjectRecord
+from cloudless.core.compose.safeguards.facts import NewerCommit, SafeguardFacts
 from cloudless.core.compose.safeguards.risk import RENAME_REMEDY, Risk, RiskKind
 from cloudless.core.text.folder_names import describe_volume_name
 
@@ -25,7 +26,7 @@ def find_renamed_project(facts: SafeguardFacts) -> Iterator[Risk]:
     if facts.checkout.origin is None or inputs.record.name or facts.observed.services or not claims:
         return
     for namespace, record in inputs.list_records():
-        if record.name == project or not any(_is_same_checkout(facts.checkout, other) for other in record.origins):
+        if record.name == project or not _has_same_checkout(facts, record):
             continue
         shared = sorted(claims & (record.folders | record.volumes))
         if names := [name for name in shared if inputs.has_volume(namespace, name)]:
@@ -72,8 +73,13 @@ def find_replaced_secrets(facts: SafeguardFacts) -> Iterator[Risk]:
         )
 
 
-def _is_same_checkout(checkout: CheckoutFacts, other: Origin) -> bool:
-    """A directory that no longer exists on this machine may have been renamed."""
-    if checkout.origin is None or checkout.origin.host != other.host or not other.directory:
+def _has_same_checkout(facts: SafeguardFacts, record: ProjectRecord) -> bool:
+    """A directory that no longer exists on this machine may have been renamed, if it had the same services."""
+    origin = facts.checkout.origin
+    if origin is None:
         return False
-    return other.directory == checkout.origin.directory or not checkout.has_directory(other.directory)
+    directories = [other.directory for other in record.origins if other.host == origin.host and other.directory]
+    if origin.directory in directories:
+        return True
+    has_same_services = record.images == list_images(facts.desired.project)
+    return has_same_services and not all(map(facts.checkout.has_directory, directories))

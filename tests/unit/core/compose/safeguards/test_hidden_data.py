@@ -154,14 +154,22 @@ def test_each_front_end_gets_its_own_rules(edit):
 
 
 @pytest.mark.parametrize(
-    ("directory", "exists", "is_risk"), [("/shop", True, True), ("/old", False, True), ("/staging", True, False)]
+    ("directory", "image", "is_risk"),
+    [("/shop", "y", True), ("/gone", "x", True), ("/gone", "y", False), ("/staging", "x", False)],
 )
-def test_a_renamed_project_would_start_without_its_folders(edit, directory, exists, is_risk):
+def test_a_renamed_project_would_start_without_its_folders(edit, directory, image, is_risk):
     facts = edit({}, ["./db:/x"])
-    old = ProjectRecord(name="old", folders=frozenset({DB}), origins=(Origin(host="laptop", directory=directory),))
+    old = ProjectRecord(
+        name="old",
+        images={"web": image},
+        folders=frozenset({DB}),
+        origins=(Origin(host="laptop", directory=directory),),
+    )
     volumes = replace(
         facts.volumes, record=ProjectRecord(), list_records=lambda: [("old", old)], has_volume=lambda *_: True
     )
-    checkout = CheckoutFacts(origin=Origin(host="laptop", directory="/shop"), has_directory=lambda path: exists)
+    checkout = CheckoutFacts(
+        origin=Origin(host="laptop", directory="/shop"), has_directory=lambda path: path != "/gone"
+    )
     risks = list_risks(replace(facts, volumes=volumes, checkout=checkout))
     assert ["`name: old`" in risk.remedy for risk in risks] == [True] * is_risk
