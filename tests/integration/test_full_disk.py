@@ -77,7 +77,7 @@ def test_shop_is_restarted_although_its_log_file_keeps_the_disk_full(shell, clus
         return next((item["remedy"] for item in items if item["name"] == "shop/web"), "")
 
     cluster.until(find_remedy, "the node is measured", 60)
-    assert find_remedy() == "cloudless workload restart shop/web  # deletes these files"
+    assert find_remedy() == "cloudless workload restart shop/web"
     shell.paste(find_remedy())
     cluster.until(lambda: shell.tasks() and old_id not in shell.tasks(), "the service is replaced", 60)
     cluster.until(lambda: shell.cloudless("exec", "web", "true").returncode == 0, "the new container runs", 60)

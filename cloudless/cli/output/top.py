@@ -102,6 +102,6 @@ DISK_USAGE: Listing[DiskUsageItem] = Listing(
         Column("KIND", lambda item: item.kind),
         Column("NAME", lambda item: item.name or "-"),
         Column("SIZE", lambda item: format_size(item.size_bytes) if item.size_bytes >= 0 else "unknown"),
-        Column("TO FREE IT", lambda item: item.remedy),
+        Column("TO FREE IT", lambda item: "  # ".join(filter(None, (item.remedy, item.caution)))),
     ],
 )

@@ -519,6 +519,7 @@ class DiskUsageItem(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     REMEDY_FIELD_NUMBER: _builtins.int
+    CAUTION_FIELD_NUMBER: _builtins.int
     location: _builtins.str
     """The ID of a node, or `target:NAME`."""
     kind: _builtins.str
@@ -528,6 +529,8 @@ class DiskUsageItem(_message.Message):
     """-1 if the measurement failed or took too long."""
     remedy: _builtins.str
     """The command that frees the space, or an explanation in parentheses."""
+    caution: _builtins.str
+    """The data that the command deletes. Since 0.14."""
     def __init__(
         self,
         *,
@@ -536,10 +539,11 @@ class DiskUsageItem(_message.Message):
         name: _builtins.str = ...,
         size_bytes: _builtins.int = ...,
         remedy: _builtins.str = ...,
+        caution: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "location", b"location", "name", b"name", "remedy", b"remedy", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["caution", b"caution", "kind", b"kind", "location", b"location", "name", b"name", "remedy", b"remedy", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,7 +1,7 @@
 """Name each measured item, and select the command that frees it.
 
-A remedy is a command that works in the node's current state, or a note in parentheses. A shell comment after the
-command says which data it deletes.
+A remedy is a command that works in the node's current state, or a note in parentheses. Its caution says which data
+the command deletes.
 """
 
 from __future__ import annotations
@@ -22,15 +22,22 @@ from cloudless.core.versions import has_reached
 from cloudless.core.volumes.volume_lookup import find_volume
 
 COPY, DELETED_VOLUME, TEMPORARY = "copy", "deleted-volume", "temporary"
-_REMEDIES: dict[str, str] = {
-    Usage.SNAPSHOTS: "cloudless volume unprotect VOLUME  # ends its failover and deletes its undo snapshots",
-    Usage.POOL_SPACE: "(the pool reuses this space, but never shrinks)",
-    Usage.STORED_BACKUPS: "cloudless backup delete VOLUME --id ID  # deletes those backups",
-    Usage.WAL: "(deleted after its upload; see `cloudless backup status`)",
-    Usage.LOGS: "(logs rotate; lower `logging.options.max-size` to keep less)",
-    Usage.DOCKER_VOLUMES: "(see `docker system df -v` on the node)",
-    Usage.DOCKER_IMAGES: "(unused images of cloudless expire; see `docker system df` for others)",
-    Usage.OTHER: "(the system, a coordinator or other programs; see `du -xh -d2 /`)",
+
+
+class Remedy(NamedTuple):
+    text: str = ""
+    caution: str = ""
+
+
+_REMEDIES: dict[str, Remedy] = {
+    Usage.SNAPSHOTS: Remedy("cloudless volume unprotect VOLUME", "ends its failover and deletes its undo snapshots"),
+    Usage.POOL_SPACE: Remedy("(the pool reuses this space, but never shrinks)"),
+    Usage.STORED_BACKUPS: Remedy("cloudless backup delete VOLUME --id ID", "deletes those backups"),
+    Usage.WAL: Remedy("(deleted after its upload; see `cloudless backup status`)"),
+    Usage.LOGS: Remedy("(logs rotate; lower `logging.options.max-size` to keep less)"),
+    Usage.DOCKER_VOLUMES: Remedy("(see `docker system df -v` on the node)"),
+    Usage.DOCKER_IMAGES: Remedy("(unused images of cloudless expire; see `docker system df` for others)"),
+    Usage.OTHER: Remedy("(the system, a coordinator or other programs; see `du -xh -d2 /`)"),
 }
 
 
@@ -42,6 +49,7 @@ class UsageItem(NamedTuple):
     name: str
     size_bytes: int
     remedy: str
+    caution: str = ""
 
 
 def list_node_items(view: View, node: Node, measurements: Iterable[Measurement]) -> list[UsageItem]:
@@ -50,14 +58,14 @@ def list_node_items(view: View, node: Node, measurements: Iterable[Measurement])
 
 
 def describe_item(view: View, node: Node, measured: Measurement) -> UsageItem:
-    kind, name, remedy = measured.kind, measured.subject, _REMEDIES.get(measured.kind, "")
+    kind, name, remedy = measured.kind, measured.subject, _REMEDIES.get(measured.kind, Remedy())
     if kind == Usage.VOLUME:
         kind, name, remedy = _describe_directory(view, node, measured.subject)
     elif kind == Usage.PUSHED:
         remedy = _advise_on_images(view)
     elif kind == Usage.CONTAINER:
         remedy = _advise_on_container(node, measured)
-    return UsageItem(node.id, kind, name, measured.size_bytes, remedy)
+    return UsageItem(node.id, kind, name, measured.size_bytes, *remedy)
 
 
 def list_target_items(view: View, now_ms: int) -> list[UsageItem]:
@@ -65,40 +73,42 @@ def list_target_items(view: View, now_ms: int) -> list[UsageItem]:
     return _sort_items([*_list_repository_items(view, now_ms), *_list_artifact_items(view)])
 
 
-def _advise_on_images(view: View, namespace: str = "") -> str:
+def _advise_on_images(view: View, namespace: str = "") -> Remedy:
     scope = f" -n {namespace}" if namespace else ""
     if not has_reached(feature_level_of(view), feature_gates.KEPT_RELEASES):
-        return f"cloudless image prune{scope}  # may delete the only copy of unused images"
-    return f"cloudless image prune --keep-releases {KEPT_MIN}{scope}  # deletes the images of older releases"
+        return Remedy(f"cloudless image prune{scope}", "may delete the only copy of unused images")
+    return Remedy(f"cloudless image prune --keep-releases {KEPT_MIN}{scope}", "deletes the images of older releases")
 
 
-def _advise_on_container(node: Node, measured: Measurement) -> str:
+def _advise_on_container(node: Node, measured: Measurement) -> Remedy:
     diagnosis = find_disk_diagnosis(node)
     if diagnosis is not None and 0 < measured.size_bytes < estimate_required_bytes(diagnosis, measured.subject):
-        return "(too little to let a new container start; free other space first)"
-    return f"cloudless workload restart {measured.subject}  # deletes these files"
+        return Remedy("(too little to let a new container start; free other space first)")
+    return Remedy(f"cloudless workload restart {measured.subject}", "deletes these files")
 
 
-def _describe_directory(view: View, node: Node, directory_id: str) -> tuple[str, str, str]:
+def _describe_directory(view: View, node: Node, directory_id: str) -> tuple[str, str, Remedy]:
     held = node.info.volumes if node.info else ()
     deleted = [entry.volume for entry in node.info.trash] if node.info else []
     volume = next((volume for volume in (*held, *deleted) if volume.id == directory_id), None)
     if volume is None:
-        return TEMPORARY, directory_id, "(a running transfer or backup frees it)"
+        return TEMPORARY, directory_id, Remedy("(a running transfer or backup frees it)")
     name, stored = f"{volume.namespace}/{volume.name}", find_volume(view, volume.namespace, volume.name)
     if stored is not None and (stored.record.id, stored.record.node_id) == (directory_id, node.id):
         return Usage.VOLUME, name, _advise_on_volume(view, node, name, directory_id)
     command = f"cloudless volume delete {name} --node {node.id} --id {directory_id} --purge"
-    remedy = f"{command}  # permanent; this may be the only copy of its data"
+    remedy = Remedy(command, "permanent; this may be the only copy of its data")
     return DELETED_VOLUME if volume in deleted else COPY, name, remedy
 
 
-def _advise_on_volume(view: View, node: Node, name: str, directory_id: str) -> str:
+def _advise_on_volume(view: View, node: Node, name: str, directory_id: str) -> Remedy:
     if any(other.schedulable and not other.conditions for other in view.nodes.values() if other.id != node.id):
-        return f"cloudless volume move {name} --to NODE"
+        return Remedy(f"cloudless volume move {name} --to NODE")
     if describe_full_disk(node):  # Docker writes a file to /tmp for each exec.
-        return f"(enlarge the disk, or delete unneeded files from volumes/{directory_id} in the agent's data directory)"
-    return "(enlarge the disk, or delete unneeded files with `cloudless exec`)"
+        return Remedy(
+            f"(enlarge the disk, or delete unneeded files from volumes/{directory_id} in the agent's data directory)"
+        )
+    return Remedy("(enlarge the disk, or delete unneeded files with `cloudless exec`)")
 
 
 def _list_repository_items(view: View, now_ms: int) -> Iterator[UsageItem]:
@@ -108,12 +118,18 @@ def _list_repository_items(view: View, now_ms: int) -> Iterator[UsageItem]:
             continue
         name = f"{repository.namespace}/{repository.volume}"
         if catalog.repository_key(repository) in active:
-            kind, remedy = "backups", f"cloudless backup enable {name} --keep-monthly N  # deletes older backups"
+            kind, remedy = (
+                "backups",
+                Remedy(f"cloudless backup enable {name} --keep-monthly N", "deletes older backups"),
+            )
         else:
-            kind, remedy = "old-backups", f"cloudless backup delete {name} --id {repository.id}  # may be the only copy"
+            kind, remedy = (
+                "old-backups",
+                Remedy(f"cloudless backup delete {name} --id {repository.id}", "may be the only copy"),
+            )
         if not catalog.can_prune(view, repository.target):
-            remedy = "(the target is append-only; prune it with restic)"
-        yield UsageItem(f"target:{repository.target}", kind, name, _estimate_size_bytes(repository), remedy)
+            remedy = Remedy("(the target is append-only; prune it with restic)")
+        yield UsageItem(f"target:{repository.target}", kind, name, _estimate_size_bytes(repository), *remedy)
 
 
 def _estimate_size_bytes(repository: BackupRepository) -> int:
@@ -127,7 +143,7 @@ def _list_artifact_items(view: View) -> Iterator[UsageItem]:
         size_bytes = sum(retained.version.size_bytes for retained in versions)
         remedy = _advise_on_images(view, namespace)
         for target in catalog.list_targets(view):
-            yield UsageItem(f"target:{target.name}", Usage.PUSHED, namespace, size_bytes, remedy)
+            yield UsageItem(f"target:{target.name}", Usage.PUSHED, namespace, size_bytes, *remedy)
 
 
 def _sort_items(items: Iterable[UsageItem]) -> list[UsageItem]:

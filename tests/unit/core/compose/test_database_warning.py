@@ -1,3 +1,5 @@
+"""The warning about a database without a volume."""
+
 import pytest
 
 from tests.unit.core.compose.converting import Converted

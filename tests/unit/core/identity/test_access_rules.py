@@ -57,7 +57,7 @@ FOR_AGENTS = {
     "cloudless.rpc.v1.AgentService/Session", "cloudless.rpc.v1.IdentityService/Renew",
     "cloudless.rpc.v1.IdentityService/WhoAmI", "grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
     "cloudless.rpc.v1.ArtifactService/FetchArtifact", "cloudless.rpc.v1.ArtifactService/ReportArtifacts",
-    "cloudless.rpc.v1.ArtifactService/ListRegistryImages",
+    "cloudless.rpc.v1.ArtifactService/ListRegistryImages", "cloudless.rpc.v1.ArtifactService/ListRemovableImages",
     "cloudless.rpc.v1.NodeStorageService/RelayRepositoryOperation",
     "cloudless.rpc.v1.AgentSnapshotService/SendSnapshot", "cloudless.rpc.v1.AgentWalService/RelayWal",
 }  # fmt: skip

@@ -1,3 +1,5 @@
+"""The conversion between a folder's path and its name."""
+
 import pytest
 
 from cloudless.core.monitoring.problems.catalog import build_problem

@@ -1,3 +1,5 @@
+"""The data that a backup policy does not cover."""
+
 from cloudless.core.backups.volumes.policies import list_uncovered
 from cloudless.core.model import HeldVolume
 from tests.unit.core.monitoring.what_if.scenario import NOW_MS, with_database

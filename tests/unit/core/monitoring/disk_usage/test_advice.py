@@ -42,7 +42,8 @@ def find_problem(may_see=lambda namespace: True, **diagnosis):
 
 
 def get_remedy(cluster, *measurement):
-    return describe_item(cluster.machine, cluster.machine.nodes["h1"], Measurement(*measurement)).remedy
+    item = describe_item(cluster.machine, cluster.machine.nodes["h1"], Measurement(*measurement))
+    return "  # ".join(filter(None, (item.remedy, item.caution)))
 
 
 @pytest.mark.parametrize(
