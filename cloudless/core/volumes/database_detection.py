@@ -20,8 +20,9 @@ SERVER_MARKERS: Mapping[str, str] = {
 }
 """Maps the name of a marker file to the database server whose data directory contains it."""
 
-DATA_MARKERS: Mapping[str, str] = {**SERVER_MARKERS, "dump.rdb": "Redis"}
-"""Adds the snapshots that a server loads when it starts, but does not keep open."""
+SNAPSHOT_MARKERS: Mapping[str, str] = {"dump.rdb": "Redis"}
+"""The snapshots that a server loads when it starts, but does not keep open."""
+DATA_MARKERS: Mapping[str, str] = {**SERVER_MARKERS, **SNAPSHOT_MARKERS}
 
 MARKER_SIGNATURES: Mapping[str, bytes] = {"CURRENT": b"MANIFEST-", "meta.properties": b".id="}
 """The signatures that confirm marker files with ambiguous names.

@@ -7,6 +7,7 @@ version may come from a checkout with different data or no data.
 
     the volume contains a database                the database is kept intact, because mixing versions corrupts it
     the folder has another database of that kind  it is not copied, because it could hide the volume's database
+    a database's snapshot would be deleted        it is kept, because clients omit it once the volume has its own
     most files of a directory would be deleted    the files are kept
 
 Afterwards, the protected files are treated as if tasks had created them.
@@ -19,7 +20,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from posixpath import basename
 
 from cloudless.core.artifacts.file_index import EntryKind, Index
-from cloudless.core.volumes.database_detection import SERVER_EXECUTABLES, SERVER_MARKERS
+from cloudless.core.volumes.database_detection import SERVER_EXECUTABLES, SERVER_MARKERS, SNAPSHOT_MARKERS
 from cloudless.core.volumes.folder_sync import ROOT, find_changed, parent_of
 
 BULK_DELETION_MIN_FILES = 5
@@ -63,6 +64,8 @@ def find_protected_paths(
     databases = {parent_of(marker) for marker in markers if is_in_use(marker) or is_second_database(marker)}
     databases.intersection_update(ancestor for path in changed for ancestor in list_ancestors(path))
     protected = {} if is_rollback else _find_deleted_in_bulk(applied, new)
+    deleted = applied_paths.difference(entry.path for entry in new)
+    protected |= {path: path for path in sorted(deleted) if basename(path) in SNAPSHOT_MARKERS and exists(path)}
     directories = {entry.path for entry in (*applied, *new) if entry.kind is EntryKind.DIRECTORY}
     for main in sorted({_get_sqlite_main_file(path) for path in changed} - directories):
         side_files = [main + suffix for suffix in SQLITE_SIDE_FILE_SUFFIXES if main + suffix not in directories]

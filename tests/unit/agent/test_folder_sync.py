@@ -218,3 +218,9 @@ def test_a_rollback_never_changes_a_database(volume, was_seeded):
     before = read(volume)
     bring(volume, working, reverts=failed)
     assert read(volume) == before
+
+
+def test_a_snapshot_that_the_client_withholds_stays_in_the_volume(volume):
+    bring(volume, {"dump.rdb": "keys", "redis.conf": "1"})
+    assert bring(volume, {"redis.conf": "2"}) == ["dump.rdb"]
+    assert read(volume) == {"dump.rdb": "keys", "redis.conf": "2"}
