@@ -25,7 +25,7 @@ from cloudless.adapters.host.durable_files import write_durably
 from cloudless.adapters.host.volume_files import VolumeTree
 from cloudless.core.artifacts.file_index import Entry, EntryKind, Index
 from cloudless.core.volumes.folder_safeguards import find_protected_paths
-from cloudless.core.volumes.folder_sync import ROOT, find_changed, plan_folder
+from cloudless.core.volumes.folder_sync import ROOT, find_changed, keep_entries, list_already_applied, plan_folder
 
 STATE_FILE = "folder.json"
 
@@ -37,6 +37,8 @@ class SyncState:
     `digest` is the applied folder version, or "" if there is none, and `index` is its index. `since_ms` is the time
     when that version was requested. `begun` lists the indexes of unfinished syncs. `generated` lists the files of
     the index that the volume had first. A sync never deletes them, because other checkouts may not have them.
+    `preexisting` lists the paths that a task had changed before a folder version changed them in the same way. A
+    rollback does not undo these changes.
     """
 
     digest: str = ""
@@ -44,6 +46,7 @@ class SyncState:
     index: Index = ()
     begun: tuple[Index, ...] = ()
     generated: tuple[str, ...] = ()
+    preexisting: tuple[str, ...] = ()
 
     def needs_sync(self, digest: str, since_ms: int) -> bool:
         """Return whether the volume must be synced to the requested folder version."""
@@ -58,8 +61,8 @@ def read_sync_state(volume: Path) -> SyncState:
         document = json.loads(volume.with_name(STATE_FILE).read_bytes())
         unfinished = tuple(map(_read_index, document["begun"]))
         index = _read_index(document["index"])
-        generated = tuple(document.get("generated", ()))
-        return SyncState(str(document["digest"]), int(document["since_ms"]), index, unfinished, generated)
+        generated, preexisting = tuple(document.get("generated", ())), tuple(document.get("preexisting", ()))
+        return SyncState(str(document["digest"]), int(document["since_ms"]), index, unfinished, generated, preexisting)
     except FileNotFoundError:
         return SyncState()
     except (ValueError, KeyError, TypeError) as error:
@@ -103,6 +106,8 @@ def sync_folder(
     tree = VolumeTree(volume)
     servers = {database.kind for database in find_databases(volume, with_sqlite=False)}
     is_rollback = applied.digest in reverted
+    unreverted = find_changed([applied.index], new).keys() & applied.preexisting if is_rollback else set()
+    new = keep_entries(new, applied.index, unreverted)
     guarded = find_protected_paths(
         applied.index, applied.begun, new, tree.has, tree.is_sqlite, servers, is_rollback=is_rollback
     )
@@ -113,15 +118,22 @@ def sync_folder(
     applied = replace(applied, generated=tuple(sorted(generated)))
     new, *before = (tuple(e for e in index if e.path not in guarded) for index in (new, applied.index, *applied.begun))
     changed = find_changed(before, new)
-    plan = plan_folder(changed, new, tree.observe(changed, new))
-    _write(volume, replace(applied, begun=tuple(dict.fromkeys((*applied.begun, new)))))
+    disk = tree.observe(changed, new)
+    plan = plan_folder(changed, new, disk)
+    applied = replace(
+        applied, preexisting=_update_preexisting(applied, changed, list_already_applied(changed, new, disk))
+    )
+    _write(volume, replace(applied, begun=tuple(dict.fromkeys((*applied.begun, new))), preexisting=preexisting))
     changed_concurrently = tree.apply_plan(plan, read, mounted)
     since_ms = max(target.since_ms, applied.since_ms)
     # An omitted file stays in the index, so that an edit from another checkout still applies.
     index = (*new, *(entry for entry in applied.index if entry.path in omitted))
     generated &= paths | omitted
-    _write(volume, SyncState(target.digest, since_ms, index, generated=tuple(sorted(generated))))
-    return sorted({*plan.kept, *changed_concurrently, *guarded.values()})
+    _write(
+        volume,
+        SyncState(target.digest, since_ms, index, generated=tuple(sorted(generated)), preexisting=applied.preexisting),
+    )
+    return sorted({*plan.kept, *unreverted, *changed_concurrently, *guarded.values()})
 
 
 def _find_generated(applied: SyncState, new: Index, tree: VolumeTree) -> set[str]:
@@ -130,10 +142,17 @@ def _find_generated(applied: SyncState, new: Index, tree: VolumeTree) -> set[str
     return {*applied.generated, *filter(tree.has, added)}
 
 
+def _update_preexisting(applied: SyncState, changed: Collection[str], already_applied: set[str]) -> tuple[str, ...]:
+    known = set(applied.preexisting)
+    by_tasks = already_applied & known if applied.begun else already_applied  # An interrupted sync wrote the others.
+    return tuple(sorted(known.difference(changed) | by_tasks))
+
+
 def _write(volume: Path, applied: SyncState) -> None:
     document = asdict(applied)
-    if not applied.generated:
-        del document["generated"]
+    for optional in ("generated", "preexisting"):
+        if not document[optional]:
+            del document[optional]
     write_durably(volume.with_name(STATE_FILE), json.dumps(document, default=lambda kind: kind.value))
 
 

@@ -108,6 +108,27 @@ def plan_folder(changed: Versions, new: Index, disk: DiskState) -> FolderPlan:
     return FolderPlan(tuple(removals), tuple(writes), tuple(metadata_updates), tuple(sorted(kept)))
 
 
+def list_already_applied(changed: Versions, new: Index, disk: DiskState) -> set[str]:
+    """Return the paths whose new content or deletion the volume has before the sync."""
+    desired = {entry.path: entry for entry in new}
+
+    def matches(entry: Entry | None, other: Entry | None) -> bool:
+        return other is None if entry is None else _has_same_content(entry, other)
+
+    return {
+        path
+        for path, before in changed.items()
+        if matches(desired.get(path), disk.entries.get(path)) and not matches(desired.get(path), before[0])
+    }
+
+
+def keep_entries(new: Index, applied: Index, paths: Collection[str]) -> Index:
+    """Return `new` with the entries that `applied` has at `paths`, so that a sync does not change these paths."""
+    entries = {entry.path: entry for entry in new if entry.path not in paths}
+    entries |= {entry.path: entry for entry in applied if entry.path in paths}
+    return tuple(entries[path] for path in _sort_parents_first(set(entries))) if paths else new
+
+
 def _plan_removals(
     changed: Versions, desired: Mapping[str, Entry], disk: DiskState
 ) -> tuple[dict[str, None], set[str]]:

@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from cloudless.adapters.host import volume_files
+from cloudless.adapters.host.volume_files import VolumeTree
 from cloudless.agent.state.folder_sync import SyncState, copy_sync_state, read_sync_state, sync_folder
 from tests.unit.agent.folder_sync_fixtures import V1, V2, bring, index_of, read
 
@@ -224,3 +225,27 @@ def test_a_snapshot_that_the_client_withholds_stays_in_the_volume(volume):
     bring(volume, {"dump.rdb": "keys", "redis.conf": "1"})
     assert bring(volume, {"redis.conf": "2"}) == ["dump.rdb"]
     assert read(volume) == {"dump.rdb": "keys", "redis.conf": "2"}
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_a_rollback_keeps_what_tasks_wrote_before_the_release_copied_it(volume, is_interrupted, monkeypatch):
+    working = {"install.php": "setup", "plugin.php": "1", "site.conf": "good"}
+    bring(volume, working)
+    (volume / "install.php").unlink()
+    (volume / "plugin.php").write_text("updated")
+    (volume / "current").symlink_to("plugin.php")
+    before = read(volume)
+    failed = before | {"site.conf": "typo"}
+    if is_interrupted:
+        apply_plan = VolumeTree.apply_plan
+        monkeypatch.setattr(VolumeTree, "apply_plan", lambda *arguments: (apply_plan(*arguments), 1 / 0))
+        with pytest.raises(ZeroDivisionError):
+            bring(volume, failed)
+        monkeypatch.undo()
+    bring(volume, failed)
+    assert bring(volume, working, reverts=failed) == ["current", "install.php", "plugin.php"]
+    assert read(volume) == before
+
+    edited = before | {"plugin.php": "edited"}
+    assert (bring(volume, edited), read(volume)) == ([], edited)
+    assert (bring(volume, before, reverts=edited), read(volume)) == ([], before)
