@@ -120,19 +120,14 @@ def sync_folder(
     changed = find_changed(before, new)
     disk = tree.observe(changed, new)
     plan = plan_folder(changed, new, disk)
-    applied = replace(
-        applied, preexisting=_update_preexisting(applied, changed, list_already_applied(changed, new, disk))
-    )
+    preexisting = _update_preexisting(applied, changed, list_already_applied(changed, new, disk))
     _write(volume, replace(applied, begun=tuple(dict.fromkeys((*applied.begun, new))), preexisting=preexisting))
     changed_concurrently = tree.apply_plan(plan, read, mounted)
     since_ms = max(target.since_ms, applied.since_ms)
     # An omitted file stays in the index, so that an edit from another checkout still applies.
     index = (*new, *(entry for entry in applied.index if entry.path in omitted))
     generated &= paths | omitted
-    _write(
-        volume,
-        SyncState(target.digest, since_ms, index, generated=tuple(sorted(generated)), preexisting=applied.preexisting),
-    )
+    _write(volume, SyncState(target.digest, since_ms, index, (), tuple(sorted(generated)), preexisting))
     return sorted({*plan.kept, *unreverted, *changed_concurrently, *guarded.values()})
 
 
