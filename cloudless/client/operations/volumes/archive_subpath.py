@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import io
 import tarfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from pathlib import PurePosixPath
 
@@ -19,19 +19,18 @@ _REWRITTEN_HEADERS = ("path", "linkpath", "size", "GNU.sparse.")
 
 def select_subpath(archive: Iterable[bytes], subpath: str) -> Iterator[bytes]:
     """Yield an archive whose root is the directory `subpath`. Raises InvalidSpec before the archive is complete."""
-    top, chunks = PurePosixPath(subpath.lstrip("/")), iter(archive)
+    top, source = _to_relative(subpath), io.BufferedReader(ChunkReader(iter(archive)))
     is_found = False
     try:
-        with tarfile.open(fileobj=io.BufferedReader(ChunkReader(chunks)), mode="r|", tarinfo=StrictTarInfo) as files:
+        with tarfile.open(fileobj=source, mode="r|", tarinfo=StrictTarInfo) as files:
             while (member := files.next()) is not None:
                 if _to_relative(member.name).is_relative_to(top):
                     is_found = True
                     yield from _copy_member(files, member, top)
                 files.members.clear()  # type: ignore[attr-defined]
+            _require_end(partial(files.fileobj.read, tarfile.RECORDSIZE))
     except tarfile.TarError as error:
         raise InvalidSpec([FieldViolation("--file", f"is not a complete tar archive: {error}")]) from error
-    for _ in chunks:  # The source reports a read error at its end.
-        pass
     if not is_found:
         raise _build_error(f"the source has no directory {subpath!r}")
     yield END_MARKER
@@ -57,6 +56,13 @@ def _copy_member(files: tarfile.TarFile, member: tarfile.TarInfo, top: PurePosix
     yield member.tobuf(tarfile.PAX_FORMAT)
     yield from iter(partial(content.read, CHUNK_BYTES), b"")
     yield bytes(-member.size % tarfile.BLOCKSIZE)
+
+
+def _require_end(read: Callable[[], bytes]) -> None:
+    """Read the rest of the source, which also reports its read errors there."""
+    if any(chunk.strip(b"\0") for chunk in iter(read, b"")):
+        message = "has data after its end marker; concatenated archives cannot be imported"
+        raise InvalidSpec([FieldViolation("--file", message)])
 
 
 def _to_relative(name: str) -> PurePosixPath:

@@ -53,3 +53,12 @@ def test_a_truncated_source_is_an_error(archive):
     for size in (0, 1024, end - 1, end + -end % 512):
         with pytest.raises(InvalidSpec, match="not a complete tar archive"):
             list(select_subpath([archive[:size]], "site"))
+
+
+@pytest.mark.parametrize("chunk_bytes", [512, 1 << 20])
+@pytest.mark.parametrize("is_padded", [False, True])
+def test_concatenated_archives_are_not_imported_in_part(archive, chunk_bytes, is_padded):
+    end = len(archive.rstrip(b"\0"))
+    both = (archive if is_padded else archive[: end + -end % 512] + bytes(1024)) + archive
+    with pytest.raises(InvalidSpec, match="concatenated"):
+        list(select_subpath((both[start : start + chunk_bytes] for start in range(0, len(both), chunk_bytes)), "site"))
