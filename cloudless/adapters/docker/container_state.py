@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
+from pathlib import Path
 from typing import Any
 
 from cloudless.adapters.docker.container_config import (
@@ -29,6 +30,8 @@ SIGNAL_BASE = 128
 SIGNAL_HIGHEST = 31
 _EXEC_FAILURES = {126: "exit code 126: the command is not executable", 127: "exit code 127: command not found"}
 """Messages for commands that an init process could not run. Without an init process, Docker reports these errors."""
+_INIT_NAME = Path("/proc/1/comm")
+_INIT_SYSTEMS = ("systemd", "init", "openrc-init", "runit")
 _STOP_SIGNALS = (signal.SIGTERM, signal.SIGKILL, signal.SIGINT, signal.SIGQUIT)
 _EXIT_CODE_LOST = 255
 """The exit code that Docker records for a container that has disappeared, for example in a power failure."""
@@ -118,10 +121,14 @@ def explain_host_stop(instance: Instance) -> Instance:
 
 
 def _read_boot_ms() -> float:
-    """Return when the init process started. A host that is a system container reboots without a new kernel."""
+    """Return when the host started. A host that is a system container reboots without a new kernel.
+
+    If the agent has its own container, the first process is no init system, and the tasks outlive it.
+    """
     init_s = 0.0
     with suppress(OSError):
-        init_s = (start_ticks(1) or 0) / os.sysconf("SC_CLK_TCK")
+        if _INIT_NAME.read_text(errors="replace").strip() in _INIT_SYSTEMS:
+            init_s = (start_ticks(1) or 0) / os.sysconf("SC_CLK_TCK")
     return (time.time() - time.clock_gettime(time.CLOCK_BOOTTIME) + init_s) * 1000
 
 

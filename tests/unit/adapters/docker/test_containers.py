@@ -225,9 +225,16 @@ async def test_a_killed_container_is_inspected_for_longer_if_it_has_a_memory_lim
         assert (ended.signal, ended.message, looks_at(scripted, name)) == (signal.SIGKILL, message, looks)
 
 
-def test_the_reboot_of_a_system_container_counts_as_a_host_failure(monkeypatch):
+@pytest.mark.parametrize(
+    ("init", "is_reboot"), [("systemd", True), ("init", True), ("cloudless", False), ("docker-init", False)]
+)
+def test_a_new_system_container_counts_as_a_reboot_but_a_new_agent_container_does_not(
+    monkeypatch, tmp_path, init, is_reboot
+):
+    (tmp_path / "comm").write_text(f"{init}\n")
+    monkeypatch.setattr(container_state, "_INIT_NAME", tmp_path / "comm")
     exited = Instance(task_id="t", attempt=1, running=False, exit_code=255, started_at_ms=int(time.time() * 1000) - 500)
     assert not container_state.explain_host_stop(exited).interrupted
     now_ticks = time.clock_gettime(time.CLOCK_BOOTTIME) * os.sysconf("SC_CLK_TCK")
     monkeypatch.setattr(container_state, "start_ticks", lambda _: now_ticks)
-    assert container_state.explain_host_stop(exited).interrupted
+    assert container_state.explain_host_stop(exited).interrupted == is_reboot
