@@ -27,6 +27,7 @@ from cloudless.client.operations.artifacts.artifact_push import PushedArtifact, 
 from cloudless.client.operations.artifacts.docker_socket import reuse_inspections
 from cloudless.client.transport.rpc_catalog import SET_CONFIG, SET_SECRET
 from cloudless.core import feature_gates
+from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.compose.convert.inputs_and_outputs import Folder
 from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind
@@ -132,11 +133,12 @@ def _push_again(deployment: Deployment, uploads: Sequence[PushedArtifact]) -> No
     upload_folders(deployment, [deployment.conversion.prerequisites.folders[name] for name in names])
     if images := [upload.name for upload in uploads if upload.kind is ArtifactKind.IMAGE]:
         pending = deployment.supports(feature_gates.PENDING_UPLOADS)
+        built = {normalize_image(build.image) for build in deployment.builds}
         with (
             deployment.hooks.clean_up_before_termination(),
             deployment.read_platforms().create_pusher(deployment.client) as pusher,
         ):
-            deployment.uploads += push_images(pusher, images, pending=pending)
+            deployment.uploads += push_images(pusher, images, built, pending=pending)
 
 
 def _build_and_push_images(

@@ -8,8 +8,10 @@ import pytest
 from cloudless.client.compose import pending_uploads, project_resources
 from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.compose.releases import uploads
+from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
 from cloudless.client.transport import rpc_catalog
-from cloudless.errors import Denied
+from cloudless.core.model import ArtifactKind
+from cloudless.errors import Conflict, Denied
 from cloudless.rpc.v1 import artifact_pb2, objects_pb2, workload_pb2
 from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import write
@@ -111,3 +113,20 @@ def test_plan_shows_a_pull_only_if_the_tag_has_moved(coordinator, cluster, compo
     coordinator.answer(resolve, resolve.response(outdated_workloads=["web"]))
     may_pull = policy != "missing"
     assert ("a newer image of web" in compose("plan", code=int(may_pull)).stdout) is may_pull
+
+
+@pytest.mark.parametrize(("service", "expected"), [({"build": "."}, True), ({}, False)])
+def test_a_repeated_push_keeps_the_expiry_of_a_built_image(coordinator, steps, monkeypatch, service, expected):
+    expiring = []
+
+    def push(pusher, images, built, pending):
+        expiring.extend(image in built for image in images)
+        return [PushedArtifact(kind=ArtifactKind.IMAGE, namespace="shop", name="x:latest", digest="replaced")]
+
+    accepted = workload_pb2.ApplyWorkloadResponse()
+    coordinator.answer(rpc_catalog.APPLY_WORKLOAD, lambda request: accepted if request.dry_run else Conflict("gone"))
+    monkeypatch.setattr(uploads, "push_images", push)
+    write({"web": {"image": "x", **service}})
+    run(coordinator, "compose", "up")
+    assert len(expiring) > 1
+    assert set(expiring) == {expected}
