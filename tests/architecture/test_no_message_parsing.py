@@ -28,6 +28,7 @@ ALLOWED = {
     "client/operations/volumes/volume_move.py": "the path of a request field, from an older coordinator",
     "cli/commands/workload/command_group.py": "prints the first line separately",
     "client/compose/writable_folders/kept_files.py": "shows a folder's local path instead of its name",
+    "core/text/folder_names.py": "adds the path to a generated name for display",
     "client/operations/node_drain.py": "omits repeated progress lines",
     "coordinator/controllers/autopilot.py": "shortens an error of etcd for display",
 }

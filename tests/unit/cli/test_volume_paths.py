@@ -77,13 +77,13 @@ def test_a_path_with_a_namespace_works_anywhere(coordinator, run, arguments, nam
         *((text, f"wiki/{DB}") for text in ("./db", "db", "PROJECT/db", DB)),
         ("data/pg", f"wiki/{NESTED}"),
         ("../shared", f"wiki/{SHARED}"),
-        ("/home/ann/media", f"wiki/{MEDIA}"),
+        ("/srv/user/media", f"wiki/{MEDIA}"),
         ("./db -n other", f"other/{DB}"),
         ("other/./db", f"other/{DB}"),
     ],
 )
 def test_the_project_directory_supplies_the_namespace(coordinator, run, project, arguments, expected):
-    run(f"backup run {arguments.replace('PROJECT', str(project))}", HOME="/home/ann")
+    run(f"backup run {arguments.replace('PROJECT', str(project))}", HOME="/srv/user")
     assert list_backed_up(coordinator) == [expected]
 
 
