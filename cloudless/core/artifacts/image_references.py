@@ -20,6 +20,7 @@ from cloudless.core.artifacts.references import (
     list_specs,
     list_unreadable_kinds,
 )
+from cloudless.core.backups.restores.data_upgrades import get_upgrade, list_upgrading
 from cloudless.core.backups.volumes.catalog import list_volumes_with_data
 from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind, WorkloadSpec
@@ -49,6 +50,8 @@ def list_unreferenced_images(
         raise _build_unreadable_error()
     referenced = {(owner, get_image_tag(user.image)) for owner, user in _list_images(view, limits)}
     referenced.update((owner, get_image_tag(image)) for owner, image, _, _ in list_database_images(view))
+    for volume in list_upgrading(view):  # No workload names the new image until the data has been converted.
+        referenced.add((volume.record.namespace, get_image_tag(get_upgrade(volume).new.image.reference)))
     directory_ids = list_directory_ids(view)
     return [
         stored

@@ -13,6 +13,7 @@ from cloudless.coordinator.api.releases.images import ImageHandlers
 from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import find_artifact
 from cloudless.core.artifacts.image_layout import ImageLayout
+from cloudless.core.artifacts.image_references import list_unreferenced_images
 from cloudless.core.artifacts.replication import GRACE_MS, plan_replication
 from cloudless.core.backups.restores.data_upgrades import get_upgrade, list_upgrading
 from cloudless.core.compose.releases.uploads import add_pending_version
@@ -176,21 +177,24 @@ async def test_only_the_release_deploys_its_pulls(tmp_path):
         assert list_running(shop) == [NEW]
 
 
+@pytest.mark.parametrize("tag", [TAG, "db:17"])
 @virtually
-async def test_a_data_upgrade_uses_the_pending_image_and_keeps_it_stored(tmp_path, monkeypatch):
+async def test_a_data_upgrade_uses_the_pending_image_and_keeps_it_stored(tmp_path, monkeypatch, tag):
     layouts = {"": ImageLayout("16", "/data"), "built": ImageLayout("17", "/data")}
     async with run_database(tmp_path, monkeypatch) as shop:
         await shop.set_level("0.14")
         shop.images.find_layout.side_effect = lambda *args, may_pull: layouts[args[-1].image_digest]
+        shop.images.registry[tag] = NEW
         holder = ArtifactHolder(node_id="n1", agent_id="a1")
         version = ArtifactVersion(digest="built", holders=(holder,), pending=True)
-        record = ArtifactRecord(namespace="shop", kind=ArtifactKind.IMAGE, name=TAG, versions=(version,))
-        await shop.put(keys.artifact("shop", "image", TAG), record)
+        record = ArtifactRecord(namespace="shop", kind=ArtifactKind.IMAGE, name=tag, versions=(version,))
+        await shop.put(keys.artifact("shop", "image", tag), record)
         request = StartDataUpgradesRequest(
-            manifest=json.dumps(service("db", volumes=mount("data"))),
-            uploads=[Upload(kind="image", name=TAG, version="built")],
+            manifest=json.dumps(service("db", image=tag, volumes=mount("data"))),
+            uploads=[Upload(kind="image", name=tag, version="built")],
         )
         await DataUpgradeHandlers(shop.parts).StartDataUpgrades(request, context())
         assert [get_upgrade(volume).new.image.digest for volume in list_upgrading(shop.view)] == ["built"]
-        assert find_artifact(shop.view, "shop", ArtifactKind.IMAGE, TAG).newest.pending
+        assert find_artifact(shop.view, "shop", ArtifactKind.IMAGE, tag).newest.pending
         assert not plan_replication(shop.view, GRACE_MS).changes
+        assert tag not in [stored.record.name for stored in list_unreferenced_images(shop.view, "shop", GRACE_MS)]
