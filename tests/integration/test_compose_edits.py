@@ -14,7 +14,9 @@ pytestmark = [pytest.mark.integration, pytest.mark.docker, with_cluster(COMPOSE_
 
 def write(shell, *mounts, name="app", source=None):
     service = yaml.safe_load(f"{{command: sleep 999, {QUICK}}}") | (source or {"image": IMAGE})
-    document = {"services": {name: service | {"volumes": list(mounts)}}, "volumes": {"db": None}}
+    # Without the inactive service, the project would look like an earlier test's project in a renamed directory.
+    inactive = {f"only-{shell.folder.name}": {"image": IMAGE, "profiles": ["unused"]}}
+    document = {"services": {name: service | {"volumes": list(mounts)}} | inactive, "volumes": {"db": None}}
     shell.write("compose.yaml", yaml.safe_dump(document | {"x-cloudless": {"confirmRisks": True}}))
 
 
@@ -40,6 +42,21 @@ def test_replaced_folders_and_nested_mounts_keep_their_files(shell):
     assert "without the data at /site/up" in follow_advice(shell)
     state = shell.compose("exec", "app", "sh", "-c", "cat /site/up/a; stat -c %u /site/up")
     assert state.stdout.split() == ["photo", "33"]
+
+
+def test_merged_folders_keep_their_files_and_a_renamed_project_is_recognized(shell):
+    write(shell, "./html:/html", "./uploads:/html/up")
+    shell.compose("up", "-d")
+    shell.compose("exec", "app", "sh", "-c", "echo photo > /html/up/a")
+    write(shell, "./html:/html")
+    shell.paste(re.search(r"first copy it with `(.*?)`", shell.compose("up", "-d", code=5).stderr)[1])
+    shell.compose("up", "-d", "--accept", "detached-data")
+    assert shell.compose("exec", "app", "cat", "/html/up/a").stdout == "photo\n"
+
+    write(shell, "./html:/html", source={"image": IMAGE, "ports": ["18492:80"]})
+    shell.compose("up", "-d")
+    shell.write("compose.yaml", "name: other\n" + (shell.folder / "compose.yaml").read_text())
+    assert "set `name: merged`" in shell.compose("up", "-d", code=5).stderr
 
 
 def test_undeclared_data_in_a_volume_path_follows_a_rename_and_a_new_mount(shell):

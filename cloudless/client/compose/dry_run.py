@@ -41,9 +41,10 @@ def dry_run_deployment(
     values, secrets = check_values(deployment, read_values(conversion.prerequisites))
     orphans = list_orphans(deployment.desired, deployment.observed) if remove_orphans else []
     placeholders = build_placeholders(orphans)
-    port_steps, planned, port_conflict = plan_with_free_ports(
-        deployment, strip_missing_references(conversion, inventory) | placeholders
-    )
+    with review.explain_conflicts():
+        port_steps, planned, port_conflict = plan_with_free_ports(
+            deployment, strip_missing_references(conversion, inventory) | placeholders
+        )
     planned = [workload for workload in planned if workload.name not in placeholders]
     for line in takeover_hook.describe(deployment):
         report(line)

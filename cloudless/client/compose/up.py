@@ -112,7 +112,8 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
     review = DeploymentReview(deployment, desired, list(desired.conversion.manifests), renewed)
     review.require_no_violation()
     orphans = list_removals(desired, deployment.observed)
-    dry_run = check_deployment(deployment, orphans, may_ask=not options.assume_yes)
+    with review.explain_conflicts():
+        dry_run = check_deployment(deployment, orphans, may_ask=not options.assume_yes)
     values = review.confirm(values, dry_run, assume_yes=options.assume_yes)
     if not options.assume_yes:
         confirm_renewal(deployment, renewed)
@@ -239,8 +240,8 @@ def _report_leftovers(deployment: Deployment) -> None:
     kept = [name for name in list_volumes(client, namespace) if name not in claims]
     if unused := [name for name in kept if not any(mounts_volume(workload, name) for workload in workloads)]:
         names = ", ".join(map(describe_volume_name, unused))
-        hint = f"mount it again, or download it with `cloudless volume export -n {namespace} NAME -f FILE.tar`"
-        report(f"note: volume {names} is not mounted by any service, but keeps its data; {hint}")
+        hint = "before you delete such a volume, save it with `cloudless volume export`"
+        report(f"note: data that is not mounted by any service remains in {names}; {hint}")
     for copy in list_image_volume_copies(client, namespace):
         remedy = "if the service lacks data, run `cloudless volume adopt` to use that copy"
         warn(f"node {copy.node_id} still stores a leftover copy of volume {copy.name} from an earlier task; {remedy}")

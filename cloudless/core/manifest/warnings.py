@@ -87,7 +87,7 @@ def _warn_about_unmounted_volumes(
     dropped = (old for old in before if old.persistent and not any(_is_same_volume(volume, old) for volume in after))
     if names := ", ".join(dict.fromkeys(name for old in dropped for name in list_names(old))):
         yield (
-            f"spec.volumes: the new tasks start without the data in {names}; the data is not deleted (see "
+            f"spec.volumes: the new tasks no longer mount {names}; the data is not deleted (see "
             "`cloudless volume list`)"
         )
 

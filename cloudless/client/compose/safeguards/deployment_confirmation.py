@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 
 from cloudless.client.compose.conversion_notes import warn_about_services
@@ -17,11 +18,13 @@ from cloudless.client.compose.safeguards.folder_deletions import describe_folder
 from cloudless.client.compose.safeguards.secret_replacements import check_values
 from cloudless.client.progress import report, warn
 from cloudless.core.compose.plan.desired_state import DesiredProject
+from cloudless.core.compose.safeguards.checkout_changes import find_renamed_project
 from cloudless.core.compose.safeguards.detached_volumes import describe_adoptions
 from cloudless.core.compose.safeguards.facts import ReplacedSecret
 from cloudless.core.compose.safeguards.risk import RENAME_REMEDY, Risk, RiskKind
 from cloudless.core.compose.safeguards.table import list_risks, list_violations
 from cloudless.core.reason_codes import ReasonCode
+from cloudless.errors import Conflict
 from cloudless.rpc.v1.workload_pb2 import ApplyResult
 
 
@@ -42,6 +45,17 @@ class DeploymentReview:
     def require_no_violation(self) -> None:
         if self.violations:
             raise self.violations[0].error
+
+    @contextmanager
+    def explain_conflicts(self) -> Iterator[None]:
+        """A renamed project conflicts with its own host names and ports. Choosing others would start an empty site."""
+        try:
+            yield
+        except Conflict as error:
+            if not self._deployment.preview:
+                facts = add_checkout_facts(self._deployment, self._facts, {}, ())
+                error.hint = "; ".join(map(str, find_renamed_project(facts))) or error.hint
+            raise
 
     def find_risks(self, actions: Mapping[str, str], secrets: Sequence[ReplacedSecret]) -> list[Risk]:
         """`actions` has the dry run's action for each service to be applied."""

@@ -207,6 +207,8 @@ class DatabaseCheck:
             return replace(layout, pg_major=parse_major_version(layout.pg_major))
         if is_viewer() or self._pull == "never" or manifest.spec.image_pull_policy is ImagePullPolicy.NEVER:
             return await facts.read_layout(manifest.spec, LOCAL_TIMEOUT_S)
+        if manifest.spec.image_digest:  # The resolver would look up a pending image in a registry.
+            return await facts.read_layout(manifest.spec, REGISTRY_TIMEOUT_S, may_pull=True)
         resolutions = await self._context.image_resolver.resolve([manifest], self._pull, REGISTRY_TIMEOUT_S)
         if any(resolution.error for resolution in resolutions):
             return None

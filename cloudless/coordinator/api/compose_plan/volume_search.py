@@ -78,6 +78,8 @@ class VolumeSearch:
         is_upgrading = stored.record.restore is not None and stored.record.restore.upgrade is not None
         if is_waiting_for_restore(self._view, stored.record) and not is_upgrading:
             return None
+        if not stored.record.node_id and stored.record.restore is None:  # A released volume starts empty.
+            return FindDatabasesResponse()
         request = FindDatabasesRequest(volume_id=stored.record.id, with_sqlite=with_sqlite, paths=paths)
         return await self.send(stored.record.node_id, request)
 

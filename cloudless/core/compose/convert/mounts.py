@@ -167,9 +167,10 @@ class MountConverter:
             return f"the file {path} is missing, and its data is in volume {folder.name}; restore the file"
         if problem := describe_missing_path(mount, path):
             return problem
-        mount["source"].mark_different(
-            f"the path {path} is missing, so an empty directory is mounted, as in Docker", subject=path
-        )
+        if folder.name not in self._facts.volumes:
+            mount["source"].mark_different(
+                f"the path {path} is missing, so an empty directory is mounted, as in Docker", subject=path
+            )
         return ""
 
 

@@ -1,6 +1,4 @@
-"""Reject deployments that could corrupt or hide a service's data. Data is at risk if a second process writes to it, or
-if an outdated copy is mounted in its place.
-"""
+"""Reject deployments and one-off commands after which a second process would write to a service's data."""
 
 from __future__ import annotations
 
@@ -33,8 +31,7 @@ def require_no_orphan_writer(desired: DesiredProject, observed: ObservedProject)
                 raise Conflict(
                     f"service {service} and orphaned workload {name} (no longer in the project) would both write to "
                     f"{min(shared)}",
-                    hint=f"first remove workload {name} with `cloudless compose up --remove-orphans`, which "
-                    "does not delete its data",
+                    hint=f"to replace {name}, run `cloudless up --remove-orphans`, which does not delete its data",
                 )
 
 
@@ -69,27 +66,6 @@ def require_no_second_server(desired: DesiredProject, observed: ObservedProject,
             hint="run a database client instead of a second server, or stop the running server first with "
             f"`cloudless compose stop {service}`",
         )
-
-
-def require_no_shadowed_volume(desired: DesiredProject, observed: ObservedProject) -> None:
-    """Raise Conflict if the deployment removes a volume mount that is nested inside another mount, because the volume's
-    data would become hidden. The service would see the local files of the parent mount instead.
-    """
-    for service, manifest in desired.conversion.manifests.items():
-        before = observed.services.get(service)
-        mounted = {mount.get("mountPath", ""): mount for mount in manifest["spec"].get("volumes", ())}
-        for old in before.record.spec.volumes if before else ():
-            above = [path for path in mounted if f"{old.mount_path}/".startswith(f"{path}/")]
-            if not (old.claim and old.folder and above) or old.mount_path in mounted:
-                continue
-            outer = mounted[max(above, key=len)]
-            if outer.get("folder") not in (None, old.folder):
-                raise Conflict(
-                    f"service {service} would replace volume {old.claim} at path {old.mount_path} with files from a "
-                    "local directory",
-                    hint=f"to keep using the volume, mount it at {old.mount_path} in the Compose file. To "
-                    f"continue without it, run `cloudless compose down {service}` first",
-                )
 
 
 def _list_manifest_writes(manifest: Manifest, *, with_shared: bool = True) -> set[str]:

@@ -20,7 +20,9 @@ def describe_volume_changes(view: View, deployed: Services, restored: Services, 
     for name, record in restored.items():
         changes += describe_rollback_switch(view, record)
         changes += _describe_mount_changes(view, deployed.get(name), record)
-        if name in deployed:
+        if name not in deployed:
+            changes += _describe_replaced_services(view, deployed, restored, record)
+        else:
             changes += _describe_hidden_image_paths(view, deployed[name], record)
             changes += _describe_node_change(deployed[name], record)
         had_image_volume = name not in deployed and name in target.image_volume_users
@@ -53,6 +55,24 @@ def _describe_mount_changes(view: View, existing: WorkloadRecord | None, restore
                 yield f"{service} would use {new} instead of {old} at {path}"
             elif old not in moved_to:
                 yield f"{service} would no longer mount {old} at {path}"
+
+
+def _describe_replaced_services(
+    view: View, deployed: Services, restored: Services, added: WorkloadRecord
+) -> Iterator[str]:
+    """Describe the data of a removed service that an added one would not get, as after the rename of a service."""
+    kept = {source for record in restored.values() for source in list_data_sources(record)}
+    after = _map_mounts(added)
+    for removed in (record for name, record in deployed.items() if name not in restored):
+        for path, volume in sorted(_map_mounts(removed).items()):
+            old, new = _describe_source(removed.name, volume), _describe_source(added.name, after.get(path))
+            if not (new or removed.spec.image == added.spec.image):
+                continue
+            if old not in kept and not _find_missing(view, removed, volume, range(1)):
+                yield (
+                    f"service {get_service_name(added)} would have {new or 'no volume'} at {path}, where service "
+                    f"{get_service_name(removed)} now has {old}"
+                )
 
 
 def _describe_node_change(existing: WorkloadRecord, restored: WorkloadRecord) -> Iterator[str]:

@@ -15,6 +15,7 @@ A service is represented by its first replica. The comparison does not read any 
 from __future__ import annotations
 
 import posixpath
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
@@ -140,7 +141,9 @@ def _contains(outer: Location, inner: Location) -> bool:
 def _names_path(before: WorkloadSpec, after: WorkloadSpec, path: str) -> bool:
     """Return whether a new variable or argument points the program to the new path of its data."""
     old_settings = {*before.env.values(), *before.command, *before.args}
-    return any(path in text for text in {*after.env.values(), *after.command, *after.args} - old_settings)
+    new_settings = {*after.env.values(), *after.command, *after.args} - old_settings
+    mention = re.compile(rf"(?<![\w.-]){re.escape(path)}(?![\w.-])")
+    return any(map(mention.search, new_settings))
 
 
 def _list_departed(facts: SafeguardFacts) -> list[str]:

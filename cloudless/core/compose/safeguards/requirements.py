@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from cloudless.core.compose.plan.project_workloads import require_no_foreign_workload
-from cloudless.core.compose.plan.write_conflicts import require_no_orphan_writer, require_no_shadowed_volume
+from cloudless.core.compose.plan.write_conflicts import require_no_orphan_writer
 from cloudless.core.compose.safeguards.cluster_binding import require_bound_cluster
 from cloudless.core.compose.safeguards.facts import FrontEnd, SafeguardFacts
 from cloudless.errors import UserError
@@ -25,10 +25,6 @@ def require_one_writer(facts: SafeguardFacts) -> None:
     for service in sorted(desired.conversion.manifests.keys() - set(facts.services)):
         desired = desired.exclude(service)
     require_no_orphan_writer(desired, facts.observed)
-
-
-def require_nested_volumes(facts: SafeguardFacts) -> None:
-    require_no_shadowed_volume(facts.desired, facts.observed)
 
 
 def require_docker(facts: SafeguardFacts) -> None:

@@ -34,7 +34,7 @@ def test_an_outer_folder_does_not_take_the_place_of_an_inner_ones_volume(coordin
     write({"web": {"image": "x", "volumes": [".:/app"]}})
     inner = {**DATA, "mount_path": "/app/data", "folder": "data"}
     hold(coordinator, service("web", volumes=[inner]), volumes=["data"])
-    assert "at path /app/data with files from a local directory" in refusal(coordinator, "up", "-d")
+    assert "at /app/data instead of the data in volume" in refusal(coordinator, "up", "-d")
 
 
 @pytest.mark.parametrize("command", [("postgres",), ("-c", "fsync=off")])

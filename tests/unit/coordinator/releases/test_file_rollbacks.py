@@ -103,6 +103,17 @@ async def test_a_healthy_service_keeps_a_shared_folder_only_if_more_than_its_fil
 
 
 @virtually
+async def test_healthy_code_in_a_directory_is_not_downgraded_over_the_data_in_another_volume(tmp_path):
+    data = {"name": "data", "mountPath": "/data", "persistent": True, "claim": "data"}
+    app = service("app", volumes=[*mount_folder(DIRECTORY), data])
+    async with run_shop(tmp_path, "0.14") as shop:
+        await release(shop, "old", app, service("web"), folder=DIRECTORY)
+        await release(shop, "new", app, service("web", 2, "slow"), folder=DIRECTORY, wait_s=1300)
+        assert get_release(shop, 3).restored_number == 1
+        assert shop.get_record("app").spec.volumes[0].folder_digest == "new"
+
+
+@virtually
 async def test_an_old_task_that_kept_running_is_replaced_to_restore_its_files(tmp_path):
     start_first = {"maxSurge": 1, "maxUnavailable": 0, "overlapVolumes": True}
     web = service("web", rollout=start_first, volumes=mount_folder(FILE))

@@ -184,7 +184,6 @@ async def test_a_data_upgrade_uses_the_pending_image_and_keeps_it_stored(tmp_pat
     async with run_database(tmp_path, monkeypatch) as shop:
         await shop.set_level("0.14")
         shop.images.find_layout.side_effect = lambda *args, may_pull: layouts[args[-1].image_digest]
-        shop.images.registry[tag] = NEW
         holder = ArtifactHolder(node_id="n1", agent_id="a1")
         version = ArtifactVersion(digest="built", holders=(holder,), pending=True)
         record = ArtifactRecord(namespace="shop", kind=ArtifactKind.IMAGE, name=tag, versions=(version,))

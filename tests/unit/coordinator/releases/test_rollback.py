@@ -245,6 +245,17 @@ async def test_a_different_or_empty_volume_must_be_accepted(tmp_path, old_volume
         assert ("shop", "new") in shop.view.entries_of(VolumeRecord)
 
 
+@pytest.mark.parametrize("claim", ["old", "new"])
+@virtually
+async def test_a_different_volume_must_be_accepted_after_the_rename_of_a_service(tmp_path, claim):
+    async with run_shop(tmp_path) as shop:
+        await shop.up(build_manifest("db", volumes=mount("old")))
+        await shop.remove("db")
+        await shop.up(build_manifest("mysql", volumes=mount(claim)), removed=["db"])
+        expected = ["service db would have volume old at /data, where service mysql now has volume new"]
+        assert list((await shop.roll_back(dry_run=True)).volume_changes) == (expected if claim == "new" else [])
+
+
 @virtually
 async def test_a_restored_replica_whose_volume_was_deleted_must_be_accepted(tmp_path):
     async with run_shop(tmp_path) as shop:

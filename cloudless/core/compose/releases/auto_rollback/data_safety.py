@@ -8,7 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from cloudless.core.compose.releases.auto_rollback.mounted_files import differs_only_in_contents, differs_only_in_files
+from cloudless.core.compose.releases.auto_rollback.mounted_files import (
+    differs_only_in_files,
+    is_safe_to_restore,
+)
 from cloudless.core.compose.releases.service_state import ServiceState
 from cloudless.core.compose.releases.services import Services
 from cloudless.core.model import ProtectedService, RestartCondition, RolloutPhase, TaskSpec, TaskState, WorkloadSpec
@@ -106,7 +109,7 @@ def _explain_protection(state: ServiceState, restored: WorkloadSpec | None) -> s
     spec = state.record.spec
     if state.is_awaited or spec.schedule or not has_writable_volume(state):
         return ""
-    if restored is not None and differs_only_in_contents(spec, restored):
+    if restored is not None and is_safe_to_restore(spec, restored):
         return ""
     image = _identify_image(spec)
     started = (task.desired.spec for task in state.tasks if _may_have_started(state, task) and not task.desired.run)

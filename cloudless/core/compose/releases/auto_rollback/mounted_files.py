@@ -34,6 +34,15 @@ def differs_only_in_single_files(spec: WorkloadSpec, restored: WorkloadSpec) -> 
     return same_task_template(_strip_single_files(spec), _strip_single_files(restored))
 
 
+def is_safe_to_restore(spec: WorkloadSpec, restored: WorkloadSpec) -> bool:
+    """Return whether only contents differ, and no changed directory can have migrated the data in another volume."""
+    if not differs_only_in_contents(spec, restored):
+        return False
+    unchanged = (volume for volume in spec.volumes if volume in restored.volumes and not _is_single_file(volume))
+    has_other_data = any(not volume.read_only for volume in unchanged)
+    return not has_other_data or differs_only_in_single_files(spec, restored)
+
+
 def strip_added_files(spec: WorkloadSpec, restored: WorkloadSpec) -> WorkloadSpec:
     """Remove the mounts of single files that `restored` does not have."""
     folders = {volume.folder for volume in restored.volumes}

@@ -54,7 +54,7 @@ def test_another_source_gets_the_commands_that_copy_the_data(edit, source, volum
     (risk,) = find(edit(["./db:/x"], [f"{source}:/x"]), f"{DB}:.")
     assert risk.problem == f"service web would start without the data at /x, which is in volume {DB} (./db)"
     assert risk.remedy.endswith(
-        f"`cloudless compose stop web && cloudless volume export shop/{DB} -f - | "
+        f"`cloudless compose -p shop stop web && cloudless volume export shop/{DB} -f - | "
         f"cloudless volume import shop/{volume} -f -`"
     )
     assert find(edit(["./db:/x"], [f"{source}:/x"], prepared=[volume]), f"{DB}:.") == []
@@ -91,7 +91,7 @@ def test_a_new_mount_hides_data_in_a_volume_path_of_the_image(edit, is_down):
     facts = edit([], ["./uploads:/www/html/up"], is_down=is_down)
     (risk,) = find(facts, "web.image-volumes.0:%2Fwww%2Fhtml/up")
     assert risk.remedy.endswith(f"import shop/{UPLOADS} -f - --subpath %2Fwww%2Fhtml/up`")
-    assert ("compose stop" in risk.remedy) != is_down
+    assert ("stop web" in risk.remedy) != is_down
     assert list_risks(facts) == []
 
 
@@ -173,3 +173,20 @@ def test_a_renamed_project_would_start_without_its_folders(edit, directory, imag
     )
     risks = list_risks(replace(facts, volumes=volumes, checkout=checkout))
     assert ["`name: old`" in risk.remedy for risk in risks] == [True] * is_risk
+
+
+def test_the_copy_stops_every_service_that_mounts_the_data(edit):
+    before = {"web": {"volumes": ["./db:/x"]}, "worker": {"volumes": ["./db:/y"]}, "other": {}}
+    (risk,) = find(edit(before, before | {"web": {"volumes": ["data:/x"]}}), f"{DB}:.")
+    assert "`cloudless compose -p shop stop web worker && " in risk.remedy
+
+
+@pytest.mark.parametrize(("value", "risks"), [("postgres://pg/database", 1), ("/srv/data", 1), ("/data/files", 0)])
+def test_a_setting_names_a_target_only_as_a_whole_path(edit, value, risks):
+    after = {"web": {"volumes": ["./db:/data"], "environment": {"A": value}}}
+    assert len(find(edit(["./db:/x"], after), f"{DB}:.")) == risks
+
+
+def test_a_source_that_was_used_before_has_earlier_data(edit):
+    (risk,) = find(edit(["./db:/x", "data:/y"], ["data:/x", "data:/y"]), f"{DB}:.")
+    assert risk.remedy.startswith("it would get the earlier data in volume data instead")
