@@ -11,6 +11,7 @@ from cloudless.cli.options.client_options import Options
 from cloudless.cli.output.formats import Column, Listing, show_list
 from cloudless.cli.output.serialization import to_plain
 from cloudless.core.model import Resources
+from cloudless.core.text.folder_names import describe_volume_name
 from cloudless.core.text.quantities import format_cpu, format_mb, format_size
 from cloudless.rpc.v1.usage_pb2 import DiskUsageItem, NodeUsage, ReadTaskUsageResponse, Usage
 
@@ -100,7 +101,7 @@ DISK_USAGE: Listing[DiskUsageItem] = Listing(
     columns=[
         Column("LOCATION", lambda item: item.location),
         Column("KIND", lambda item: item.kind),
-        Column("NAME", lambda item: item.name or "-"),
+        Column("NAME", lambda item: describe_volume_name(item.name) or "-"),
         Column("SIZE", lambda item: format_size(item.size_bytes) if item.size_bytes >= 0 else "unknown"),
         Column("TO FREE IT", lambda item: "  # ".join(filter(None, (item.remedy, item.caution)))),
     ],

@@ -7,7 +7,14 @@ from dataclasses import replace
 
 from cloudless.core.model.node_condition import DISK_PRESSURE, DiskDiagnosis
 from cloudless.core.monitoring.cluster_problem import ClusterProblem
-from cloudless.core.monitoring.disk_usage.items import COPY, DELETED_VOLUME, TEMPORARY, UsageItem, describe_item
+from cloudless.core.monitoring.disk_usage.items import (
+    COPY,
+    DELETED_VOLUME,
+    TEMPORARY,
+    UNUSED_VOLUME,
+    UsageItem,
+    describe_item,
+)
 from cloudless.core.monitoring.disk_usage.measurements import Measurement, Usage
 from cloudless.core.orchestration.pressure_rules import find_disk_diagnosis
 from cloudless.core.state.cluster_view import View
@@ -17,6 +24,7 @@ from cloudless.core.text.quantities import format_size
 
 _NAMED_TITLES: dict[str, str] = {
     Usage.VOLUME: "volume {}",
+    UNUSED_VOLUME: "the unused volume {}",
     COPY: "an earlier copy of volume {}",
     DELETED_VOLUME: "the deleted volume {}",
     Usage.CONTAINER: "the container of {}",
@@ -35,7 +43,7 @@ _TITLES: dict[str, str] = {
 
 
 def name_disk_consumers(
-    view: View, problems: Sequence[ClusterProblem], may_see: Callable[[str], bool]
+    view: View, problems: Sequence[ClusterProblem], now_ms: int, may_see: Callable[[str], bool]
 ) -> Iterator[ClusterProblem]:
     for problem in problems:
         node = view.nodes.get(problem.subject) if problem.kind == DISK_PRESSURE else None
@@ -43,7 +51,8 @@ def name_disk_consumers(
         if node is None or diagnosis is None or not diagnosis.kind:
             yield problem
             continue
-        item = describe_item(view, node, Measurement(diagnosis.kind, diagnosis.subject, diagnosis.size_bytes))
+        measured = Measurement(diagnosis.kind, diagnosis.subject, diagnosis.size_bytes)
+        item = describe_item(view, node, measured, now_ms)
         is_visible = item.kind not in _NAMED_TITLES or may_see(item.name.partition("/")[0])
         yield _add_item(problem, item, diagnosis) if is_visible else problem
 

@@ -157,7 +157,7 @@ def list_problems(
         for _, node in sorted(view.nodes.items())
         for problem in guard.run(find_node_problems, node, contents.get, restricted=restricted)
     ]
-    nodes = guard.run(name_disk_consumers, view, nodes, may_see) or nodes
+    nodes = guard.run(name_disk_consumers, view, nodes, now_ms, may_see) or nodes
     coordinators = [_link_to_host(p, nodes) for p in guard.run(find_coordinator_problems, view, observed, contents.get)]
     host_ids = {cause for problem in coordinators for cause in problem.causes}
     problems = [

@@ -12,6 +12,9 @@ from cloudless.core.artifacts.artifact_catalog import find_artifact, list_artifa
 from cloudless.core.artifacts.image_references import list_registry_images
 from cloudless.core.model import ArtifactKind, BackupRepository, StateBackupStatus, VolumeSnapshot
 from cloudless.core.model.storage.wal_archive import DatabaseImage, WalArchive, WalStream
+from cloudless.core.monitoring.disk_usage.items import describe_item
+from cloudless.core.monitoring.disk_usage.measurements import Measurement, Usage
+from cloudless.core.state.cluster_view import Node
 from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1 import artifact_pb2 as pb
 from tests.harness.virtual_time import running, virtually
@@ -160,3 +163,15 @@ async def test_a_limit_needs_a_valid_number_a_project_and_the_feature_level(tmp_
             await limit(shop, 1)
         with pytest.raises(NotFound, match="namespace other has no Compose project"):
             await limit(shop, 2, "other")
+
+
+@virtually
+async def test_the_disk_usage_advises_a_prune_only_if_it_deletes_an_image(tmp_path):
+    def get_remedy():
+        return describe_item(shop.view, Node("h1"), Measurement(Usage.PUSHED, "", 1), CLOCK.wall_ms()).remedy
+
+    async with run_releases(tmp_path, 2) as shop:
+        assert get_remedy() == "(no image can be pruned at the moment)"
+        await release(shop, 3)
+        await release(shop, 4)
+        assert get_remedy() == "cloudless image prune --keep-releases 2"

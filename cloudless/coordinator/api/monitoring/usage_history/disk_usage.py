@@ -46,4 +46,4 @@ class DiskUsageHandler:
             warnings.append(f"node {node.id} was not measured: {error.message}")
             return []
         measurements = (Measurement(item.kind, item.subject, item.size_bytes) for item in response.items)
-        return list_node_items(view, view.nodes.get(node.id, node), measurements)
+        return list_node_items(view, view.nodes.get(node.id, node), measurements, self._access.clock.wall_ms())

@@ -4,29 +4,34 @@ from dataclasses import replace
 
 import pytest
 
+from cloudless.cli.output.top import DISK_USAGE
 from cloudless.core import keys
-from cloudless.core.model import ClusterRecord, HeldVolume, NodeCondition, VolumeRecord
+from cloudless.core.model import ClusterRecord, HeldVolume, NodeCondition, Volume, VolumeRecord
 from cloudless.core.model.node_condition import DISK_PRESSURE, DiskDiagnosis
 from cloudless.core.monitoring.disk_usage.items import describe_item
 from cloudless.core.monitoring.disk_usage.measurements import Measurement, Usage
 from cloudless.core.monitoring.problems.disk_problems import name_disk_consumers
 from cloudless.core.monitoring.problems.node_contents import NodeContents
 from cloudless.core.monitoring.problems.node_problems import find_node_problems
-from tests.harness.builders import TestCluster
+from tests.harness.builders import TestCluster, build_workload
 
 GB = 1_000_000_000
 FOLDER = "dir-data-c8b055"
+MOUNT = Volume(name="data", mount_path="/data", persistent=True, claim=FOLDER)
 
 
-def build_cluster(**diagnosis):
+def build_cluster(database="", **diagnosis):
     cluster = TestCluster()
     cluster.add_node("h1")
     cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.14"))
     cluster.put(keys.volume("shop", FOLDER), VolumeRecord(namespace="shop", name=FOLDER, id="current", node_id="h1"))
+    cluster.add_workload(build_workload("web", "shop", volumes=(MOUNT,)))
     condition = NodeCondition(
         kind=DISK_PRESSURE, message="the disk is full", fix="Free it", disk=DiskDiagnosis(**diagnosis)
     )
-    volumes = tuple(HeldVolume(id=id, namespace="shop", name=FOLDER) for id in ("current", "earlier"))
+    volumes = tuple(
+        HeldVolume(id=id, namespace="shop", name=FOLDER, database=database) for id in ("current", "earlier")
+    )
     cluster.put(
         keys.node_info("h1"), replace(cluster.machine.nodes["h1"].info, conditions=(condition,), volumes=volumes)
     )
@@ -36,13 +41,13 @@ def build_cluster(**diagnosis):
 def find_problem(may_see=lambda namespace: True, **diagnosis):
     view = build_cluster(**diagnosis).machine
     (problem,) = name_disk_consumers(
-        view, list(find_node_problems(view.nodes["h1"], lambda _: NodeContents())), may_see
+        view, list(find_node_problems(view.nodes["h1"], lambda _: NodeContents())), 0, may_see
     )
     return problem
 
 
 def get_remedy(cluster, *measurement):
-    item = describe_item(cluster.machine, cluster.machine.nodes["h1"], Measurement(*measurement))
+    item = describe_item(cluster.machine, cluster.machine.nodes["h1"], Measurement(*measurement), 0)
     return "  # ".join(filter(None, (item.remedy, item.caution)))
 
 
@@ -79,7 +84,10 @@ def test_a_restart_is_advised_only_if_it_can_happen():
 
 def test_a_move_is_advised_only_if_there_is_another_node():
     cluster = build_cluster()
-    assert "delete unneeded files from volumes/current in" in get_remedy(cluster, Usage.VOLUME, "current", GB)
+    assert get_remedy(cluster, Usage.VOLUME, "current", GB) == (
+        "(enlarge the disk, or delete unneeded files with `cloudless exec` while the container runs; if that fails, "
+        "use SSH and volumes/current/data in the agent's data directory)"
+    )
     cluster.add_node("h2")
     assert get_remedy(cluster, Usage.VOLUME, "current", GB) == f"cloudless volume move shop/{FOLDER} --to NODE"
 
@@ -89,9 +97,22 @@ def test_a_remedy_says_what_it_deletes():
     assert get_remedy(cluster, Usage.VOLUME, "earlier", GB).endswith(
         "# permanent; this may be the only copy of its data"
     )
-    assert get_remedy(cluster, Usage.PUSHED, "artifacts", GB) == (
-        "cloudless image prune --keep-releases 2  # deletes the images of older releases"
-    )
+
+
+def test_an_unused_volume_is_named_and_deleted_as_a_whole():
+    cluster = build_cluster(database="MariaDB")
+    cluster.update_workload("web", "shop", volumes=())
+    item = describe_item(cluster.machine, cluster.machine.nodes["h1"], Measurement(Usage.VOLUME, "current", GB), 0)
+    assert (item.kind, item.remedy) == ("unused-volume", f"cloudless volume delete shop/{FOLDER}")
+    assert item.caution == "this may be the only copy of its data"
+    assert DISK_USAGE.columns[2].cell(item) == f"shop/{FOLDER} (./data)"
+
+
+@pytest.mark.parametrize(("database", "command"), [("MariaDB", ("start",)), ("", ("mariadbd",))])
+def test_the_files_of_a_database_are_never_to_be_deleted(database, command):
+    cluster = build_cluster(database=database)
+    cluster.update_workload("web", "shop", command=command)
+    assert get_remedy(cluster, Usage.VOLUME, "current", GB).endswith("so do not delete its files)")
 
 
 def test_a_restart_is_not_advised_if_another_writer_would_take_the_freed_space():
