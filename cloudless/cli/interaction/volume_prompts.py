@@ -47,6 +47,8 @@ def build_deletion_prompt(client: Client, volumes: Sequence[PersistentVolume], *
         (volume, detail) for volume, detail in zip(volumes, details, strict=True) if volume.state not in _WITHOUT_DATA
     ]
     permanent = [volume.name for volume, detail in with_data if not detail.undoable]
+    reasons = (_explain_permanent_deletion(volume, detail) for volume, detail in with_data if not detail.undoable)
+    causes = " ".join(dict.fromkeys(reasons))
     subject = "this volume" if len(volumes) == 1 else f"these {len(volumes)} volumes"
     if all(volume.state == "COPY" for volume in volumes):
         subject = "this copy" if len(volumes) == 1 else f"these {len(volumes)} copies"
@@ -57,19 +59,20 @@ def build_deletion_prompt(client: Client, volumes: Sequence[PersistentVolume], *
     elif not permanent:
         question = f"{_UNDO}\nDelete {subject}?"
     elif len(permanent) == len(with_data):
-        causes = " ".join(dict.fromkeys(_explain_permanent_deletion(volume) for volume, _ in with_data))
         question = f"This deletion cannot be undone. {causes}\nPermanently delete {subject}?"
     else:
         question = (
-            f"These volumes will be deleted permanently: {', '.join(permanent)}. The other volumes are moved to the "
-            f"trash. {_UNDO}\nDelete {subject}?"
+            f"These volumes will be deleted permanently: {', '.join(permanent)}. {causes} The other volumes are "
+            f"moved to the trash. {_UNDO}\nDelete {subject}?"
         )
     return _format_prompt(volumes, details, question)
 
 
-def _explain_permanent_deletion(volume: PersistentVolume) -> str:
+def _explain_permanent_deletion(volume: PersistentVolume, details: VolumeDetails) -> str:
     if volume.state == "LOST":
         return f"Node {volume.node_id} has already lost the volume."
+    if reason := details.permanent_reason:
+        return f"{reason[0].upper()}{reason[1:]}."
     return f"Node {volume.node_id} is offline or has been removed." if volume.state == "OFFLINE" else _NO_UNDO
 
 

@@ -35,10 +35,19 @@ def is_undoable(view: View, volume: VolumeStatus) -> bool:
 
     The volume cannot be restored on a node that is low on disk space, because the node would purge the volume.
     """
-    if volume.state == "LOST" or not has_trash(view, volume.node_id):
-        return False
-    info = view.nodes[volume.node_id].info
-    return info is not None and RETAIN_VOLUMES not in info.unable
+    return volume.state != "LOST" and not explain_permanent_deletion(view, volume.node_id)
+
+
+def explain_permanent_deletion(view: View, node_id: str) -> str:
+    """Return why a node would not retain a deleted volume, or "" if it would."""
+    node = view.nodes.get(node_id)
+    if node is None or node.info is None:
+        return f"node {node_id} has been removed"
+    if FIELDS_OF_0_4 not in node.info.capabilities:
+        return f"the agent of node {node_id} is older than version 0.4"
+    if not has_trash(view, node_id):
+        return "the cluster's upgrade is unfinished (see `cloudless cluster upgrade --finish`)"
+    return f"node {node_id} is too low on disk space to keep deleted data" if RETAIN_VOLUMES in node.info.unable else ""
 
 
 def list_deleted(view: View) -> list[VolumeStatus]:

@@ -496,10 +496,11 @@ class DeleteVolumeResponse(_message.Message):
     HEADER_FIELD_NUMBER: _builtins.int
     NODE_IDS_FIELD_NUMBER: _builtins.int
     UNDOABLE_FIELD_NUMBER: _builtins.int
+    PERMANENT_REASON_FIELD_NUMBER: _builtins.int
     undoable: _builtins.bool
-    """Whether the deletion can be undone. False with `purge`, before feature level 0.4, and if the node's agent is older
-    than 0.4.
-    """
+    """Whether the deletion can be undone."""
+    permanent_reason: _builtins.str
+    """Why the deletion is permanent, unless `purge` was requested. Since 0.14."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -512,10 +513,11 @@ class DeleteVolumeResponse(_message.Message):
         header: _common_pb2.ResponseHeader | None = ...,
         node_ids: _abc.Iterable[_builtins.str] | None = ...,
         undoable: _builtins.bool = ...,
+        permanent_reason: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "node_ids", b"node_ids", "undoable", b"undoable"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "node_ids", b"node_ids", "permanent_reason", b"permanent_reason", "undoable", b"undoable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -647,12 +649,15 @@ class VolumeDetails(_message.Message):
     NODE_ID_FIELD_NUMBER: _builtins.int
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     UNDOABLE_FIELD_NUMBER: _builtins.int
+    PERMANENT_REASON_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     node_id: _builtins.str
     size_bytes: _builtins.int
     """Disk usage. Absent if the node does not report it within a few seconds."""
     undoable: _builtins.bool
     """Whether deleting the volume without `purge` can be undone."""
+    permanent_reason: _builtins.str
+    """Why the node cannot keep the volume in its trash. Since 0.14."""
     def __init__(
         self,
         *,
@@ -660,10 +665,11 @@ class VolumeDetails(_message.Message):
         node_id: _builtins.str = ...,
         size_bytes: _builtins.int | None = ...,
         undoable: _builtins.bool = ...,
+        permanent_reason: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_size_bytes", b"_size_bytes", "size_bytes", b"size_bytes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_size_bytes", b"_size_bytes", "id", b"id", "node_id", b"node_id", "size_bytes", b"size_bytes", "undoable", b"undoable"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_size_bytes", b"_size_bytes", "id", b"id", "node_id", b"node_id", "permanent_reason", b"permanent_reason", "size_bytes", b"size_bytes", "undoable", b"undoable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__size_bytes: _TypeAlias = _typing.Literal["size_bytes"]  # noqa: Y015
     _WhichOneofArgType__size_bytes: _TypeAlias = _typing.Literal["_size_bytes", b"_size_bytes"]  # noqa: Y015

@@ -119,3 +119,13 @@ def test_the_release_prompt_promises_a_copy_only_if_one_exists(coordinator, stat
     coordinator.answer(rpc_catalog.GET_VOLUME, pb.GetVolumeResponse(volume=volume, copies=[copy]))
     prompt = run(coordinator, "volume", "release", "shop/db").stderr
     assert f"Recreate volume shop/db without its data? {note}" in prompt
+
+
+def test_the_prompt_and_the_result_name_the_actual_reason_for_a_permanent_deletion(coordinator):
+    reason = "node n1 is too low on disk space"
+    details = pb.VolumeDetails(id="v1", node_id="n1", permanent_reason=reason)
+    coordinator.answer(rpc_catalog.INSPECT_VOLUMES, pb.InspectVolumesResponse(volumes=[details]))
+    coordinator.answer(rpc_catalog.DELETE_VOLUME, pb.DeleteVolumeResponse(node_ids=["n1"], permanent_reason=reason))
+    prompt = run(coordinator, "volume", "delete", "shop/db").stderr
+    assert "This deletion cannot be undone. Node n1 is too low on disk space.\n" in prompt
+    assert f"deleted permanently, because {reason};" in run(coordinator, "volume", "delete", "shop/db", "-y").stdout

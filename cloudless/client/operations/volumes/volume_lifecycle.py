@@ -98,16 +98,16 @@ def adopt_volume(
 def describe_deletion(volume: PersistentVolume, response: DeleteVolumeResponse) -> str:
     """Return a status message for a deleted volume. The message is printed after the volume's name."""
     undelete = f"cloudless volume undelete {qualified(volume.namespace, volume.name)}"
+    reason = f", because {response.permanent_reason}" if response.permanent_reason else ""
     if volume.state == "COPY":
         deleted = f"copy {volume.id} on node {volume.node_id} deleted"
         if not response.undoable:
-            return f"{deleted} permanently"
+            return f"{deleted} permanently{reason}"
         return f"{deleted}; to recover it within 24 hours, run `{undelete} --id {volume.id} --as NAME`"
     if response.undoable:
         protect = " and protect the volume again" if volume.HasField("protection") else ""
         return f"deleted; to undo this within 24 hours, run `{undelete}`{protect}"
     if response.node_ids:
-        return (
-            f"deleted permanently; the volume's data is being removed from these nodes: {', '.join(response.node_ids)}"
-        )
+        nodes = ", ".join(response.node_ids)
+        return f"deleted permanently{reason}; the volume's data is being removed from these nodes: {nodes}"
     return "deleted"

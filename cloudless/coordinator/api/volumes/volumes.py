@@ -96,6 +96,7 @@ class VolumeHandlers:
                 node_id=volume.node_id,
                 size_bytes=sizes.get((volume.node_id, volume.id)),
                 undoable=trash.is_undoable(view, volume),
+                permanent_reason=trash.explain_permanent_deletion(view, volume.node_id),
             )
             for volume in volumes
         ]
@@ -215,7 +216,11 @@ class VolumeHandlers:
         written = await self._access.write(
             request.options, serialize_request(request), decide, context, allow_low_space=True
         )
-        return pb.DeleteVolumeResponse(header=self._access.header(written.revision), **written.answer)
+        response = pb.DeleteVolumeResponse(header=self._access.header(written.revision), **written.answer)
+        if response.node_ids and not (request.purge or response.undoable):
+            # The reason is not part of the stored answer, because an older coordinator could not replay it.
+            response.permanent_reason = trash.explain_permanent_deletion(self._access.view, response.node_ids[0])
+        return response
 
     async def _write(
         self, request: Any, context: Any, plan: Callable[[View, str, str], Change | None], event_kind: str

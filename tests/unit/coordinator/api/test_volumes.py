@@ -18,6 +18,8 @@ from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.api.rollouts_fixtures import serving
 from tests.unit.coordinator.api.volumes_fixtures import DATA, NAME, Sizes, begin
 
+NO_TRASH = "the cluster's upgrade is unfinished (see `cloudless cluster upgrade --finish`)"
+
 
 async def see(volumes):
     return [(one.name, one.state) for one in (await volumes.ListVolumes(pb.ListVolumesRequest(), None)).volumes]
@@ -36,7 +38,8 @@ async def test_a_volume_outlives_its_workload_until_it_is_deleted():
         await eventually(lambda: not made.cluster.replica.machine.tasks)
         assert await see(volumes) == [(NAME, "FREE")]
         for _ in range(2):
-            assert len((await volumes.DeleteVolume(delete, None)).node_ids) == 1
+            response = await volumes.DeleteVolume(delete, None)
+            assert (len(response.node_ids), response.permanent_reason) == (1, NO_TRASH)
         assert not await see(volumes)
 
 
@@ -107,10 +110,11 @@ async def test_a_size_is_reported_only_for_a_reachable_node_and_the_named_namesp
             request = pb.InspectVolumesRequest(namespace=namespace, ids=[volume.id])
             return list((await volumes.InspectVolumes(request, None)).volumes)
 
-        assert await inspect() == [pb.VolumeDetails(id=volume.id, node_id=volume.node_id, size_bytes=1 << 30)]
+        details = {"id": volume.id, "node_id": volume.node_id, "permanent_reason": NO_TRASH}
+        assert await inspect() == [pb.VolumeDetails(**details, size_bytes=1 << 30)]
         assert await inspect("other") == []
         await made.cluster.set_reachable(volume.node_id, False)
-        assert await inspect() == [pb.VolumeDetails(id=volume.id, node_id=volume.node_id)]
+        assert await inspect() == [pb.VolumeDetails(**details)]
 
 
 async def report_trash(made):

@@ -7,7 +7,7 @@ import pytest
 from cloudless.core import keys
 from cloudless.core.model import TrashedVolume
 from cloudless.core.tasks.node_features import RETAIN_VOLUMES
-from cloudless.core.volumes.trash import list_deleted
+from cloudless.core.volumes.trash import explain_permanent_deletion, list_deleted
 from cloudless.core.volumes.trash_restoration import plan_restore, record_restore
 from cloudless.core.volumes.volume_lookup import list_copies
 from cloudless.errors import AlreadyExists, Conflict, NotFound
@@ -159,4 +159,6 @@ def test_a_deletion_on_a_node_that_is_short_of_space_is_reported_as_permanent():
     case = Case()
     case.report(unable={RETAIN_VOLUMES: "its disk is short of space"})
     assert not case.delete().undoable
+    reason = explain_permanent_deletion(case.stage.cluster.machine, case.node_id)
+    assert reason == f"node {case.node_id} is too low on disk space to keep deleted data"
     assert case.spec.trashed_volumes == (case.volume.id,), "the node still retains it if space is freed in time"
