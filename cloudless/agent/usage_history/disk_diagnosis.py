@@ -62,7 +62,7 @@ class DiskDiagnoser:
         return DiskDiagnosis(
             kind=kind,
             subject=subject,
-            size_bytes=0 if cause else largest.size_bytes,
+            size_bytes=cause.size_bytes if cause else largest.size_bytes,
             growth_bytes_per_s=cause.bytes_per_s if cause else 0,
             container_bytes=self.containers.list_large(),
         )

@@ -52,7 +52,10 @@ class Sample:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Growth:
-    """`initial_bytes` and `final_bytes` are the used space of the disk before and after the growth."""
+    """`initial_bytes` and `final_bytes` are the used space of the disk before and after the growth.
+
+    `size_bytes` is the size of the item afterwards, or 0 if it is not measured.
+    """
 
     item: Item
     bytes_per_s: int
@@ -60,6 +63,7 @@ class Growth:
     final_bytes: int
     seen_at_s: float
     periods: int = 1
+    size_bytes: int = 0
 
     def is_undone(self, used_bytes: int) -> bool:
         """Return whether most of the written data has been deleted."""
@@ -123,6 +127,7 @@ class Trend:
             final_bytes=sample.used_bytes,
             seen_at_s=sample.at_s,
             periods=earlier.periods + 1 if earlier else 1,
+            size_bytes=(sample.sizes_bytes or {}).get(item, 0),
         )
 
 

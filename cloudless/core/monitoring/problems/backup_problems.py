@@ -14,6 +14,7 @@ from cloudless.core.model import BackupSettings, BackupStatus
 from cloudless.core.monitoring.cluster_problem import ERROR, WARNING, ClusterProblem
 from cloudless.core.monitoring.problems.catalog import build_problem
 from cloudless.core.monitoring.problems.coordinator_problems import Observations
+from cloudless.core.monitoring.problems.disk_problems import advise_on_failed_backup
 from cloudless.core.state.cluster_view import View
 
 FAILURES_MIN = 2
@@ -30,7 +31,7 @@ def find_backup_problems(view: View, observed: Observations, now_ms: int) -> Ite
     if status is None:
         return
     if settings.enabled:
-        yield from _find_schedule_problems(settings, status, now_ms)
+        yield from _find_schedule_problems(view, settings, status, now_ms)
     holders, remaining = list_backup_holders(view), _list_remaining_holders(view, observed)
     if is_last_backup_missing(view, observed):
         location = _name_coordinators(holders) if holders else status.last_target
@@ -83,7 +84,9 @@ def _name_coordinators(names: Sequence[str]) -> str:
     return f"{'coordinator' if len(names) == 1 else 'coordinators'} {', '.join(names)}"
 
 
-def _find_schedule_problems(settings: BackupSettings, status: BackupStatus, now_ms: int) -> Iterator[ClusterProblem]:
+def _find_schedule_problems(
+    view: View, settings: BackupSettings, status: BackupStatus, now_ms: int
+) -> Iterator[ClusterProblem]:
     overdue_at_ms = status.last_success_at_ms + LATE_INTERVALS * settings.interval_s * 1000
     if status.failures_in_a_row >= FAILURES_MIN:
         message = f"the last {status.failures_in_a_row} scheduled backups failed: {status.last_error}"
@@ -91,7 +94,8 @@ def _find_schedule_problems(settings: BackupSettings, status: BackupStatus, now_
         # The last success can be much older than the first failure, because the schedule may have been off.
         earliest_ms = status.last_failure_at_ms - (status.failures_in_a_row - 1) * settings.interval_s * 1000
         since_ms = first_due_ms and min(max(first_due_ms, earliest_ms), status.last_failure_at_ms)
-        yield build_problem("backup-failing", "", message, _CHECK_TARGET, since_ms=since_ms)
+        fix = advise_on_failed_backup(view, _CHECK_TARGET)
+        yield build_problem("backup-failing", "", message, fix, since_ms=since_ms)
     elif status.last_error and not status.failures_in_a_row:
         fix = "Check the disk or bucket of the backup target. The problem clears when a later backup is intact."
         yield build_problem("backup-damaged", "", status.last_error, fix, since_ms=status.last_success_at_ms)

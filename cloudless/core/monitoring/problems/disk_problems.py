@@ -7,16 +7,9 @@ from dataclasses import replace
 
 from cloudless.core.model.node_condition import DISK_PRESSURE, DiskDiagnosis
 from cloudless.core.monitoring.cluster_problem import ClusterProblem
-from cloudless.core.monitoring.disk_usage.items import (
-    COPY,
-    DELETED_VOLUME,
-    TEMPORARY,
-    UNUSED_VOLUME,
-    UsageItem,
-    describe_item,
-)
+from cloudless.core.monitoring.disk_usage.items import COPY, DELETED_VOLUME, TEMPORARY, UsageItem, describe_item
 from cloudless.core.monitoring.disk_usage.measurements import Measurement, Usage
-from cloudless.core.orchestration.pressure_rules import find_disk_diagnosis
+from cloudless.core.orchestration.pressure_rules import describe_full_disk, find_disk_diagnosis
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.text.folder_names import describe_volume_name
@@ -24,7 +17,6 @@ from cloudless.core.text.quantities import format_size
 
 _NAMED_TITLES: dict[str, str] = {
     Usage.VOLUME: "volume {}",
-    UNUSED_VOLUME: "the unused volume {}",
     COPY: "an earlier copy of volume {}",
     DELETED_VOLUME: "the deleted volume {}",
     Usage.CONTAINER: "the container of {}",
@@ -57,9 +49,21 @@ def name_disk_consumers(
         yield _add_item(problem, item, diagnosis) if is_visible else problem
 
 
+def advise_on_failed_backup(view: View, check_target: str) -> str:
+    """Return the fix for a failed backup of the cluster state, which the leader prepares on its own disk."""
+    full_ids = [node_id for node_id, node in sorted(view.nodes.items()) if describe_full_disk(node)]
+    if not full_ids:
+        return check_target
+    return (
+        f"A backup needs temporary space on the leader's host, and the disk of node {', '.join(full_ids)} is full. "
+        "Run `cloudless node top --disk` to see how to free it. Check the backup target if the next attempt fails too."
+    )
+
+
 def _add_item(problem: ClusterProblem, item: UsageItem, diagnosis: DiskDiagnosis) -> ClusterProblem:
     if diagnosis.growth_bytes_per_s:
-        cause = f"{_get_title(item)} has grown by {_format_rate(diagnosis.growth_bytes_per_s)}"
+        size = f" to {format_size(item.size_bytes)}" if item.size_bytes else ""
+        cause = f"{_get_title(item)} has grown by {_format_rate(diagnosis.growth_bytes_per_s)}{size}"
     else:
         cause = f"the largest item is {_get_title(item)} ({format_size(item.size_bytes)})"
     fix = problem.fix

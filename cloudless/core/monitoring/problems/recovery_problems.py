@@ -10,6 +10,7 @@ from cloudless.core.backups.volumes import catalog
 from cloudless.core.model import BackupTargetRecord, StateBackupStatus
 from cloudless.core.monitoring.cluster_problem import ClusterProblem
 from cloudless.core.monitoring.problems.catalog import build_problem
+from cloudless.core.monitoring.problems.disk_problems import advise_on_failed_backup
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.backup_labels import format_backup_time
 
@@ -52,7 +53,7 @@ def find_recovery_problems(view: View, now_ms: int, *, restricted: bool) -> Iter
         yield from _find_unfinished_replacement(view, now_ms)
     for target in () if restricted else catalog.list_targets(view):
         status = state_backups.get_status(view, target)
-        yield from _find_target_problems(status)
+        yield from _find_target_problems(view, status)
         if _has_had_time_to_upload(view, now_ms) and not status.error:
             yield from _find_delays(target, status, now_ms)
 
@@ -91,11 +92,12 @@ def _find_delays(target: BackupTargetRecord, status: StateBackupStatus, now_ms: 
         )
 
 
-def _find_target_problems(status: StateBackupStatus) -> Iterator[ClusterProblem]:
+def _find_target_problems(view: View, status: StateBackupStatus) -> Iterator[ClusterProblem]:
+    fix = advise_on_failed_backup(view, _CHECK_TARGET)
     if error := status.error or status.artifact_error:
         message = f"the backup of the cluster state and images to target {status.target} failed: {error}"
         since_ms = 0 if status.error else status.missing_since_ms
-        yield build_problem("state-backup-failing", status.target, message, _CHECK_TARGET, since_ms=since_ms)
+        yield build_problem("state-backup-failing", status.target, message, fix, since_ms=since_ms)
     if status.damaged_ids:
         yield build_problem(
             "state-backup-damaged",
@@ -109,4 +111,4 @@ def _find_target_problems(status: StateBackupStatus) -> Iterator[ClusterProblem]
             f"checking and pruning the cluster state and images in target {status.target} failed: "
             f"{status.maintenance_error}"
         )
-        yield build_problem("state-backup-check-failed", status.target, message, _CHECK_TARGET)
+        yield build_problem("state-backup-check-failed", status.target, message, fix)

@@ -6,13 +6,22 @@ import pytest
 
 from cloudless.cli.output.top import DISK_USAGE
 from cloudless.core import keys
-from cloudless.core.model import ClusterRecord, HeldVolume, NodeCondition, Volume, VolumeRecord
+from cloudless.core.model import (
+    BackupTargetRecord,
+    ClusterRecord,
+    HeldVolume,
+    NodeCondition,
+    StateBackupStatus,
+    Volume,
+    VolumeRecord,
+)
 from cloudless.core.model.node_condition import DISK_PRESSURE, DiskDiagnosis
 from cloudless.core.monitoring.disk_usage.items import describe_item
 from cloudless.core.monitoring.disk_usage.measurements import Measurement, Usage
 from cloudless.core.monitoring.problems.disk_problems import name_disk_consumers
 from cloudless.core.monitoring.problems.node_contents import NodeContents
 from cloudless.core.monitoring.problems.node_problems import find_node_problems
+from cloudless.core.monitoring.problems.recovery_problems import find_recovery_problems
 from tests.harness.builders import TestCluster, build_workload
 
 GB = 1_000_000_000
@@ -54,9 +63,14 @@ def get_remedy(cluster, *measurement):
 @pytest.mark.parametrize(
     ("kind", "subject", "rate", "cause"),
     [
-        (Usage.VOLUME, "current", 30_000_000, f"volume shop/{FOLDER} (./data) has grown by 1.8 GB per minute"),
+        (
+            Usage.VOLUME,
+            "current",
+            30_000_000,
+            f"volume shop/{FOLDER} (./data) has grown by 1.8 GB per minute to 5.0 GB",
+        ),
         (Usage.VOLUME, "earlier", 0, f"the largest item is an earlier copy of volume shop/{FOLDER} (./data) (5.0 GB)"),
-        (Usage.CONTAINER, "shop/web", 200_000, "the container of shop/web has grown by 720.0 MB per hour"),
+        (Usage.CONTAINER, "shop/web", 200_000, "the container of shop/web has grown by 720.0 MB per hour to 5.0 GB"),
         (Usage.DOCKER_IMAGES, "/var/lib/docker", 0, "the largest item is Docker's image store (5.0 GB)"),
         ("a later kind", "", 0, "the largest item is the other data on the host (5.0 GB)"),
     ],
@@ -103,8 +117,8 @@ def test_an_unused_volume_is_named_and_deleted_as_a_whole():
     cluster = build_cluster(database="MariaDB")
     cluster.update_workload("web", "shop", volumes=())
     item = describe_item(cluster.machine, cluster.machine.nodes["h1"], Measurement(Usage.VOLUME, "current", GB), 0)
-    assert (item.kind, item.remedy) == ("unused-volume", f"cloudless volume delete shop/{FOLDER}")
-    assert item.caution == "this may be the only copy of its data"
+    assert (item.kind, item.remedy) == ("volume", f"cloudless volume delete shop/{FOLDER}")
+    assert item.caution == "unused, but this may be the only copy of its data"
     assert DISK_USAGE.columns[2].cell(item) == f"shop/{FOLDER} (./data)"
 
 
@@ -118,3 +132,21 @@ def test_the_files_of_a_database_are_never_to_be_deleted(database, command):
 def test_a_restart_is_not_advised_if_another_writer_would_take_the_freed_space():
     cluster = build_cluster(missing_bytes=GB, kind=Usage.VOLUME, subject="current", growth_bytes_per_s=GB // 10)
     assert get_remedy(cluster, Usage.CONTAINER, "shop/web", 2 * GB).startswith("(too little")
+
+
+def test_a_backup_that_fails_on_a_full_disk_points_to_the_disk():
+    def get_fix():
+        (problem,) = find_recovery_problems(cluster.machine, 0, restricted=False)
+        return problem.fix
+
+    cluster = build_cluster()
+    cluster.put(keys.backup_target("s3"), BackupTargetRecord(name="s3", url="/backups"))
+    cluster.put(keys.state_backup("s3"), StateBackupStatus(target="s3", url="/backups", error="no space"))
+    assert "the disk of node h1 is full. Run `cloudless node top --disk`" in get_fix()
+    cluster.put(keys.node_info("h1"), replace(cluster.machine.nodes["h1"].info, conditions=()))
+    assert get_fix().startswith("Check the backup target")
+
+
+def test_an_unknown_size_of_a_growing_item_is_omitted():
+    problem = find_problem(kind=Usage.OTHER, growth_bytes_per_s=200_000)
+    assert problem.message.endswith("has grown by 720.0 MB per hour")

@@ -51,6 +51,7 @@ def test_a_writer_that_fills_the_disk_in_six_minutes_is_named_after_80_seconds(i
     disk.write(340, {item: 30, DATABASE: 0.5})
     assert disk.changes == [(80, "10 minutes", item)]
     assert disk.trends[0].alarm.bytes_per_s == 30 * MB
+    assert disk.trends[0].alarm.size_bytes == 340 * 30 * MB
 
 
 @pytest.mark.parametrize(("mb_per_s", "change"), [(3, (1200, "3 hours", UPLOADS)), (0.2, (14_400, "a day", UPLOADS))])
