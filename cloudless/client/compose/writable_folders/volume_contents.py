@@ -10,6 +10,7 @@ from pathlib import Path, PurePosixPath
 from cloudless.client.operations.file_copy.extraction import extract_archive
 from cloudless.client.operations.file_copy.target_name import CONTENTS
 from cloudless.client.operations.volumes.volume_export import receive_data
+from cloudless.client.operations.volumes.volume_lookup import get_volume, inspect_volumes
 from cloudless.client.progress import report_step
 from cloudless.client.transport.rpc_catalog import EXPORT_VOLUME
 from cloudless.client.transport.sync_client import Client
@@ -19,6 +20,8 @@ from cloudless.errors import TooLarge, Unavailable
 from cloudless.rpc.v1.volume_restore_pb2 import ExportVolumeRequest, ExportVolumeResponse
 
 VOLUME_BYTES_MAX = 64 << 20
+_DISK_OVERHEAD_FACTOR = 4
+"""Small files use more disk space than their size."""
 _EXPORT_TIMEOUT_S = 60.0
 _ROOT = PurePosixPath()
 
@@ -69,6 +72,7 @@ class VolumeContents:
 
 def read_volume(client: Client, namespace: str, name: str) -> VolumeContents:
     """Raises TooLarge if the volume exceeds VOLUME_BYTES_MAX, and CloudlessError if the export fails."""
+    _require_small(_estimate_min_size_bytes(client, namespace, name))  # An export first copies the whole volume.
     archive = io.BytesIO()
     request = ExportVolumeRequest(namespace=namespace, name=name)
     with report_step(f"read volume {name}"):
@@ -78,6 +82,12 @@ def read_volume(client: Client, namespace: str, name: str) -> VolumeContents:
         if not receive_data(responses, archive.write, size_bytes):
             raise Unavailable("the archive of the volume is incomplete")
     return VolumeContents(archive.getvalue())
+
+
+def _estimate_min_size_bytes(client: Client, namespace: str, name: str) -> int:
+    """Return 0 if the node does not report the volume's disk usage in time."""
+    (details,) = inspect_volumes(client, [get_volume(client, namespace, name).volume])
+    return details.size_bytes // _DISK_OVERHEAD_FACTOR
 
 
 def _require_small(size_bytes: int) -> None:

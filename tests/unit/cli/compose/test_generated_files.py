@@ -4,12 +4,15 @@ import io
 import tarfile
 from pathlib import PurePosixPath
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 from cloudless.client.compose.writable_folders import generated_files
-from cloudless.client.compose.writable_folders.volume_contents import VolumeContents
+from cloudless.client.compose.writable_folders.volume_contents import VolumeContents, read_volume
 from cloudless.core.compose.convert.inputs_and_outputs import Folder
+from cloudless.errors import TooLarge
+from cloudless.rpc.v1 import volume_pb2 as pb
 
 
 @pytest.fixture
@@ -51,3 +54,13 @@ def test_a_local_symlink_is_not_followed(download, folder, tmp_path):
     with pytest.raises(NotADirectoryError):
         download({"keys/key": "new"})
     assert not (tmp_path / "bin/key").exists()
+
+
+def test_a_large_volume_is_not_exported():
+    volume = pb.PersistentVolume(namespace="shop", name="dir", id="v1", node_id="n1")
+    details = pb.VolumeDetails(id="v1", node_id="n1", size_bytes=10 << 30)
+    client = Mock()
+    client.call.side_effect = [pb.GetVolumeResponse(volume=volume), pb.InspectVolumesResponse(volumes=[details])]
+    with pytest.raises(TooLarge, match="larger than 64 MiB"):
+        read_volume(client, "shop", "dir")
+    client.stream.assert_not_called()
