@@ -24,7 +24,7 @@ from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.plan.down import DownPlan, DownSelection, plan_down
 from cloudless.core.compose.plan.metadata import record_removal
-from cloudless.core.compose.plan.project_workloads import get_service_name, strip_slot
+from cloudless.core.compose.plan.project_workloads import get_service_name, mounts_volume, strip_slot
 from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.compose.safeguards.risk import RENAME_REMEDY, Risk, RiskKind
 from cloudless.core.text.folder_names import describe_volume_name, is_folder_name
@@ -81,7 +81,7 @@ def remove_project(client: Client, choice: ProjectOptions, options: DownOptions,
     _remove_volumes_from_record(client, namespace, set(map(strip_slot, plan.deletions)) - remaining)
     if options.volumes and not options.services and (count := delete_releases(client, namespace)):
         report(f"deleted the project's history of {count} release{'' if count == 1 else 's'}")
-    _report_leftovers(namespace, plan, options)
+    _report_leftovers(namespace, _omit_unrelated_volumes(plan) if options.services else plan, options)
     if options.volumes:
         _report_copies(client, namespace, volumes.keys() - set(plan.deletions), plan.deletions)
     return _list_removed(plan)
@@ -121,6 +121,15 @@ def _remove_volumes_from_record(client: Client, namespace: str, names: set[str])
     if names:
         with suppress(NoSpace):
             update_record(client, namespace, lambda record: replace(record, volumes=record.volumes - names))
+
+
+def _omit_unrelated_volumes(plan: DownPlan[Workload]) -> DownPlan[Workload]:
+    """Keep only the volumes of the removed services in the lists of what remains."""
+
+    def select(names: Sequence[str]) -> list[str]:
+        return [name for name in names if any(mounts_volume(workload, name) for workload in plan.removals)]
+
+    return replace(plan, kept_volumes=select(plan.kept_volumes), protected_volumes=select(plan.protected_volumes))
 
 
 def _report_leftovers(namespace: str, plan: DownPlan[Workload], selection: DownSelection) -> None:

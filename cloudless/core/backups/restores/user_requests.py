@@ -32,7 +32,9 @@ from cloudless.core.model import RestorePhase, RestoreSource, VolumeRecord, Volu
 from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.backup_labels import format_backup_time
+from cloudless.core.text.folder_names import describe_volume_name
 from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volumes.mounting_workloads import list_mounting_workloads
 from cloudless.core.volumes.operations import VolumeRequest, require_allowed
 from cloudless.core.volumes.restore_state import find_restore, is_data_available, is_undoing
 from cloudless.core.volumes.status import find_tasks_using
@@ -96,6 +98,8 @@ def decide_restore(
         warnings += _check_backup(view, volume_name, selected)
         if (replaced := _find_record(view, namespace, volume_name)) is not None:
             warnings += check_major(view, replaced, find_origin_id(view, replaced, sources[volume_name]))
+    if options.new_name == name and not list_mounting_workloads(view, namespace, name):
+        warnings.append(f"no service mounts volume {describe_volume_name(name)}, so the restored data is not used yet")
     node = choose_destination(view, namespace, sources, free_bytes, options.node_id)
     _require_restartable(view, namespace, backups, node.id)
     change = plan_restore(view, namespace, sources, order_id, now_ms, node)

@@ -148,3 +148,10 @@ def test_down_v_keeps_a_folder_and_names_its_path(coordinator, flags):
     for _ in range(2):
         assert f"kept the data in {name} (./data):" in run(coordinator, "compose", "-p", "shop", "down", *flags).stderr
     assert deleted(coordinator, rpc_catalog.DELETE_VOLUME) == []
+
+
+def test_removing_one_service_lists_only_its_own_volumes(coordinator):
+    write({"db": {"image": "x", "volumes": ["data:/data"]}, "web": {"image": "x"}}, volumes={"data": None})
+    hold(coordinator, service("db", volumes=MOUNTS), service("web"), volumes=["data", "old", "dir-old-123456"])
+    output = run(coordinator, "compose", "down", "db").stderr
+    assert ("kept volume data and" in output, "old" in output) == (True, False)

@@ -247,3 +247,11 @@ def test_an_interrupted_backup_is_the_default_only_if_it_includes_all_volumes(ha
     assert ("interrupted before volume web.log.0" in stage.request().warnings[0]) != has_log
     restored = {stage.volume(name).restore.source.snapshot_id for name in (NAME, "web.log.0")}
     assert restored == {"new" if has_log else "old"}
+
+
+def test_a_restore_warns_if_no_service_mounts_the_volume():
+    assert not RestoreStage.backed_up().request().warnings
+    stage = RestoreStage.backed_up()
+    stage.cluster.update_workload(volumes=())
+    stage.go_on()
+    assert stage.request().warnings == (f"no service mounts volume {NAME}, so the restored data is not used yet",)
