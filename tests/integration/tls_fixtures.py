@@ -14,7 +14,7 @@ OPEN_STREAM_S = 2.0
 """How long a stream that the caller may open is observed. It stays silent, because the test sends nothing."""
 DENIED = {grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNAUTHENTICATED}
 OPEN_TO_ALL = {"GetCa", "Enrol", "Reenrol", "IssueCiCertificate"}
-FOR_AGENTS = {"Session", "Renew", "WhoAmI", "ListRegistryImages"} | OPEN_TO_ALL
+FOR_AGENTS = {"Session", "Renew", "WhoAmI", "ListRegistryImages", "ListRemovableImages"} | OPEN_TO_ALL
 
 
 async def outcome_of(channel: grpc.aio.Channel, service: str, method: Any, allowed: set[str]) -> grpc.StatusCode:

@@ -27,7 +27,7 @@ from cloudless.errors import DataLost
 _ARCHIVED_DATA = re.compile(r"etcd\.[a-z-]+-[0-9a-f]+")
 _EXPECTED_FILES = re.compile(
     r"lock|etcd|etcd\.environment|etcd\.log(\.1)?|etcd\.pid|[\w.-]+\.json|[\w.-]+\.(pem|crt|key|csr)|\..*\.tmp"
-    r"|pki|identity|backups?|snapshots?|addresses|discovery"
+    r"|disk\.reserve|pki|identity|backups?|snapshots?|addresses|discovery"
 )
 _SECRET = re.compile(r".*(\.key|-key\.pem|\.secret|token.*)")
 _FILES_MAX = 20_000
