@@ -81,7 +81,7 @@ def test_manifests_start_no_second_server(shell, docker_daemon):
     assert_no_second_server(shell)
 
     output = run(shell, "workload", "apply", "-f", write_manifest(shell, "renamed", replicas=0, volumes=[]))
-    assert output.index("without the data in pgdata;") < output.index("changed")
+    assert output.index("no longer mount pgdata;") < output.index("changed")
     run(shell, "workload", "delete", renamed, "--wait")
 
 

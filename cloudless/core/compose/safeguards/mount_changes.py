@@ -141,7 +141,7 @@ def _contains(outer: Location, inner: Location) -> bool:
 def _names_path(before: WorkloadSpec, after: WorkloadSpec, path: str) -> bool:
     """Return whether a new variable or argument points the program to the new path of its data."""
     old_settings = {*before.env.values(), *before.command, *before.args}
-    new_settings = {*after.env.values(), *after.command, *after.args} - old_settings
+    new_settings = sorted({*after.env.values(), *after.command, *after.args} - old_settings)
     mention = re.compile(rf"(?<![\w.-]){re.escape(path)}(?![\w.-])")
     return any(map(mention.search, new_settings))
 

@@ -93,7 +93,7 @@ async def test_a_dropped_volume_has_the_name_that_volume_list_shows(mount, names
         for name in (*names.split(", "), "other.data.1"):
             await made.cluster.put(keys.volume("default", name), VolumeRecord(namespace="default", name=name, id="v"))
         (warning,) = await apply(made, write("db", volumes=[]))
-        assert f"without the data in {names}; the data is not deleted" in warning
+        assert f"no longer mount {names}; the data is not deleted" in warning
 
 
 @pytest.mark.parametrize(
