@@ -150,7 +150,7 @@ class Deployment:
         self.inventory = read_inventory(client, self.namespace, self.deployed)
         nodes = [node for page in pages(client, LIST_NODES, ListNodesRequest()) for node in page.nodes]
         self.volumes = list_volumes(client, self.namespace)
-        self._local_databases = LocalDatabases(client, self.namespace, self.volumes.keys())
+        self._local_databases = LocalDatabases(client, self.namespace, self.volumes.keys(), feature_level)
         self._taken = list_taken_volumes(client, self.deployed)
         self.claims = assign_claims(self.project, self._taken, self.record.claims)
         local = replace(
