@@ -3,6 +3,8 @@
 ::
 
     challenges/TOKEN   unready/NAME     written by the agent, and checked by Caddy on each request
+    holding/NAME       maintenance/ID   more markers of that kind
+    pages/             the error pages and maintenance messages of routes
     own/               Caddy's admin socket and logs
     output             Caddy's standard output and standard error, such as crash messages
     ports              the automatically chosen ports, if none are configured
@@ -21,7 +23,15 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cloudless.adapters.host.durable_files import write_durably
-from cloudless.core.network.proxy.caddy_config_snippets import ADMIN_SOCKET, CHALLENGES, OWN, UNREADY
+from cloudless.core.network.proxy.caddy_config_snippets import (
+    ADMIN_SOCKET,
+    CHALLENGES,
+    HOLDING,
+    MAINTENANCE,
+    OWN,
+    PAGES,
+    UNREADY,
+)
 
 DIRECTORY_NAME = "proxy"
 """The name of the proxy's directory within the agent's data directory."""
@@ -39,11 +49,11 @@ class ProxyDirectory:
         """Create Caddy's working directory and its subdirectories if they are missing, and set their permissions.
         Raises OSError.
         """
-        for name, mode in (("", 0o750), (CHALLENGES, 0o750), (UNREADY, 0o750), (OWN, 0o770)):
+        for name in ("", CHALLENGES, UNREADY, HOLDING, MAINTENANCE, PAGES, OWN):
             (self.path / name).mkdir(mode=0o700, exist_ok=True)
             if self.user is not None:
                 os.chown(self.path / name, -1, self.user)
-                (self.path / name).chmod(mode)
+                (self.path / name).chmod(0o770 if name == OWN else 0o750)
 
     def prepare_log(self, name: str) -> None:
         """Create a log file for Caddy if it is missing. Raises OSError if Caddy would be unable to open the file."""

@@ -16,6 +16,8 @@ from cloudless.core.model.unknown_fields import Evolving, Record
 
 DRAIN_TIMEOUT_S = 30.0
 """The default for `drainTimeout`."""
+HOLD_TIMEOUT_S = 30.0
+"""The default for `holdTimeout`."""
 
 
 class RouteTls(Enum):
@@ -66,6 +68,9 @@ class Route(Evolving):
     `basic_auth` is the name of a secret in the namespace that contains one `user:password` per line. If
     `body_bytes_max` is 0, the body size is unlimited. If `sticky` is true, a cookie keeps each client on the same task.
     `sticky_cookie` overrides the name of that cookie. If `allow_from` is empty, clients may have any address.
+
+    `hold_timeout_s` limits how long requests wait for a ready task. None selects the default, and 0 turns the hold off.
+    `error_page` is the HTML that replaces the proxy's built-in error page.
     """
 
     hosts: tuple[str, ...]
@@ -85,6 +90,8 @@ class Route(Evolving):
     allow_from: tuple[str, ...] = ()
     forward_auth: ForwardAuth | None = None
     compress: bool = False
+    hold_timeout_s: float | None = None
+    error_page: str = field(default="", repr=False)
 
     @property
     def home_page(self) -> str:
@@ -165,6 +172,10 @@ class ServiceSpec(Evolving):
 
 def resolve_drain_timeout_s(stored_s: float | None) -> float:
     return DRAIN_TIMEOUT_S if stored_s is None else stored_s
+
+
+def resolve_hold_timeout_s(stored_s: float | None) -> float:
+    return HOLD_TIMEOUT_S if stored_s is None else stored_s
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -6591,6 +6591,8 @@ class Route(_message.Message):
     ALLOW_FROM_FIELD_NUMBER: _builtins.int
     FORWARD_AUTH_FIELD_NUMBER: _builtins.int
     COMPRESS_FIELD_NUMBER: _builtins.int
+    HOLD_TIMEOUT_S_FIELD_NUMBER: _builtins.int
+    ERROR_PAGE_FIELD_NUMBER: _builtins.int
     port: _builtins.str
     """The name of the workload's port."""
     protocol: Global___RouteProtocol.ValueType
@@ -6612,6 +6614,10 @@ class Route(_message.Message):
     """The name of that cookie. If empty (the default), the name is derived from the workload and the port."""
     compress: _builtins.bool
     """Whether the proxy compresses responses. Since 0.12."""
+    hold_timeout_s: _builtins.float
+    """How long requests wait while the workload has no ready task. 0 turns the hold off. Default: 30. Since 0.14."""
+    error_page: _builtins.str
+    """The HTML that browsers get for the proxy's own errors. If empty (the default), a built-in page is used. Since 0.14."""
     @_builtins.property
     def hosts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -6652,12 +6658,16 @@ class Route(_message.Message):
         allow_from: _abc.Iterable[_builtins.str] | None = ...,
         forward_auth: Global___ForwardAuth | None = ...,
         compress: _builtins.bool = ...,
+        hold_timeout_s: _builtins.float | None = ...,
+        error_page: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["forward_auth", b"forward_auth"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_hold_timeout_s", b"_hold_timeout_s", "forward_auth", b"forward_auth", "hold_timeout_s", b"hold_timeout_s"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_from", b"allow_from", "allow_http", b"allow_http", "basic_auth", b"basic_auth", "body_bytes_max", b"body_bytes_max", "compress", b"compress", "forward_auth", b"forward_auth", "hosts", b"hosts", "paths", b"paths", "port", b"port", "protocol", b"protocol", "redirect", b"redirect", "request_headers", b"request_headers", "response_headers", b"response_headers", "sticky", b"sticky", "sticky_cookie", b"sticky_cookie", "strip_path", b"strip_path", "tls", b"tls"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_hold_timeout_s", b"_hold_timeout_s", "allow_from", b"allow_from", "allow_http", b"allow_http", "basic_auth", b"basic_auth", "body_bytes_max", b"body_bytes_max", "compress", b"compress", "error_page", b"error_page", "forward_auth", b"forward_auth", "hold_timeout_s", b"hold_timeout_s", "hosts", b"hosts", "paths", b"paths", "port", b"port", "protocol", b"protocol", "redirect", b"redirect", "request_headers", b"request_headers", "response_headers", b"response_headers", "sticky", b"sticky", "sticky_cookie", b"sticky_cookie", "strip_path", b"strip_path", "tls", b"tls"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__hold_timeout_s: _TypeAlias = _typing.Literal["hold_timeout_s"]  # noqa: Y015
+    _WhichOneofArgType__hold_timeout_s: _TypeAlias = _typing.Literal["_hold_timeout_s", b"_hold_timeout_s"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__hold_timeout_s) -> _WhichOneofReturnType__hold_timeout_s | None: ...
 
 Global___Route: _TypeAlias = Route  # noqa: Y015
 
