@@ -50,6 +50,14 @@ class MappedPort(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class MappedMaintenance(Evolving):
+    """The maintenance mode of a service's routes. Clients in the ranges `allow_from` still reach the tasks."""
+
+    message: str = ""
+    allow_from: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class MappedService(Evolving):
     """A workload's service in the service map.
 
@@ -59,6 +67,9 @@ class MappedService(Evolving):
 
     `tasks` are ready. If `traffic_before_ready` is true and no ready task is on a reachable node, `unready_tasks` lists
     the other running tasks on reachable nodes. `compose_project` is empty unless the workload belongs to a project.
+
+    `should_run` is false if the workload is stopped or only has scheduled runs. `dependencies` are the workloads of the
+    same namespace that it starts after. For `awaits_dependency`, see `map.planned_gaps`.
     """
 
     namespace: str
@@ -78,6 +89,10 @@ class MappedService(Evolving):
     compose_project: str = ""
     traffic_before_ready: bool = False
     unready_tasks: tuple[MappedTask, ...] = ()
+    should_run: bool = False
+    dependencies: tuple[str, ...] = ()
+    awaits_dependency: bool = False
+    maintenance: MappedMaintenance | None = None
 
     @property
     def backends(self) -> tuple[MappedTask, ...]:

@@ -242,6 +242,7 @@ class MapEntry(_message.Message):
     PREFERS_OLD_TASKS_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
     EARLIER_ROUTE_PORTS_FIELD_NUMBER: _builtins.int
+    STARTS_GAP_FIELD_NUMBER: _builtins.int
     key: _builtins.str
     unsure: _builtins.bool
     silent: _builtins.bool
@@ -252,6 +253,7 @@ class MapEntry(_message.Message):
     replica: _builtins.int
     prefers_old_tasks: _builtins.bool
     created_at_ms: _builtins.int
+    starts_gap: _builtins.bool
     @_builtins.property
     def settings(self) -> Global___ServiceMap: ...
     @_builtins.property
@@ -292,10 +294,11 @@ class MapEntry(_message.Message):
         prefers_old_tasks: _builtins.bool = ...,
         created_at_ms: _builtins.int = ...,
         earlier_route_ports: _abc.Iterable[Global___EarlierRoutePorts] | None = ...,
+        starts_gap: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["node", b"node", "service", b"service", "settings", b"settings", "stopping", b"stopping", "task", b"task", "unready_task", b"unready_task"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "declared_ports", b"declared_ports", "earlier_route_ports", b"earlier_route_ports", "generation", b"generation", "key", b"key", "node", b"node", "prefers_old_tasks", b"prefers_old_tasks", "replica", b"replica", "service", b"service", "service_key", b"service_key", "settings", b"settings", "silent", b"silent", "stopping", b"stopping", "task", b"task", "trial_generation", b"trial_generation", "trusted", b"trusted", "unready_task", b"unready_task", "unsure", b"unsure", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "declared_ports", b"declared_ports", "earlier_route_ports", b"earlier_route_ports", "generation", b"generation", "key", b"key", "node", b"node", "prefers_old_tasks", b"prefers_old_tasks", "replica", b"replica", "service", b"service", "service_key", b"service_key", "settings", b"settings", "silent", b"silent", "starts_gap", b"starts_gap", "stopping", b"stopping", "task", b"task", "trial_generation", b"trial_generation", "trusted", b"trusted", "unready_task", b"unready_task", "unsure", b"unsure", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -485,6 +488,10 @@ class MappedService(_message.Message):
     COMPOSE_PROJECT_FIELD_NUMBER: _builtins.int
     TRAFFIC_BEFORE_READY_FIELD_NUMBER: _builtins.int
     UNREADY_TASKS_FIELD_NUMBER: _builtins.int
+    SHOULD_RUN_FIELD_NUMBER: _builtins.int
+    DEPENDENCIES_FIELD_NUMBER: _builtins.int
+    AWAITS_DEPENDENCY_FIELD_NUMBER: _builtins.int
+    MAINTENANCE_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     address: _builtins.str
@@ -493,6 +500,8 @@ class MappedService(_message.Message):
     drain_timeout_s: _builtins.float
     compose_project: _builtins.str
     traffic_before_ready: _builtins.bool
+    should_run: _builtins.bool
+    awaits_dependency: _builtins.bool
     @_builtins.property
     def aliases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -511,6 +520,10 @@ class MappedService(_message.Message):
     def names(self) -> _objects_pb2.NetworkNames: ...
     @_builtins.property
     def unready_tasks(self) -> _containers.RepeatedCompositeFieldContainer[Global___MappedTask]: ...
+    @_builtins.property
+    def dependencies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def maintenance(self) -> Global___MappedMaintenance: ...
     def __init__(
         self,
         *,
@@ -531,16 +544,43 @@ class MappedService(_message.Message):
         compose_project: _builtins.str = ...,
         traffic_before_ready: _builtins.bool = ...,
         unready_tasks: _abc.Iterable[Global___MappedTask] | None = ...,
+        should_run: _builtins.bool = ...,
+        dependencies: _abc.Iterable[_builtins.str] | None = ...,
+        awaits_dependency: _builtins.bool = ...,
+        maintenance: Global___MappedMaintenance | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "drain_timeout_s", b"drain_timeout_s", "names", b"names"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "drain_timeout_s", b"drain_timeout_s", "maintenance", b"maintenance", "names", b"names"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "address", b"address", "aliases", b"aliases", "compose_project", b"compose_project", "discovers_ports", b"discovers_ports", "drain_timeout_s", b"drain_timeout_s", "name", b"name", "names", b"names", "namespace", b"namespace", "networks", b"networks", "open_ports", b"open_ports", "ports", b"ports", "routes", b"routes", "shared_networks", b"shared_networks", "static_addresses", b"static_addresses", "tasks", b"tasks", "traffic_before_ready", b"traffic_before_ready", "unready_tasks", b"unready_tasks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "address", b"address", "aliases", b"aliases", "awaits_dependency", b"awaits_dependency", "compose_project", b"compose_project", "dependencies", b"dependencies", "discovers_ports", b"discovers_ports", "drain_timeout_s", b"drain_timeout_s", "maintenance", b"maintenance", "name", b"name", "names", b"names", "namespace", b"namespace", "networks", b"networks", "open_ports", b"open_ports", "ports", b"ports", "routes", b"routes", "shared_networks", b"shared_networks", "should_run", b"should_run", "static_addresses", b"static_addresses", "tasks", b"tasks", "traffic_before_ready", b"traffic_before_ready", "unready_tasks", b"unready_tasks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__drain_timeout_s: _TypeAlias = _typing.Literal["drain_timeout_s"]  # noqa: Y015
     _WhichOneofArgType__drain_timeout_s: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__drain_timeout_s) -> _WhichOneofReturnType__drain_timeout_s | None: ...
 
 Global___MappedService: _TypeAlias = MappedService  # noqa: Y015
+
+@_typing.final
+class MappedMaintenance(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    ALLOW_FROM_FIELD_NUMBER: _builtins.int
+    message: _builtins.str
+    @_builtins.property
+    def allow_from(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        message: _builtins.str = ...,
+        allow_from: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_from", b"allow_from", "message", b"message"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MappedMaintenance: _TypeAlias = MappedMaintenance  # noqa: Y015
 
 @_typing.final
 class MappedPort(_message.Message):

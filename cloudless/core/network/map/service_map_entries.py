@@ -43,7 +43,8 @@ class MapEntry(Evolving):
     task, which may use different names for the same ports. `replica` is the task's slot plus one, or 0 if unknown.
 
     `stopping` is a task that was asked to stop and may still have connections. Its entry has a separate key, because
-    agents wait for the removal of the task's regular entry before they stop the task.
+    agents wait for the removal of the task's regular entry before they stop the task. For `starts_gap`, see
+    `planned_gaps`.
 
     A running task that is not ready is stored in `unready_task` instead of `task`, so that older agents ignore it.
 
@@ -70,6 +71,7 @@ class MapEntry(Evolving):
     prefers_old_tasks: bool = False
     created_at_ms: int = 0
     earlier_route_ports: tuple[EarlierRoutePorts, ...] = ()
+    starts_gap: bool = False
 
     @property
     def gone(self) -> bool:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from cloudless.core import feature_gates, keys
 from cloudless.core.cluster.seeds.addresses import PORT_MAX, is_ip, parse_host
 from cloudless.core.cluster.seeds.common_ports import port_of
+from cloudless.core.compose_labels import PENDING_START_ANNOTATION
 from cloudless.core.keys import Kind
 from cloudless.core.model import (
     PortProtocol,
@@ -24,6 +25,7 @@ from cloudless.core.model import (
     TaskDesired,
     TaskState,
     VolumeRecord,
+    WorkloadMode,
     WorkloadRecord,
     WorkloadSpec,
 )
@@ -240,6 +242,8 @@ def derive_service(view: View, namespace: str, name: str) -> MapEntry:
             names=_add_hostnames(view, record, resolve_names(record)),
             compose_project=find_project_name(record),
             traffic_before_ready=resolve_traffic_before_ready(record),
+            should_run=_should_run(record),
+            dependencies=tuple(dependency.workload for dependency in record.spec.after),
         ),
         workload_uid=record.uid,
         generation=trial.stable_generation if trial else 0,
@@ -248,6 +252,11 @@ def derive_service(view: View, namespace: str, name: str) -> MapEntry:
         prefers_old_tasks=record.spec.rollout.prefer_start_first,
         earlier_route_ports=tuple(list_earlier_route_ports(view, record)),
     )
+
+
+def _should_run(record: WorkloadRecord) -> bool:
+    has_replicas = record.spec.replicas > 0 or record.spec.mode is WorkloadMode.PER_NODE
+    return record.spec.schedule is None and (has_replicas or PENDING_START_ANNOTATION in record.annotations)
 
 
 def _add_hostnames(view: View, record: WorkloadRecord, names: NetworkNames) -> NetworkNames:
