@@ -88,6 +88,10 @@ def namespace(name: str) -> str:
     return Kind.NAMESPACE.declaration.build_key(name)
 
 
+def maintenance(namespace: str) -> str:
+    return Kind.MAINTENANCE.declaration.build_key(namespace)
+
+
 def dns_zone(name: str) -> str:
     return Kind.DNS_ZONE.declaration.build_key(name)
 

@@ -110,6 +110,7 @@ class Kind(Enum):
     NETWORK = Declaration("network", model.NetworkRecord, "network/spec")
     PUBLISHED_CONSOLE = Declaration("published-console", model.PublishedConsole, "network/console")
     SERVICE_ADDRESS = Declaration("service-address", model.ServiceAddress, "network/addresses/{namespace}/{name}")
+    MAINTENANCE = Declaration("maintenance", model.MaintenanceRecord, "network/maintenance/{namespace}")
     DNS_ZONE = Declaration("dns-zone", model.DnsZone, "network/dns-zones/{name}", encrypted=("secret",))
     DNS_ZONE_STATUS = Declaration(
         "dns-zone-status", model.DnsZoneStatus, "network/dns-status/{name}", confidential=True, host_bound=True

@@ -98,6 +98,7 @@ def truncate_network_status(network: NodeNetwork) -> NodeNetwork:
         names_fault=network.names_fault[:TEXT_LENGTH_MAX],
         proxy_fault=network.proxy_fault[:TEXT_LENGTH_MAX],
         console_host=network.console_host[:LABEL_LENGTH_MAX],
+        maintenance_digest=network.maintenance_digest[:LABEL_LENGTH_MAX],
         port_faults={port[:LABEL_LENGTH_MAX]: error[:TEXT_LENGTH_MAX] for port, error in port_faults},
         firewall_cures=_drop_oversized(network.firewall_cures),
         addresses=_drop_oversized(network.addresses),

@@ -37,6 +37,7 @@ from cloudless.core.model.membership import (
 )
 from cloudless.core.model.namespace import NamespaceRecord
 from cloudless.core.model.network.dns_zone import DnsName, DnsZone, DnsZoneSettings, DnsZoneStatus
+from cloudless.core.model.network.maintenance import MaintenanceRecord, MaintenanceSwitch
 from cloudless.core.model.node import (
     HOSTNAME_LABEL,
     NODE_LABEL,
@@ -231,6 +232,8 @@ __all__ = [
     "KillMode",
     "LeaderRecord",
     "Limits",
+    "MaintenanceRecord",
+    "MaintenanceSwitch",
     "NamespaceRecord",
     "NetworkAlias",
     "NetworkNames",

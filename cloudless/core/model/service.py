@@ -220,6 +220,7 @@ class NodeNetwork(Evolving):
       nodes.
     - `plain` means that the node has no packet filter rules at all.
     - `console_host` is the host name at which the proxy serves the console with a certificate.
+    - `maintenance_digest` identifies the maintenance pages that the proxy serves, and is empty if there are none.
     """
 
     kernel_fault: str = ""
@@ -234,6 +235,7 @@ class NodeNetwork(Evolving):
     console_host: str = ""
     service_faults: tuple[ServiceFault, ...] = ()
     tunnel: NodeTunnel | None = None
+    maintenance_digest: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7286,6 +7286,7 @@ class NodeNetwork(_message.Message):
     CONSOLE_HOST_FIELD_NUMBER: _builtins.int
     SERVICE_FAULTS_FIELD_NUMBER: _builtins.int
     TUNNEL_FIELD_NUMBER: _builtins.int
+    MAINTENANCE_DIGEST_FIELD_NUMBER: _builtins.int
     kernel_fault: _builtins.str
     """The error that affects service addresses, private ports and published ports."""
     names_fault: _builtins.str
@@ -7297,6 +7298,8 @@ class NodeNetwork(_message.Message):
     """Whether the node has no network rules at all. `kernel_fault` gives the reason."""
     console_host: _builtins.str
     """The host name at which the node's proxy serves the console with a certificate. Since 0.11."""
+    maintenance_digest: _builtins.str
+    """Identifies the maintenance pages that the node's proxy serves. Empty if there are none. Since 0.14."""
     @_builtins.property
     def port_faults(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The error for each published port, with keys such as "5432/tcp"."""
@@ -7332,14 +7335,80 @@ class NodeNetwork(_message.Message):
         console_host: _builtins.str = ...,
         service_faults: _abc.Iterable[Global___ServiceFault] | None = ...,
         tunnel: Global___NodeTunnel | None = ...,
+        maintenance_digest: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["tunnel", b"tunnel"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "console_host", b"console_host", "firewall_cures", b"firewall_cures", "http_port", b"http_port", "https_port", b"https_port", "kernel_fault", b"kernel_fault", "names_fault", b"names_fault", "plain", b"plain", "port_faults", b"port_faults", "proxy_fault", b"proxy_fault", "service_faults", b"service_faults", "tunnel", b"tunnel"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "console_host", b"console_host", "firewall_cures", b"firewall_cures", "http_port", b"http_port", "https_port", b"https_port", "kernel_fault", b"kernel_fault", "maintenance_digest", b"maintenance_digest", "names_fault", b"names_fault", "plain", b"plain", "port_faults", b"port_faults", "proxy_fault", b"proxy_fault", "service_faults", b"service_faults", "tunnel", b"tunnel"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___NodeNetwork: _TypeAlias = NodeNetwork  # noqa: Y015
+
+@_typing.final
+class MaintenanceRecord(_message.Message):
+    """The maintenance switches of a namespace that are on. Since 0.14."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    SWITCHES_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    @_builtins.property
+    def switches(self) -> _containers.RepeatedCompositeFieldContainer[Global___MaintenanceSwitch]: ...
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        switches: _abc.Iterable[Global___MaintenanceSwitch] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["namespace", b"namespace", "switches", b"switches"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MaintenanceRecord: _TypeAlias = MaintenanceRecord  # noqa: Y015
+
+@_typing.final
+class MaintenanceSwitch(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    WORKLOAD_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    ALLOW_FROM_FIELD_NUMBER: _builtins.int
+    SINCE_MS_FIELD_NUMBER: _builtins.int
+    STARTED_BY_FIELD_NUMBER: _builtins.int
+    UNUSED_SINCE_MS_FIELD_NUMBER: _builtins.int
+    workload: _builtins.str
+    """Empty if the switch covers the whole namespace."""
+    message: _builtins.str
+    """Plain text that the maintenance page shows."""
+    since_ms: _builtins.int
+    started_by: _builtins.str
+    unused_since_ms: _builtins.int
+    """When the last workload that the switch covers was deleted, or 0. The switch is removed a day later."""
+    @_builtins.property
+    def allow_from(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The address ranges of the clients that still reach the application."""
+
+    def __init__(
+        self,
+        *,
+        workload: _builtins.str = ...,
+        message: _builtins.str = ...,
+        allow_from: _abc.Iterable[_builtins.str] | None = ...,
+        since_ms: _builtins.int = ...,
+        started_by: _builtins.str = ...,
+        unused_since_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_from", b"allow_from", "message", b"message", "since_ms", b"since_ms", "started_by", b"started_by", "unused_since_ms", b"unused_since_ms", "workload", b"workload"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MaintenanceSwitch: _TypeAlias = MaintenanceSwitch  # noqa: Y015
 
 @_typing.final
 class ServiceFault(_message.Message):
@@ -7687,6 +7756,7 @@ class StoredRecord(_message.Message):
     PREVIEW_SETTINGS_FIELD_NUMBER: _builtins.int
     PREVIEW_FIELD_NUMBER: _builtins.int
     AUDIT_ENTRY_FIELD_NUMBER: _builtins.int
+    MAINTENANCE_FIELD_NUMBER: _builtins.int
     format: _builtins.int
     @_builtins.property
     def cluster(self) -> Global___ClusterRecord: ...
@@ -7804,6 +7874,8 @@ class StoredRecord(_message.Message):
     def preview(self) -> Global___PreviewRecord: ...
     @_builtins.property
     def audit_entry(self) -> Global___AuditEntry: ...
+    @_builtins.property
+    def maintenance(self) -> Global___MaintenanceRecord: ...
     def __init__(
         self,
         *,
@@ -7866,12 +7938,13 @@ class StoredRecord(_message.Message):
         preview_settings: Global___PreviewSettings | None = ...,
         preview: Global___PreviewRecord | None = ...,
         audit_entry: Global___AuditEntry | None = ...,
+        maintenance: Global___MaintenanceRecord | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "audit_entry", b"audit_entry", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "dns_zone", b"dns_zone", "dns_zone_status", b"dns_zone_status", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "preview", b"preview", "preview_settings", b"preview_settings", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "silences", b"silences", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "audit_entry", b"audit_entry", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "dns_zone", b"dns_zone", "dns_zone_status", b"dns_zone_status", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "maintenance", b"maintenance", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "preview", b"preview", "preview_settings", b"preview_settings", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "silences", b"silences", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "audit_entry", b"audit_entry", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "dns_zone", b"dns_zone", "dns_zone_status", b"dns_zone_status", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "preview", b"preview", "preview_settings", b"preview_settings", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "silences", b"silences", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "audit_entry", b"audit_entry", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "dns_zone", b"dns_zone", "dns_zone_status", b"dns_zone_status", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "maintenance", b"maintenance", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "preview", b"preview", "preview_settings", b"preview_settings", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "silences", b"silences", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "console_session", "oidc_provider", "oidc_account", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "runs", "namespace", "notification_destination", "notification_status", "silences", "secret", "volume", "recovery_key", "backup_target", "backup_policy", "backup_repository", "volume_standby", "state_backup", "artifact", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network", "published_console", "claims", "service_address", "project", "release", "dns_zone", "dns_zone_status", "preview_settings", "preview", "audit_entry"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "console_session", "oidc_provider", "oidc_account", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "runs", "namespace", "notification_destination", "notification_status", "silences", "secret", "volume", "recovery_key", "backup_target", "backup_policy", "backup_repository", "volume_standby", "state_backup", "artifact", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network", "published_console", "claims", "service_address", "project", "release", "dns_zone", "dns_zone_status", "preview_settings", "preview", "audit_entry", "maintenance"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 

@@ -1,1 +1,1 @@
-"""The records of DNS zones and of faults in the service network."""
+"""The records of DNS zones, encryption, maintenance pages and faults in the service network."""
