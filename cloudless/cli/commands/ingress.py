@@ -1,19 +1,29 @@
-"""The `ingress` commands, which list and troubleshoot HTTP routes."""
+"""The `ingress` commands, which list and troubleshoot HTTP routes, and switch them to the maintenance page."""
 
 from __future__ import annotations
 
 import click
 
 from cloudless.cli.lazy_commands import LazyGroup
-from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.global_options import Command, current, given_options
 from cloudless.cli.options.unsupported_options import no_names
+from cloudless.cli.options.write_options import request_id_option
 
 EXIT_PROBLEM_FOUND = 1
+
+_target_argument = click.argument("target", metavar="[PROJECT|NAMESPACE/WORKLOAD]", required=False)
+_wait_timeout_option = click.option(
+    "--wait-timeout",
+    default=60.0,
+    show_default=True,
+    metavar="SECONDS",
+    help="Maximum time to wait for the proxies.",
+)
 
 
 @click.group(cls=LazyGroup, aliases={"describe": "explain"})
 def ingress() -> None:
-    """List and troubleshoot the HTTP routes of workloads."""
+    """List and troubleshoot HTTP routes, and switch sites to maintenance."""
 
 
 @ingress.command("list", cls=Command)
@@ -62,3 +72,84 @@ def explain(url: str, no_probe: bool) -> None:
         show_checks(response.checks)
     if any(check.verdict == "problem" for check in response.checks):
         raise SystemExit(EXIT_PROBLEM_FOUND)
+
+
+@ingress.group("maintenance", cls=LazyGroup)
+def maintenance() -> None:
+    """Show visitors a maintenance page instead of a site."""
+
+
+@maintenance.command("on", cls=Command)
+@_target_argument
+@click.option("--message", default="", metavar="TEXT", help="One line of plain text that the page shows.")
+@click.option(
+    "--allow-from",
+    multiple=True,
+    metavar="RANGE",
+    help="IP address or range of clients that still reach the application. Can be repeated.",
+)
+@_wait_timeout_option
+@request_id_option
+def switch_on(
+    target: str | None, message: str, allow_from: tuple[str, ...], wait_timeout: float, request_id: str
+) -> None:
+    """Answer the requests to a project or a workload with a maintenance page.
+
+    The services keep running, and the page stays through deployments and restarts. Run the command again to replace the
+    message and the addresses. PROJECT defaults to the Compose project in the current directory.
+
+    Exits with 3 if a reachable proxy has not applied the change in time.
+    """
+    from cloudless.cli.output.network_views import show_maintenance
+    from cloudless.client.operations.network.maintenance import start_maintenance
+
+    namespace, workload = _select_target(target)
+    options = current()
+    with options.client() as client:
+        site = start_maintenance(
+            client,
+            namespace,
+            workload,
+            message=message,
+            allow_from=allow_from,
+            timeout_s=wait_timeout,
+            request_id=request_id,
+        )
+    show_maintenance(options, namespace, workload, site)
+
+
+@maintenance.command("off", cls=Command)
+@_target_argument
+@_wait_timeout_option
+@request_id_option
+def switch_off(target: str | None, wait_timeout: float, request_id: str) -> None:
+    """Let all visitors reach a project or a workload again.
+
+    PROJECT defaults to the Compose project in the current directory.
+
+    Exits with 3 if a reachable proxy has not applied the change in time.
+    """
+    from cloudless.cli.output.network_views import show_maintenance
+    from cloudless.client.operations.network.maintenance import end_maintenance
+
+    namespace, workload = _select_target(target)
+    options = current()
+    with options.client() as client:
+        end_maintenance(client, namespace, workload, timeout_s=wait_timeout, request_id=request_id)
+    show_maintenance(options, namespace, workload, None)
+
+
+def _select_target(target: str | None) -> tuple[str, str]:
+    """Return a namespace and a workload, or "" for a project. An ambiguous name must not select a whole namespace."""
+    from cloudless.cli.commands.protect.selection import select_namespace
+
+    if target is not None and not all(target.split("/")):
+        raise click.UsageError(f"{target!r} is incomplete; specify PROJECT or NAMESPACE/WORKLOAD")
+    if target and "/" in target:
+        return current().target(target)
+    if target and (namespace := given_options().namespace_option) not in ("", target):
+        raise click.UsageError(
+            f"{target} is ambiguous with --namespace; specify {namespace} for the whole namespace, or "
+            f"{namespace}/{target} for one workload"
+        )
+    return select_namespace(target), ""

@@ -40,6 +40,7 @@ _STYLES = {
     "CORDONED": "yellow",
     "DRAINING": "yellow",
     "DRAINED": "yellow",
+    "MAINTENANCE": "yellow",
     "PENDING": "yellow",
     "BACKOFF": "yellow",
     "RESTARTING": "red",

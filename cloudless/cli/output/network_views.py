@@ -6,11 +6,13 @@ from collections.abc import Iterable
 
 import click
 
-from cloudless.cli.output.formats import Column, Listing
+from cloudless.cli.options.client_options import Options
+from cloudless.cli.output.formats import Column, Listing, show_fields, show_plain
 from cloudless.cli.output.serialization import to_plain
 from cloudless.core.network.external_access.firewall_report import list_cluster_commands
 from cloudless.core.text.control_characters import escape_controls
-from cloudless.rpc.v1.network_pb2 import Exposure, IngressRoute, RouteCheck
+from cloudless.core.text.maintenance_targets import describe_target, format_off_command, format_target
+from cloudless.rpc.v1.network_pb2 import Exposure, IngressRoute, MaintenanceSite, RouteCheck
 from cloudless.rpc.v1.objects_pb2 import NodeNetwork
 
 ROUTES: Listing[IngressRoute] = Listing(
@@ -28,8 +30,31 @@ ROUTES: Listing[IngressRoute] = Listing(
         Column("LOGINS", lambda r: r.basic_auth or "-", wide=True),
         Column("AUTH SERVICE", lambda r: r.auth_service or "-", wide=True),
         Column("ALLOW FROM", lambda r: ",".join(r.allow_from) or "-", wide=True),
+        Column("OPEN TO", lambda r: ",".join(r.maintenance.allow_from) or "-", optional=True),
+        Column("MESSAGE", lambda r: escape_controls(r.maintenance.message) or "-", wide=True, optional=True),
     ],
 )
+
+
+def show_maintenance(options: Options, namespace: str, workload: str, site: MaintenanceSite | None) -> None:
+    """Print the result of a maintenance switch. `site` is None if the switch is off."""
+    target = describe_target(namespace, workload)
+    if options.output in ("json", "yaml"):
+        details = to_plain(site or MaintenanceSite())
+        show_plain(options, {"namespace": namespace, "workload": workload, "enabled": site is not None, **details})
+    elif options.output == "name":
+        click.echo(f"{'workload' if workload else 'namespace'}/{format_target(namespace, workload)}")
+    elif site is None:
+        click.echo(f"{target} is not in maintenance")
+    else:
+        click.echo(f"{target} is in maintenance")
+        fields = (
+            ("page at", "\n".join(site.urls)),
+            ("message", escape_controls(site.settings.message)),
+            ("open to", ", ".join(site.settings.allow_from) or "nobody"),
+            ("to end it", format_off_command(namespace, workload)),
+        )
+        show_fields(options, fields)
 
 
 def show_checks(checks: Iterable[RouteCheck]) -> None:

@@ -128,6 +128,8 @@ GET_NETWORK: Method[network_pb2.GetNetworkRequest, network_pb2.GetNetworkRespons
 SET_NETWORK: Method[network_pb2.SetNetworkRequest, network_pb2.SetNetworkResponse] = Method("NetworkService/SetNetwork", "network")
 LIST_ROUTES: Method[network_pb2.ListRoutesRequest, network_pb2.ListRoutesResponse] = Method("NetworkService/ListRoutes", "network")
 EXPLAIN_ROUTE: Method[network_pb2.ExplainRouteRequest, network_pb2.ExplainRouteResponse] = Method("NetworkService/ExplainRoute", "network", attempt_s=10.0)
+SET_MAINTENANCE: Method[network_pb2.SetMaintenanceRequest, network_pb2.MaintenanceResponse] = Method("NetworkService/SetMaintenance", "network")
+GET_MAINTENANCE: Method[network_pb2.GetMaintenanceRequest, network_pb2.MaintenanceResponse] = Method("NetworkService/GetMaintenance", "network")
 SET_DNS_ZONE: Method[network_pb2.SetDnsZoneRequest, network_pb2.DnsZoneResponse] = Method("NetworkService/SetDnsZone", "network", attempt_s=65.0)
 ADOPT_DNS_NAME: Method[network_pb2.AdoptDnsNameRequest, network_pb2.DnsZoneResponse] = Method("NetworkService/AdoptDnsName", "network")
 DELETE_DNS_ZONE: Method[network_pb2.DeleteDnsZoneRequest, network_pb2.DnsZoneResponse] = Method("NetworkService/DeleteDnsZone", "network")

@@ -66,6 +66,7 @@ from cloudless.coordinator.api.namespaces import NamespaceHandlers
 from cloudless.coordinator.api.network.console_address import ConsoleAddressHandlers
 from cloudless.coordinator.api.network.free_ports import FreePortsHandler
 from cloudless.coordinator.api.network.ingress import IngressHandlers
+from cloudless.coordinator.api.network.maintenance import MaintenanceHandlers
 from cloudless.coordinator.api.network.port_probes import probe_port_via_agent
 from cloudless.coordinator.api.network.public_dns import DnsZoneHandlers
 from cloudless.coordinator.api.network.service_discovery.endpoints import EndpointHandlers
@@ -178,6 +179,7 @@ class HandlerTable:
             "network": (
                 NetworkSettingsHandlers(access),
                 DnsZoneHandlers(context),
+                MaintenanceHandlers(access),
                 IngressHandlers(access, partial(probe_port_via_agent, context.dialer), self.decrypt_secret),
             ),
             "nodes": (NodeHandlers(access, self.heartbeats.find_heartbeat_age_s, context.problems),),

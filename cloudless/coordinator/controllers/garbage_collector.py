@@ -15,6 +15,7 @@ from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core.keys import Kind
 from cloudless.core.model import RolloutRecord, RunHistory, TaskDesired, TaskObserved, WorkloadRecord
+from cloudless.core.network.maintenance.switching import plan_switch_reap
 from cloudless.core.orchestration.task_reaper import Ref, find_workload_refs, plan_event_reap, plan_reap
 from cloudless.core.plan import Change
 from cloudless.core.state import Applied, Transition, View
@@ -25,7 +26,7 @@ TASKS_PER_BATCH = 2_000
 
 
 class GarbageCollector:
-    """Leader controller that deletes obsolete terminated tasks, orphaned status reports and the oldest events."""
+    """Leader controller that deletes obsolete tasks, status reports and maintenance switches, and old events."""
 
     PERIOD_S = 5.0
     FULL_PERIOD_S = 60.0
@@ -50,6 +51,7 @@ class GarbageCollector:
                     refs = find_workload_refs(self._replica.machine)
                 self._dirty = set()
                 await self._reap(refs, committer)
+                await self._reap_maintenance(committer)
                 await self._clock.sleep(self.PERIOD_S)
         finally:
             stop_listening()
@@ -63,6 +65,10 @@ class GarbageCollector:
                 await commit_changes(committer, self._replica, changes)
             else:
                 await self._clock.sleep(0)
+
+    async def _reap_maintenance(self, committer: Committer) -> None:
+        if changes := tuple(plan_switch_reap(self._replica.machine, self._clock.wall_ms())):
+            await commit_changes(committer, self._replica, changes)
 
     def _plan(self, refs: Sequence[Ref]) -> Sequence[Change]:
         """Plan the garbage collection for a batch of workloads.

@@ -42,6 +42,8 @@ ATTRIBUTE_SOURCES: dict[str, str] = {
     "cloudless.rpc.v1.NameService/WatchEndpoints": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.NetworkService/ListRoutes": "FIELD_OR_ALL",
     "cloudless.rpc.v1.NetworkService/ExplainRoute": "CHECKED_BY_HANDLER",
+    "cloudless.rpc.v1.NetworkService/SetMaintenance": "FIELD_OR_DEFAULT",
+    "cloudless.rpc.v1.NetworkService/GetMaintenance": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.NodeStorageService/RelayRepositoryOperation": "NODE_ID",
     "cloudless.rpc.v1.NotificationService/SilenceProblem": "CHECKED_BY_HANDLER",
     "cloudless.rpc.v1.NotificationService/UnsilenceProblem": "CHECKED_BY_HANDLER",

@@ -146,6 +146,8 @@ RPC_RULES: dict[str, Rule] = {
     "cloudless.rpc.v1.NetworkService/SetNetwork": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.NetworkService/ListRoutes": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.NetworkService/ExplainRoute": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),
+    "cloudless.rpc.v1.NetworkService/SetMaintenance": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
+    "cloudless.rpc.v1.NetworkService/GetMaintenance": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.NetworkService/SetDnsZone": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.NetworkService/AdoptDnsName": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.NetworkService/DeleteDnsZone": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),

@@ -21,6 +21,159 @@ else:
 DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
+class SetMaintenanceRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    WORKLOAD_FIELD_NUMBER: _builtins.int
+    ENABLED_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    ALLOW_FROM_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    workload: _builtins.str
+    """If empty, the switch covers all workloads of the namespace, including those that are added later."""
+    enabled: _builtins.bool
+    message: _builtins.str
+    """One line of plain text with at most 500 characters. It replaces the previous message."""
+    @_builtins.property
+    def options(self) -> _common_pb2.WriteOptions: ...
+    @_builtins.property
+    def allow_from(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The IP addresses and ranges of the clients that still reach the application. They replace the previous ones."""
+
+    def __init__(
+        self,
+        *,
+        options: _common_pb2.WriteOptions | None = ...,
+        namespace: _builtins.str = ...,
+        workload: _builtins.str = ...,
+        enabled: _builtins.bool = ...,
+        message: _builtins.str = ...,
+        allow_from: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_from", b"allow_from", "enabled", b"enabled", "message", b"message", "namespace", b"namespace", "options", b"options", "workload", b"workload"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SetMaintenanceRequest: _TypeAlias = SetMaintenanceRequest  # noqa: Y015
+
+@_typing.final
+class GetMaintenanceRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    READ_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    @_builtins.property
+    def read(self) -> _common_pb2.ReadOptions: ...
+    def __init__(
+        self,
+        *,
+        read: _common_pb2.ReadOptions | None = ...,
+        namespace: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["read", b"read"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["namespace", b"namespace", "read", b"read"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetMaintenanceRequest: _TypeAlias = GetMaintenanceRequest  # noqa: Y015
+
+@_typing.final
+class MaintenanceResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class PendingProxiesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    SITES_FIELD_NUMBER: _builtins.int
+    PENDING_PROXIES_FIELD_NUMBER: _builtins.int
+    UNAVAILABLE_PROXIES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    @_builtins.property
+    def sites(self) -> _containers.RepeatedCompositeFieldContainer[Global___MaintenanceSite]: ...
+    @_builtins.property
+    def pending_proxies(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The reachable proxy nodes that have not applied the latest change yet, each with its error if it reports one."""
+
+    @_builtins.property
+    def unavailable_proxies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The proxy nodes that are offline or cannot run their proxy. They apply the change when they return."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+        sites: _abc.Iterable[Global___MaintenanceSite] | None = ...,
+        pending_proxies: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        unavailable_proxies: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "pending_proxies", b"pending_proxies", "sites", b"sites", "unavailable_proxies", b"unavailable_proxies"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MaintenanceResponse: _TypeAlias = MaintenanceResponse  # noqa: Y015
+
+@_typing.final
+class MaintenanceSite(_message.Message):
+    """A maintenance switch that is on, and what it covers."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SETTINGS_FIELD_NUMBER: _builtins.int
+    URLS_FIELD_NUMBER: _builtins.int
+    DIRECT_PORTS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def settings(self) -> _objects_pb2.MaintenanceSwitch: ...
+    @_builtins.property
+    def urls(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The URLs that show the maintenance page."""
+
+    @_builtins.property
+    def direct_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The published ports and host ports, which bypass the proxy and stay open, each as "PORT/PROTOCOL (WORKLOAD)"."""
+
+    def __init__(
+        self,
+        *,
+        settings: _objects_pb2.MaintenanceSwitch | None = ...,
+        urls: _abc.Iterable[_builtins.str] | None = ...,
+        direct_ports: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["settings", b"settings"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["direct_ports", b"direct_ports", "settings", b"settings", "urls", b"urls"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MaintenanceSite: _TypeAlias = MaintenanceSite  # noqa: Y015
+
+@_typing.final
 class SetDnsZoneRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -492,6 +645,7 @@ class IngressRoute(_message.Message):
     STATE_FIELD_NUMBER: _builtins.int
     ALLOW_FROM_FIELD_NUMBER: _builtins.int
     AUTH_SERVICE_FIELD_NUMBER: _builtins.int
+    MAINTENANCE_FIELD_NUMBER: _builtins.int
     host: _builtins.str
     path: _builtins.str
     url: _builtins.str
@@ -507,12 +661,18 @@ class IngressRoute(_message.Message):
     """ACME, INTERNAL or OWN. Empty for plain HTTP."""
     certificate_state: _builtins.str
     state: _builtins.str
-    """READY, or the first missing prerequisite: NO_PROXY, NO_CERTIFICATE, NO_TASK or NO_AUTH_SERVICE."""
+    """READY, or the first missing prerequisite: NO_PROXY, NO_CERTIFICATE, NO_TASK or NO_AUTH_SERVICE. Since 0.14,
+    MAINTENANCE takes precedence over the last two.
+    """
     auth_service: _builtins.str
     """The name of the service that authenticates requests, as NAMESPACE/NAME. Since 0.12."""
     @_builtins.property
     def allow_from(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The address ranges of the clients that may use the route. Empty if all clients may. Since 0.12."""
+
+    @_builtins.property
+    def maintenance(self) -> _objects_pb2.MaintenanceSwitch:
+        """Absent unless the route is in maintenance. Since 0.14."""
 
     def __init__(
         self,
@@ -531,10 +691,11 @@ class IngressRoute(_message.Message):
         state: _builtins.str = ...,
         allow_from: _abc.Iterable[_builtins.str] | None = ...,
         auth_service: _builtins.str = ...,
+        maintenance: _objects_pb2.MaintenanceSwitch | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["maintenance", b"maintenance"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_from", b"allow_from", "auth_service", b"auth_service", "basic_auth", b"basic_auth", "certificate_source", b"certificate_source", "certificate_state", b"certificate_state", "host", b"host", "namespace", b"namespace", "path", b"path", "port", b"port", "ready_tasks", b"ready_tasks", "redirect", b"redirect", "state", b"state", "url", b"url", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_from", b"allow_from", "auth_service", b"auth_service", "basic_auth", b"basic_auth", "certificate_source", b"certificate_source", "certificate_state", b"certificate_state", "host", b"host", "maintenance", b"maintenance", "namespace", b"namespace", "path", b"path", "port", b"port", "ready_tasks", b"ready_tasks", "redirect", b"redirect", "state", b"state", "url", b"url", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -54,6 +54,16 @@ class NetworkServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.ExplainRouteRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.ExplainRouteResponse.FromString,
                 _registered_method=True)
+        self.SetMaintenance = channel.unary_unary(
+                '/cloudless.rpc.v1.NetworkService/SetMaintenance',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.SetMaintenanceRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.MaintenanceResponse.FromString,
+                _registered_method=True)
+        self.GetMaintenance = channel.unary_unary(
+                '/cloudless.rpc.v1.NetworkService/GetMaintenance',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.GetMaintenanceRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.MaintenanceResponse.FromString,
+                _registered_method=True)
         self.SetDnsZone = channel.unary_unary(
                 '/cloudless.rpc.v1.NetworkService/SetDnsZone',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.SetDnsZoneRequest.SerializeToString,
@@ -101,6 +111,21 @@ class NetworkServiceServicer:
     def ExplainRoute(self, request, context):
         """Diagnose a route from the cluster state. DNS records and open ports are not checked, because they can be tested
         only from outside the cluster.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def SetMaintenance(self, request, context):
+        """Switch the maintenance page of a project or a workload on or off. Poll `GetMaintenance` until no proxy is pending.
+        Since 0.14.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetMaintenance(self, request, context):
+        """Return the maintenance switches of a namespace that are on. Since 0.14.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -156,6 +181,16 @@ def add_NetworkServiceServicer_to_server(servicer, server):
                     servicer.ExplainRoute,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.ExplainRouteRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.ExplainRouteResponse.SerializeToString,
+            ),
+            'SetMaintenance': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetMaintenance,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.SetMaintenanceRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.MaintenanceResponse.SerializeToString,
+            ),
+            'GetMaintenance': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetMaintenance,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.GetMaintenanceRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.MaintenanceResponse.SerializeToString,
             ),
             'SetDnsZone': grpc.unary_unary_rpc_method_handler(
                     servicer.SetDnsZone,
@@ -286,6 +321,60 @@ class NetworkService:
             '/cloudless.rpc.v1.NetworkService/ExplainRoute',
             cloudless_dot_rpc_dot_v1_dot_network__pb2.ExplainRouteRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_network__pb2.ExplainRouteResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SetMaintenance(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.NetworkService/SetMaintenance',
+            cloudless_dot_rpc_dot_v1_dot_network__pb2.SetMaintenanceRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_network__pb2.MaintenanceResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetMaintenance(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.NetworkService/GetMaintenance',
+            cloudless_dot_rpc_dot_v1_dot_network__pb2.GetMaintenanceRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_network__pb2.MaintenanceResponse.FromString,
             options,
             channel_credentials,
             insecure,

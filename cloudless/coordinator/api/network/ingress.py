@@ -28,6 +28,7 @@ from cloudless.core.network.external_access.route_checks import (
     check_agent_versions,
     check_certificate,
     check_firewalls,
+    check_maintenance,
     check_managed_name,
     check_proxies,
     check_target,
@@ -41,12 +42,15 @@ from cloudless.core.network.external_access.routes import (
     match_host,
     match_path,
 )
+from cloudless.core.network.maintenance.lookup import find_switch
 from cloudless.core.network.private_routes import parse_auth_address
 from cloudless.core.state import View
 from cloudless.core.text.field_reader import quote
 from cloudless.core.text.urls import ANY_HOST, parse_route_host, split_url
 from cloudless.errors import FieldViolation, InvalidSpec, NotFound
+from cloudless.rpc import codec
 from cloudless.rpc.v1 import network_pb2 as pb
+from cloudless.rpc.v1 import objects_pb2
 
 
 class IngressHandlers:
@@ -93,6 +97,7 @@ class IngressHandlers:
             *check_agent_versions(nodes, [host_path.route for host_path in routes]),
             *check_firewalls(nodes, serving),
             *([check_certificate(certificate, now_ms)] if certificate else []),
+            *check_maintenance(view, routes),
             *self._check_access(view, routes),
             *(check_target(view, host_path) for host_path in routes),
             *await check_task_ports(view, routes, self._try_port),
@@ -165,9 +170,11 @@ def to_route_message(
 ) -> pb.IngressRoute:
     route = host_path.route
     ready = count_ready(view, host_path.workload, route.port)
-    failures = {
+    switch = find_switch(view, host_path.workload)
+    states = {
         "NO_PROXY": not any(node.listens for node in nodes),
         "NO_CERTIFICATE": certificate is not None and not certificate.usable,
+        "MAINTENANCE": switch is not None,
         "NO_TASK": not ready and not route.redirect,
         "NO_AUTH_SERVICE": find_auth_outage(view, host_path) is not None,
     }
@@ -183,10 +190,11 @@ def to_route_message(
         basic_auth=route.basic_auth,
         allow_from=route.allow_from,
         auth_service=f"{auth.namespace}/{auth.name}" if auth else "",
+        maintenance=codec.to_message(switch, objects_pb2.MaintenanceSwitch) if switch else None,
         ready_tasks=ready,
         certificate_source=certificate.source.value if certificate else "",
         certificate_state=certificate.state.value if certificate else "",
-        state=next((state for state, applies in failures.items() if applies), "READY"),
+        state=next((state for state, applies in states.items() if applies), "READY"),
     )
 
 

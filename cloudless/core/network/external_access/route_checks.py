@@ -17,9 +17,11 @@ from cloudless.core.network.external_access.node_network_status import (
     summarize_faults,
 )
 from cloudless.core.network.external_access.routes import HostPath, count_ready
+from cloudless.core.network.maintenance.lookup import find_switch
 from cloudless.core.network.public_dns.zone_catalog import describe_failure, find_zone, get_name
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.durations import format_duration
+from cloudless.core.text.maintenance_targets import describe_target, format_off_command
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.text.urls import ANY_HOST
 
@@ -140,6 +142,16 @@ def check_certificate(status: CertificateStatus, now_ms: int) -> Check:
         if is_internal
         else "",
     )
+
+
+def check_maintenance(view: View, routes: Sequence[HostPath]) -> Iterator[Check]:
+    switches = ((entry.workload.namespace, find_switch(view, entry.workload)) for entry in routes)
+    for namespace, switch in dict.fromkeys(switches):
+        if switch is not None:
+            exceptions = f", except for {', '.join(switch.allow_from)}" if switch.allow_from else ""
+            text = f"visitors see the maintenance page of {describe_target(namespace, switch.workload)}{exceptions}"
+            hint = f"to end the maintenance, run `{format_off_command(namespace, switch.workload)}`"
+            yield Check("route", Verdict.WARNING, text, hint)
 
 
 def check_target(view: View, host_path: HostPath) -> Check:
