@@ -7,6 +7,7 @@ container therefore counts only if it stays open.
 from __future__ import annotations
 
 import asyncio
+import math
 from contextlib import closing, suppress
 from ipaddress import ip_address
 from typing import NamedTuple
@@ -15,10 +16,13 @@ from cloudless.adapters.host.procfs import is_namespace_init
 from cloudless.adapters.nftables.listening_ports import find_listeners
 from cloudless.core.model import ExecutorKind, Port
 from cloudless.core.network.external_access.connection_failures import explain_connection_failure, list_server_ports
+from cloudless.core.tasks.probes import PORT_WATCH_MAX_S, PORT_WATCH_PERIOD_S
 from cloudless.core.tasks.state_machine_types import LocalTask
+from cloudless.ports import Clock
 
 CONNECT_TIMEOUT_S = 1.0
-CLOSE_WAIT_S = 0.3
+CLOSE_WAIT_S = 0.1
+"""Applies if the agent sees the listening socket. Every start of a container takes this much longer."""
 UNCONFIRMED_CLOSE_WAIT_S = 2.0
 """Applies if the agent sees no listening socket, because Docker's proxy can be slow to close on a busy host."""
 _SSH_PORT = 22
@@ -48,6 +52,37 @@ async def check_port(host: str, task: LocalTask, port: Port) -> PortFailure | No
     other_ports = {*listening, *list_server_ports(on_loopback)} - {_SSH_PORT}
     elsewhere = number in on_loopback or (in_container and bool(other_ports))
     return PortFailure(message, hint, elsewhere and number not in listening)
+
+
+class PortWatch:
+    """Detects when a starting task opens a port. `opened_s` is the monotonic time at which it last did so."""
+
+    def __init__(self, task: LocalTask, clock: Clock) -> None:
+        self._task = task
+        self._clock = clock
+        self._open_ports: set[int] = set()
+        self.opened_s = -math.inf
+
+    async def wait(self, host: str, until_s: float) -> None:
+        """Return at `until_s`, or as soon as the task has opened another port."""
+        end_s = min(until_s, self._task.attempt_started_s + PORT_WATCH_MAX_S)
+        while self._has_unopened_ports() and self._clock.monotonic_s() + PORT_WATCH_PERIOD_S < end_s:
+            await self._clock.sleep(PORT_WATCH_PERIOD_S)
+            if opened := await self._find_new_ports(host):
+                self._open_ports |= opened
+                self.opened_s = self._clock.monotonic_s()
+                return
+        await self._clock.sleep(max(0.0, until_s - self._clock.monotonic_s()))
+
+    def _has_unopened_ports(self) -> bool:
+        return _has_own_network(self._task) or not self._open_ports.issuperset(self._task.ports.values())
+
+    async def _find_new_ports(self, host: str) -> set[int]:
+        if _has_own_network(self._task):
+            return await asyncio.to_thread(list_open_ports, host, self._task) - self._open_ports
+        # The socket tables of a host can be large, so a connection attempt is cheaper than reading them.
+        closed = set(self._task.ports.values()) - self._open_ports
+        return {port for port in closed if await _accepts_connection(host, port, 0.0)}
 
 
 def list_open_ports(host: str, task: LocalTask) -> set[int]:

@@ -27,7 +27,7 @@ from loguru import logger
 from cloudless.adapters.http.probes import probe_http, probe_tcp
 from cloudless.agent.tasks.actions.start_limiter import StartLimiter
 from cloudless.agent.tasks.home_pages import NEW_VERSION_TIMEOUT_S, PageFailure, check_required_pages
-from cloudless.agent.tasks.port_checks import PortFailure, check_port
+from cloudless.agent.tasks.port_checks import PortFailure, PortWatch, check_port
 from cloudless.core.model import ExecutorKind, Probe, ProbeKind, Route
 from cloudless.core.tasks.probes import (
     ProbeAnswer,
@@ -168,10 +168,13 @@ class Prober:
         counts, was_counted = ProbeCounts(), False
         budget = ReadinessBudget(probe, has_passed=purpose is ProbePurpose.LIVENESS or task.ready)
         due_s = first_try_s(task, probe, self._clock.monotonic_s())
+        ports, retry_quickly = PortWatch(task, self._clock), False
         while True:
-            wait_s, suspensions = max(0.0, due_s - self._clock.monotonic_s()), loops.suspensions
-            await self._clock.sleep(wait_s)
+            waiting_since_s, suspensions = self._clock.monotonic_s(), loops.suspensions
+            await self._wait_for_check(task, due_s, ports if retry_quickly else None)
             started_s = self._clock.monotonic_s()
+            due_s = min(due_s, started_s)
+            wait_s = max(0.0, due_s - waiting_since_s)
             result = await self._check_unless_suspended(task, probe, loops)
             counts = count(counts, result.answer)
             is_counted, failure = self._counts_as_failure(task, result), ""
@@ -189,7 +192,14 @@ class Prober:
                 budget.record_success(has_passed=bool(passed))
             now_s = self._clock.monotonic_s()
             retry_quickly = not budget.has_passed and result.answer is ProbeAnswer.FAILURE
-            due_s = next_try_s(probe, due_s, now_s, now_s - task.attempt_started_s if retry_quickly else None)
+            starting_s = now_s - task.attempt_started_s if retry_quickly else None
+            due_s = next_try_s(probe, due_s, now_s, starting_s, now_s - ports.opened_s)
+
+    async def _wait_for_check(self, task: LocalTask, due_s: float, ports: PortWatch | None) -> None:
+        if ports is not None and (target := self._find(task)) is not None:
+            await ports.wait(target.host, due_s)
+        else:
+            await self._clock.sleep(max(0.0, due_s - self._clock.monotonic_s()))
 
     def _counts_as_failure(self, task: LocalTask, result: CheckResult) -> bool:
         is_outage = self.is_docker_failing and task.desired.spec.executor is ExecutorKind.DOCKER

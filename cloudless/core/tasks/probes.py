@@ -12,10 +12,13 @@ all, for example because the container engine is unavailable, the run counts as 
 A task that is adopted after an agent restart keeps its readiness. The counts start from zero, so the task becomes
 unready only after a full series of failures. The initial delay is measured from the start of the attempt, and probes
 that would all be due at the same time are spread over one period.
+
+Between the probes of a starting task, the agent watches the task's ports, and probes as soon as one of them opens.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from enum import Enum
@@ -27,6 +30,10 @@ from cloudless.core.tasks.state_machine_types import LocalTask, ProbePurpose
 STARTUP_PERIOD_MIN_S = 1.0
 STARTUP_PERIOD_FRACTION = 0.1
 """While a program is starting, it is probed again after this fraction of the time since it started."""
+PORT_WATCH_PERIOD_S = 0.1
+PORT_WATCH_MAX_S = 120.0
+"""How long after its start a task's ports are watched. A task that never becomes ready then costs only its probes."""
+OPEN_PORT_PERIOD_MIN_S = 0.2
 
 
 class ProbeAnswer(Enum):
@@ -120,13 +127,17 @@ def first_try_s(task: LocalTask, probe: Probe, now_s: float) -> float:
     return now_s + probe.period_s * crc32(task.id.encode()) / 2**32
 
 
-def next_try_s(probe: Probe, due_s: float, now_s: float, starting_s: float | None = None) -> float:
+def next_try_s(
+    probe: Probe, due_s: float, now_s: float, starting_s: float | None = None, listening_s: float = math.inf
+) -> float:
     """Return the time of the next probe run. This is one period after `due_s`, but never in the past.
 
     Missed runs are skipped. `starting_s` is the time since a program that is not ready yet started. Such a program is
-    probed more often, so that a long period does not delay its readiness much.
+    probed more often, so that a long period does not delay its readiness much. `listening_s` is the time since it last
+    opened a port. Most programs are ready shortly after that, so the period starts short and then doubles.
     """
     period_s = probe.period_s
     if starting_s is not None:
-        period_s = min(period_s, max(STARTUP_PERIOD_MIN_S, starting_s * STARTUP_PERIOD_FRACTION))
+        startup_period_s = max(STARTUP_PERIOD_MIN_S, starting_s * STARTUP_PERIOD_FRACTION)
+        period_s = min(period_s, startup_period_s, max(OPEN_PORT_PERIOD_MIN_S, listening_s))
     return max(due_s + period_s, now_s)

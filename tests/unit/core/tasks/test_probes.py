@@ -132,6 +132,13 @@ def test_a_program_that_starts_is_asked_again_soon(period_s: float, starting_s: 
     assert next_try_s(build_probe(period_s=period_s), 1000.0, 1000.0, starting_s) == 1000.0 + pause_s
 
 
+@pytest.mark.parametrize(("listening_s", "pause_s"), [(0.0, 0.2), (0.8, 0.8), (20.0, 2.5)])
+def test_a_program_that_has_just_opened_a_port_is_probed_sooner(listening_s: float, pause_s: float) -> None:
+    probe = build_probe(period_s=10.0)
+    assert next_try_s(probe, 1000.0, 1000.0, 25.0, listening_s) == 1000.0 + pause_s
+    assert next_try_s(probe, 1000.0, 1000.0, None, listening_s) == 1010.0
+
+
 def test_the_delay_counts_from_the_start_of_the_attempt_not_from_the_adoption() -> None:
     probe = build_probe(initial_delay_s=60.0)
     task, _ = step(build_running(liveness_probe=probe), Adopted(living(ran_s=20.0)), LATER)
