@@ -14,6 +14,7 @@ from enum import Enum
 from cloudless.core.model.node_condition import NodeCondition
 from cloudless.core.model.resources import Resources
 from cloudless.core.model.service import NodeNetwork
+from cloudless.core.model.storage.standby_download import DownloadReport
 from cloudless.core.model.storage.volume import HeldVolume, TrashedHostnames, TrashedVolume
 from cloudless.core.model.taint import Taint
 from cloudless.core.model.unknown_fields import Record
@@ -105,6 +106,7 @@ class NodeInfo(Record):
     - `memory_reserve_mb` is the memory that the node reserves for the system. It is not included in `capacity`, and is
       stored from feature level 0.5.
     - `memory_used_percent` is the host's measured memory use, or 0 if unknown. It is stored from feature level 0.13.
+    - `downloads` is None if the agent or the feature level is older than 0.14.
     """
 
     id: str
@@ -133,6 +135,7 @@ class NodeInfo(Record):
     conditions: tuple[NodeCondition, ...] = ()
     memory_reserve_mb: int = 0
     memory_used_percent: int = 0
+    downloads: DownloadReport | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

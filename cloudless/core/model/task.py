@@ -168,6 +168,7 @@ class TaskDesired(Record):
     - `hostname` is the host name that the replica keeps (`core.tasks.hostnames`), or "" for the default.
     - `required_pages` lists the routes whose home page must work before the task first becomes ready.
     - `discards_container` makes the agent remove the container as soon as the task has terminated, to free disk space.
+    - `next_node_id` is the node that downloads the task's image before the task stops and is replaced there.
 
     `keeps_image_volumes` (`core.volumes.image_volumes`), `resumes` and `reuses_container`
     (`core.tasks.writable_layer_reuse`), `marks_generated_files` and `reverted_folder_digests`
@@ -210,6 +211,7 @@ class TaskDesired(Record):
     baseline_request: BaselineRequest | None = None
     required_pages: tuple[Route, ...] = ()
     discards_container: bool = False
+    next_node_id: str = ""
 
     def give_up(self, reason: str, now_ms: int) -> TaskDesired:
         """Stop the task without waiting for its node. This replaces the reason of an earlier stop."""

@@ -1427,6 +1427,7 @@ class NodeInfo(_message.Message):
     CONDITIONS_FIELD_NUMBER: _builtins.int
     MEMORY_RESERVE_MB_FIELD_NUMBER: _builtins.int
     MEMORY_USED_PERCENT_FIELD_NUMBER: _builtins.int
+    DOWNLOADS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     type: _builtins.str
@@ -1485,6 +1486,10 @@ class NodeInfo(_message.Message):
     def conditions(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeCondition]:
         """The faults that the agent currently detects on the node. Since 0.5."""
 
+    @_builtins.property
+    def downloads(self) -> Global___DownloadReport:
+        """Unset if the agent does not report its downloads. The API does not return this field. Since 0.14."""
+
     def __init__(
         self,
         *,
@@ -1514,14 +1519,63 @@ class NodeInfo(_message.Message):
         conditions: _abc.Iterable[Global___NodeCondition] | None = ...,
         memory_reserve_mb: _builtins.int = ...,
         memory_used_percent: _builtins.int = ...,
+        downloads: Global___DownloadReport | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["capacity", b"capacity", "network", b"network"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["capacity", b"capacity", "downloads", b"downloads", "network", b"network"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "agent_id", b"agent_id", "boot_id", b"boot_id", "capabilities", b"capabilities", "capacity", b"capacity", "conditions", b"conditions", "devices", b"devices", "enrolled_at_ms", b"enrolled_at_ms", "executors", b"executors", "id", b"id", "incarnation", b"incarnation", "labels", b"labels", "memory_reserve_mb", b"memory_reserve_mb", "memory_used_percent", b"memory_used_percent", "metrics_address", b"metrics_address", "name", b"name", "network", b"network", "region", b"region", "restarting", b"restarting", "stale", b"stale", "trash", b"trash", "type", b"type", "unable", b"unable", "version", b"version", "volumes", b"volumes", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "agent_id", b"agent_id", "boot_id", b"boot_id", "capabilities", b"capabilities", "capacity", b"capacity", "conditions", b"conditions", "devices", b"devices", "downloads", b"downloads", "enrolled_at_ms", b"enrolled_at_ms", "executors", b"executors", "id", b"id", "incarnation", b"incarnation", "labels", b"labels", "memory_reserve_mb", b"memory_reserve_mb", "memory_used_percent", b"memory_used_percent", "metrics_address", b"metrics_address", "name", b"name", "network", b"network", "region", b"region", "restarting", b"restarting", "stale", b"stale", "trash", b"trash", "type", b"type", "unable", b"unable", "version", b"version", "volumes", b"volumes", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___NodeInfo: _TypeAlias = NodeInfo  # noqa: Y015
+
+@_typing.final
+class DownloadReport(_message.Message):
+    """The state of the downloads that a node was assigned. Each download is identified by a hash."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class ErrorsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    COMPLETED_FIELD_NUMBER: _builtins.int
+    ERRORS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def completed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def errors(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The error of each download that keeps failing."""
+
+    def __init__(
+        self,
+        *,
+        completed: _abc.Iterable[_builtins.str] | None = ...,
+        errors: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed", b"completed", "errors", b"errors"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DownloadReport: _TypeAlias = DownloadReport  # noqa: Y015
 
 @_typing.final
 class NodeCondition(_message.Message):
@@ -2038,6 +2092,26 @@ class VolumeRecord(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class EvacuatedAtMsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     NAMESPACE_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     ID_FIELD_NUMBER: _builtins.int
@@ -2058,6 +2132,7 @@ class VolumeRecord(_message.Message):
     HOSTNAMES_FIELD_NUMBER: _builtins.int
     OTHER_VERSION_FIELD_NUMBER: _builtins.int
     CHOSEN_AT_MS_FIELD_NUMBER: _builtins.int
+    EVACUATED_AT_MS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     """WORKLOAD.VOLUME.SLOT, or WORKLOAD.VOLUME if all tasks share it."""
@@ -2106,6 +2181,10 @@ class VolumeRecord(_message.Message):
 
     @_builtins.property
     def other_version(self) -> Global___OtherVersion: ...
+    @_builtins.property
+    def evacuated_at_ms(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """When the volume recently left a node because of a fault, keyed by node ID. Since 0.14."""
+
     def __init__(
         self,
         *,
@@ -2129,10 +2208,11 @@ class VolumeRecord(_message.Message):
         hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         other_version: Global___OtherVersion | None = ...,
         chosen_at_ms: _builtins.int = ...,
+        evacuated_at_ms: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["move", b"move", "other_version", b"other_version", "protection", b"protection", "restore", b"restore", "switch", b"switch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["admitted_releases", b"admitted_releases", "agent_id", b"agent_id", "chosen_at_ms", b"chosen_at_ms", "created_at_ms", b"created_at_ms", "database", b"database", "failovers", b"failovers", "hostnames", b"hostnames", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "other_version", b"other_version", "protection", b"protection", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id", "restore", b"restore", "snapshot_error", b"snapshot_error", "switch", b"switch", "undo_snapshots", b"undo_snapshots"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["admitted_releases", b"admitted_releases", "agent_id", b"agent_id", "chosen_at_ms", b"chosen_at_ms", "created_at_ms", b"created_at_ms", "database", b"database", "evacuated_at_ms", b"evacuated_at_ms", "failovers", b"failovers", "hostnames", b"hostnames", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "other_version", b"other_version", "protection", b"protection", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id", "restore", b"restore", "snapshot_error", b"snapshot_error", "switch", b"switch", "undo_snapshots", b"undo_snapshots"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3264,6 +3344,7 @@ class VolumeMove(_message.Message):
     FINAL_SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
     FOR_DRAIN_FIELD_NUMBER: _builtins.int
     FOR_SHUTDOWN_FIELD_NUMBER: _builtins.int
+    AWAITS_DOWNLOADS_FIELD_NUMBER: _builtins.int
     order: _builtins.str
     """Identifies the request. Volumes with the same value are moved together."""
     node_id: _builtins.str
@@ -3283,6 +3364,8 @@ class VolumeMove(_message.Message):
     """Whether the leader started the move to drain the volume's node."""
     for_shutdown: _builtins.bool
     """Whether the leader started the move because the volume's host is shutting down. Since 0.12."""
+    awaits_downloads: _builtins.bool
+    """Set while the tasks keep running because the target is downloading their images. Since 0.14."""
     def __init__(
         self,
         *,
@@ -3298,10 +3381,11 @@ class VolumeMove(_message.Message):
         final_snapshot_id: _builtins.str = ...,
         for_drain: _builtins.bool = ...,
         for_shutdown: _builtins.bool = ...,
+        awaits_downloads: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "copied_bytes", b"copied_bytes", "fault", b"fault", "final_snapshot_id", b"final_snapshot_id", "for_drain", b"for_drain", "for_shutdown", b"for_shutdown", "id", b"id", "incremental", b"incremental", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "awaits_downloads", b"awaits_downloads", "copied_bytes", b"copied_bytes", "fault", b"fault", "final_snapshot_id", b"final_snapshot_id", "for_drain", b"for_drain", "for_shutdown", b"for_shutdown", "id", b"id", "incremental", b"incremental", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5436,6 +5520,7 @@ class TaskDesired(_message.Message):
     BASELINE_REQUEST_FIELD_NUMBER: _builtins.int
     REQUIRED_PAGES_FIELD_NUMBER: _builtins.int
     DISCARDS_CONTAINER_FIELD_NUMBER: _builtins.int
+    NEXT_NODE_ID_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     namespace: _builtins.str
     workload: _builtins.str
@@ -5480,6 +5565,8 @@ class TaskDesired(_message.Message):
     """A folder sync may record which files the service has generated. Set only in assignments. Since 0.13."""
     discards_container: _builtins.bool
     """The agent removes the task's container as soon as the task has terminated, to free disk space. Since 0.14."""
+    next_node_id: _builtins.str
+    """The node that downloads the task's image before the task stops and is replaced there. Since 0.14."""
     @_builtins.property
     def spec(self) -> Global___TaskSpec: ...
     @_builtins.property
@@ -5555,10 +5642,11 @@ class TaskDesired(_message.Message):
         baseline_request: Global___BaselineRequest | None = ...,
         required_pages: _abc.Iterable[Global___Route] | None = ...,
         discards_container: _builtins.bool = ...,
+        next_node_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["baseline_request", b"baseline_request", "fence", b"fence", "prefetch", b"prefetch", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "baseline_request", b"baseline_request", "created_at_ms", b"created_at_ms", "desired", b"desired", "discards_container", b"discards_container", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "hostname", b"hostname", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "marks_generated_files", b"marks_generated_files", "namespace", b"namespace", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "required_pages", b"required_pages", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "reuses_container", b"reuses_container", "reverted_folder_digests", b"reverted_folder_digests", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "baseline_request", b"baseline_request", "created_at_ms", b"created_at_ms", "desired", b"desired", "discards_container", b"discards_container", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "hostname", b"hostname", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "marks_generated_files", b"marks_generated_files", "namespace", b"namespace", "next_node_id", b"next_node_id", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "required_pages", b"required_pages", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "reuses_container", b"reuses_container", "reverted_folder_digests", b"reverted_folder_digests", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
 
 from cloudless.core.model.node_condition import NodeCondition
 from cloudless.core.model.unknown_fields import Evolving
@@ -25,6 +26,14 @@ class StandbyDownload(Evolving):
     digest: str = ""
     image_pull_policy: ImagePullPolicy = ImagePullPolicy.IF_NOT_PRESENT
     generation: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DownloadReport(Evolving):
+    """The state of a node's downloads, by their keys. A download that is not listed is still in progress."""
+
+    completed: tuple[str, ...] = ()
+    errors: Mapping[str, str] = field(default_factory=dict)
 
 
 def redact_download_failure(condition: NodeCondition) -> NodeCondition:

@@ -78,6 +78,7 @@ class VolumeMove(Evolving):
 
     An `incremental` move copies snapshots of a protected volume, whose tasks run until `final_snapshot_id` is set.
     The leader sets `for_drain` or `for_shutdown` if it starts the move because the node is draining or shutting down.
+    While `awaits_downloads` is set, the tasks keep running because the target does not have their images yet.
     """
 
     order: str
@@ -92,6 +93,7 @@ class VolumeMove(Evolving):
     final_snapshot_id: str = ""
     for_drain: bool = False
     for_shutdown: bool = False
+    awaits_downloads: bool = False
 
 
 class RestorePhase(Enum):
@@ -182,6 +184,7 @@ class VolumeRecord(Record):
     workload cannot start because the snapshot that it requires has failed.
     `hostnames` has the host names of the replicas that write to the volume, keyed by `WORKLOAD/SLOT`.
     `chosen_at_ms` is when a user first replaced the data on purpose, or 0 if the data may have started empty.
+    `evacuated_at_ms` has the times at which the volume recently left nodes because of a fault, keyed by node ID.
 
     Two fields apply only to image volumes (`core.volumes.image_volumes`). `database` is the kind of database that the
     volume contains. `replaced_id` is the directory that was left on another node when this volume was created empty.
@@ -207,6 +210,7 @@ class VolumeRecord(Record):
     other_version: OtherVersion | None = None
     hostnames: Mapping[str, str] = field(default_factory=dict)
     chosen_at_ms: int = 0
+    evacuated_at_ms: Mapping[str, int] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
