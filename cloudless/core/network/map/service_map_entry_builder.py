@@ -34,6 +34,7 @@ from cloudless.core.model.node_condition import find_shutdown
 from cloudless.core.model.service import NetworkNames
 from cloudless.core.network.encryption.tunnel_plan import to_mapped
 from cloudless.core.network.encryption.tunnel_status import get_tunnel
+from cloudless.core.network.maintenance.lookup import map_maintenance
 from cloudless.core.network.map.compose_defaults import find_project_name, resolve_names, resolve_traffic_before_ready
 from cloudless.core.network.map.service_map_entries import (
     COORDINATORS,
@@ -84,7 +85,8 @@ def list_affected_keys(view: View, stored_key: str) -> tuple[str, ...]:
     if stored_key == keys.NETWORK:
         return (SETTINGS, *(NODES + node_id for node_id in view.nodes))
     parsed = keys.parse(stored_key)
-    if parsed is not None and parsed.kind is Kind.VOLUME:  # A volume records the host names of its replicas.
+    # A volume records the host names of its replicas.
+    if parsed is not None and parsed.kind in (Kind.VOLUME, Kind.MAINTENANCE):
         return tuple(service_key(*ref) for ref in view.workloads if ref[0] == parsed.parts[0])
     if parsed is None or parsed.kind not in _PREFIX_OF_KIND:
         return ()
@@ -106,7 +108,7 @@ def derive_entry(view: View, key: str, domain: str, coordinators: Mapping[str, s
         return MapEntry(key=key, stopping=_find_stopping_task(view, name))
     if key.startswith(SERVICES):
         ref = name.split("/")
-        stored = (keys.workload(*ref), keys.service_address(*ref))
+        stored = (keys.workload(*ref), keys.service_address(*ref), keys.maintenance(ref[0]))
         return _mark_if_unreadable(view, derive_service(view, *ref), *stored)
     if key.startswith(NODES):
         stored_node = (keys.node_spec(name), keys.node_info(name), keys.node_status(name))
@@ -242,6 +244,7 @@ def derive_service(view: View, namespace: str, name: str) -> MapEntry:
             names=_add_hostnames(view, record, resolve_names(record)),
             compose_project=find_project_name(record),
             traffic_before_ready=resolve_traffic_before_ready(record),
+            maintenance=map_maintenance(view, record),
             should_run=_should_run(record),
             dependencies=tuple(dependency.workload for dependency in record.spec.after),
         ),
