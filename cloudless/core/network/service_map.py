@@ -174,9 +174,11 @@ class ProxySecrets(Evolving):
 
     `challenges` maps each ACME HTTP-01 token to its response. `logins` maps each "namespace/secret" that a route
     references to `user:hash` lines with bcrypt hashes. A route whose secret is missing denies all requests.
+    `error_pages` maps each "namespace/config" that a route references to its HTML.
     """
 
     certificates: tuple[ProxyCertificate, ...] = ()
     challenges: Mapping[str, str] = field(default_factory=dict)
     logins: Mapping[str, str] = field(default_factory=dict, repr=False)
     console: ProxyConsole | None = None
+    error_pages: Mapping[str, str] = field(default_factory=dict, repr=False)

@@ -36,6 +36,7 @@ class ServedRoute:
     refused: bool = False
     auth_upstream: str = ""
     identity_headers: tuple[str, ...] | None = None
+    maintenance_allow_from: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,6 +72,7 @@ def plan_proxy(services: ServiceMap, secrets: ProxySecrets, node_id: str) -> tup
             logins=secrets.logins.get(f"{service.namespace}/{route.basic_auth}", ""),
             auth_upstream=next(iter(_map_auth_upstream(services, service, route)), ""),
             identity_headers=_list_identity_headers(service),
+            maintenance_allow_from=service.maintenance.allow_from if service.maintenance else (),
         )
         for service in (services.services if node.proxy else ())
         for route in map(unlock, service.routes)
