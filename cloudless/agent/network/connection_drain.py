@@ -9,6 +9,9 @@ The coordinator's confirmation does not cover this node. The agent's own entry f
 so the agent can acknowledge the revision while its components still list the task. The drain therefore also waits for
 the local components. The proxy has counted a task's requests only once it has applied the removal.
 
+A task at the start of a planned gap is also busy while the services that depend on it have requests in flight (see
+`core.network.map.planned_gaps`).
+
 The last task behind a published port is stopped without a delay, because no other task could take its connections.
 This does not apply if the service has or had routes. A proxy may still have requests in flight after an update has
 removed the last route.
@@ -24,6 +27,7 @@ from contextlib import contextmanager
 from loguru import logger
 
 from cloudless.agent.network.change_notifier import ChangeNotifier
+from cloudless.agent.network.gap_monitor import GapMonitor
 from cloudless.agent.network.local_service_map import LocalMap
 from cloudless.agent.network.service_map_applier import MapApplier
 from cloudless.core.network.map.local_task_endpoints import find_drain_s, find_request_wait_s
@@ -43,18 +47,29 @@ class ConnectionDrain:
     """
 
     def __init__(
-        self, local_map: LocalMap, applier: MapApplier, changes: ChangeNotifier, find_unanswered_s: Callable[[], float]
+        self,
+        local_map: LocalMap,
+        applier: MapApplier,
+        changes: ChangeNotifier,
+        gaps: GapMonitor,
+        find_unanswered_s: Callable[[], float],
     ) -> None:
         self.outcomes = Counter({"drained": 0, "timeout": 0})
-        self.locally_busy_task_ids: frozenset[str] = frozenset()
         self._local_map = local_map
         self._applier = applier
         self._changes = changes
+        self._gaps = gaps
         self._find_unanswered_s = find_unanswered_s
         self._awaited: list[int] = []
         self._draining: list[str] = []
         self._propagated_revision = 0
         self._busy_task_ids: frozenset[str] = frozenset()
+        self._proxied_task_ids: frozenset[str] = frozenset()
+
+    @property
+    def locally_busy_task_ids(self) -> frozenset[str]:
+        """Return the tasks, on any node, that the requests in flight from this node's proxy still need."""
+        return self._proxied_task_ids | self._gaps.list_needed_tasks(self._proxied_task_ids)
 
     @property
     def awaited_revision(self) -> int:
@@ -74,7 +89,7 @@ class ConnectionDrain:
 
     def set_locally_busy_tasks(self, task_ids: frozenset[str]) -> None:
         """Record the tasks, on any node, for which this node's proxy still has requests in flight."""
-        self.locally_busy_task_ids = task_ids
+        self._proxied_task_ids = task_ids
         self._changes.notify()
 
     def is_draining(self, task_id: str) -> bool:

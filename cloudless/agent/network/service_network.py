@@ -21,13 +21,15 @@ from loguru import logger
 from cloudless.agent.network.change_notifier import ChangeNotifier
 from cloudless.agent.network.component_interface import NetworkParts
 from cloudless.agent.network.connection_drain import ConnectionDrain
+from cloudless.agent.network.gap_monitor import GapMonitor
 from cloudless.agent.network.local_service_map import LocalMap, PendingUpdate
 from cloudless.agent.network.service_map_applier import MapApplier
 from cloudless.agent.network.service_map_disk_cache import MapFiles
 from cloudless.agent.tasks.lifecycle_hooks import TaskHooks
 from cloudless.core.model import Instance, NodeCondition, NodeNetwork, Port, TaskDesired
 from cloudless.core.network.kernel.forwarding_rules import list_published
-from cloudless.core.network.map.local_task_endpoints import derive_local_entry
+from cloudless.core.network.map.local_task_endpoints import derive_local_entry, derive_local_stop
+from cloudless.core.network.map.service_map_entries import MapEntry
 from cloudless.core.network.proxy.served_routes import ServedRoute
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.errors import ExecutorError, ExecutorUnavailable
@@ -49,7 +51,8 @@ class ServiceNetwork(TaskHooks):
         self.local_map = LocalMap()
         self.changes = ChangeNotifier()
         self.applier = MapApplier(self.local_map, self.changes, clock)
-        self.drain = ConnectionDrain(self.local_map, self.applier, self.changes, find_unanswered_s)
+        self.gaps = GapMonitor(self.local_map.assembly, self.applier, self.changes, clock)
+        self.drain = ConnectionDrain(self.local_map, self.applier, self.changes, self.gaps, find_unanswered_s)
         self.files: MapFiles | None = None
         self._host = host
         self._on_changed = on_changed
@@ -78,6 +81,8 @@ class ServiceNetwork(TaskHooks):
         async with asyncio.TaskGroup() as group:
             group.create_task(self.applier.run(), name="network-parts")
             group.create_task(self._report_failures(), name="network-faults")
+            if self._parts.proxy is not None:
+                group.create_task(self.gaps.run(), name="network-gaps")
             for monitor in self._parts.monitors:
                 group.create_task(monitor.run(), name="network-conditions")
             if self.files is not None:
@@ -199,12 +204,16 @@ class ServiceNetwork(TaskHooks):
             logger.opt(exception=error).error("cannot forward the automatically detected container ports")
 
     def after_step(self, task: LocalTask) -> None:
-        if self.local_map.assembly.apply_local_entry(task.id, derive_local_entry(task, self._host)):
-            self.applier.record_change()
+        self._set_local_entries(task.id, derive_local_entry(task, self._host), derive_local_stop(task, self._host))
 
     async def before_stop(self, task: LocalTask) -> None:
         await self.drain.wait(task)
 
     def forget(self, task_id: str) -> None:
-        if self.local_map.assembly.apply_local_entry(task_id, None):
+        self._set_local_entries(task_id, None, None)
+
+    def _set_local_entries(self, task_id: str, entry: MapEntry | None, stop: MapEntry | None) -> None:
+        has_new_entry = self.local_map.assembly.apply_local_entry(task_id, entry)
+        has_new_stop = self.local_map.assembly.apply_local_stop(task_id, stop)
+        if has_new_entry or has_new_stop:
             self.applier.record_change()

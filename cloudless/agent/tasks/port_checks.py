@@ -44,7 +44,7 @@ async def check_port(host: str, task: LocalTask, port: Port) -> PortFailure | No
     in_container = _has_own_network(task)
     listening, on_loopback = await asyncio.to_thread(_list_tcp_ports, task.pid if in_container else None)
     close_wait_s = CLOSE_WAIT_S if number in listening else UNCONFIRMED_CLOSE_WAIT_S
-    if await _accepts_connection(host, host_port, close_wait_s if in_container else 0.0):
+    if await accepts_connection(host, host_port, close_wait_s if in_container else 0.0):
         return None
     message, hint = explain_connection_failure(
         port, number, in_container=in_container, listening=listening, on_loopback=on_loopback
@@ -82,7 +82,7 @@ class PortWatch:
             return await asyncio.to_thread(list_open_ports, host, self._task) - self._open_ports
         # The socket tables of a host can be large, so a connection attempt is cheaper than reading them.
         closed = set(self._task.ports.values()) - self._open_ports
-        return {port for port in closed if await _accepts_connection(host, port, 0.0)}
+        return {port for port in closed if await accepts_connection(host, port, 0.0)}
 
 
 def list_open_ports(host: str, task: LocalTask) -> set[int]:
@@ -104,7 +104,7 @@ def _has_own_network(task: LocalTask) -> bool:
     return task.desired.spec.executor is ExecutorKind.DOCKER and not task.desired.spec.container.host_network
 
 
-async def _accepts_connection(host: str, port: int, close_wait_s: float) -> bool:
+async def accepts_connection(host: str, port: int, close_wait_s: float) -> bool:
     try:
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
             reader, writer = await asyncio.open_connection(host, port)

@@ -66,7 +66,8 @@ class MappedService(Evolving):
     see `network_membership`. For `drain_timeout_s`, see `ServiceSpec`.
 
     `tasks` are ready. If `traffic_before_ready` is true and no ready task is on a reachable node, `unready_tasks` lists
-    the other running tasks on reachable nodes. `compose_project` is empty unless the workload belongs to a project.
+    the other running tasks on reachable nodes. At the start of a planned gap, it lists the tasks that are stopping.
+    `compose_project` is empty unless the workload belongs to a project.
 
     `should_run` is false if the workload is stopped or only has scheduled runs. `dependencies` are the workloads of the
     same namespace that it starts after. For `awaits_dependency`, see `map.planned_gaps`.

@@ -5,7 +5,11 @@ from __future__ import annotations
 from cloudless.core.model import TaskState
 from cloudless.core.model.service import resolve_drain_timeout_s
 from cloudless.core.network.map.service_map_entries import TASKS, MapEntry
-from cloudless.core.network.map.service_map_entry_builder import build_task_entry, build_unready_task_entry
+from cloudless.core.network.map.service_map_entry_builder import (
+    build_stopping_entry,
+    build_task_entry,
+    build_unready_task_entry,
+)
 from cloudless.core.network.service_map import MappedService
 from cloudless.core.tasks.disconnect_timeout import is_fenced
 from cloudless.core.tasks.state_machine_types import LocalTask
@@ -23,6 +27,18 @@ def derive_local_entry(task: LocalTask, host: str) -> MapEntry:
         if not task.unhealthy:  # otherwise the attempt is being stopped
             return build_unready_task_entry(task.desired, host, task.ports)
     return MapEntry(key=TASKS + task.id)
+
+
+def derive_local_stop(task: LocalTask, host: str) -> MapEntry | None:
+    """Build the entry for a task on this node whose stop starts a planned gap. Return None for every other task."""
+    is_running = task.state in (TaskState.RUNNING, TaskState.STOPPING) and task.started_at_ms
+    if not is_running or task.desired.given_up or task.fence_expired or is_fenced(task):
+        return None
+    is_planned = task.interrupted or task.desired.restart_attempt == task.attempt or (task.ready and not task.wanted)
+    if not is_planned:
+        return None
+    entry = build_stopping_entry(task.desired, host, task.ports, is_planned=True)
+    return entry if entry.starts_gap else None
 
 
 def find_drain_s(task: LocalTask, unanswered_s: float, limit_s: float = DRAIN_MAX_S) -> float:

@@ -7,11 +7,12 @@ reachable sends no traffic to a task that has not restarted, and reaches its oth
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 from cloudless.core.model.network.encryption import ON
 from cloudless.core.network.encryption.tunnel_plan import is_tunnel_address
+from cloudless.core.network.map.planned_gaps import has_routed_dependent, list_dependencies, list_routed_neighbors
 from cloudless.core.network.map.replaced_tasks import list_stopped_on_dead_nodes, list_superseded
 from cloudless.core.network.map.service_map_entries import (
     NODES,
@@ -27,9 +28,13 @@ from cloudless.core.network.service_map import MappedService, MappedTask, Servic
 
 
 class MapAssembly:
-    """Collects map entries and builds service maps that reuse the objects for unchanged parts."""
+    """Collects map entries and builds service maps that reuse the objects for unchanged parts.
+
+    `gaps` holds the keys of the services that are in a planned gap, as of the last `build`. See `planned_gaps`.
+    """
 
     def __init__(self) -> None:
+        self.gaps: set[str] = set()
         self._received: dict[str, MapEntry] = {}
         self._local: dict[str, MapEntry] = {}
         self._hosts: dict[str, MapEntry] = {}
@@ -76,6 +81,27 @@ class MapAssembly:
         """
         return self._set(self._local, TASKS + task_id, entry)
 
+    def apply_local_stop(self, task_id: str, entry: MapEntry | None) -> bool:
+        """Like `apply_local_entry`, for the entry of a task that is stopping."""
+        return self._set(self._local, STOPPING_TASKS + task_id, entry)
+
+    def get_built_service(self, key: str) -> MappedService | None:
+        """Return a service with its tasks, as of the last `build`."""
+        return self._services.get(key)
+
+    def end_gap(self, key: str) -> None:
+        self.gaps.discard(key)
+        self._stale.update((key, *list_routed_neighbors(self._received, key)))
+
+    def list_needed_tasks(self, busy_task_ids: Iterable[str], gaps: set[str]) -> set[str]:
+        """Return the stopping tasks of the services in `gaps` that the requests to the given tasks may still use."""
+        needed_services: set[str] = set()
+        for task_id in busy_task_ids:
+            if entry := self._received.get(TASKS + task_id) or self._stopping.get(STOPPING_TASKS + task_id):
+                needed_services |= list_dependencies(self._received, entry.service_key) & gaps
+        outgoing = (entry for key in sorted(needed_services) for entry in self._list_outgoing(key))
+        return {entry.stopping.id for entry in outgoing if entry.stopping}
+
     def build(self, revision: int) -> ServiceMap:
         """Return the current service map.
 
@@ -83,6 +109,8 @@ class MapAssembly:
         """
         built = self._with_hosts(self._built) if self._hosts_stale else self._built
         self._hosts_stale = False
+        for key in sorted(self._stale):
+            self._update_gap(key)
         changed = [key for key in sorted(self._stale) if self._rebuild_service(key)]
         self._stale.clear()
         if changed:
@@ -108,6 +136,7 @@ class MapAssembly:
             self._move_task(before, after)
         elif key.startswith(STOPPING_TASKS):
             _put(self._stopping, key, after)
+            self._stale.update(entry.service_key for entry in (before, after) if entry and entry.starts_gap)
         elif key.startswith(SERVICES):
             self._stale.add(key)
         else:
@@ -160,6 +189,30 @@ class MapAssembly:
             running = (entry.task or entry.unready_task for entry in tasks.values())
             if any(task is not None and task.node_id in changed_nodes for task in running):
                 self._stale.add(key)
+        if changed_nodes:
+            self._stale.update(self.gaps)
+
+    def _update_gap(self, key: str) -> None:
+        entry = self._received.get(key)
+        if entry is None or entry.service is None or not entry.service.should_run:
+            if key in self.gaps:
+                self.end_gap(key)
+        elif key not in self.gaps and self._starts_gap(entry):
+            self.gaps.add(key)
+            self._stale.update(list_routed_neighbors(self._received, key))
+
+    def _starts_gap(self, service: MapEntry) -> bool:
+        if not self._list_outgoing(service.key):
+            return False
+        ready = (entry.task for entry in self._list_backends(service, lambda entry: entry.task))
+        has_ready_task = any(task and task.node_id not in self._unresponsive for task in ready)
+        return not has_ready_task and has_routed_dependent(self._received, service.key)
+
+    def _list_outgoing(self, key: str) -> list[MapEntry]:
+        """Return the entries of a service's tasks that are being stopped on purpose, on responsive nodes."""
+        entries = (entry for entry in self._stopping.values() if entry.starts_gap and entry.service_key == key)
+        responsive = (entry for entry in entries if entry.stopping and entry.stopping.node_id not in self._unresponsive)
+        return sorted(responsive, key=lambda entry: entry.key)
 
     def _rebuild_service(self, key: str) -> bool:
         """Rebuild one service in the service map, and return whether the service changed. The service is built from its
@@ -176,8 +229,10 @@ class MapAssembly:
             backends = self._omit_replacements(backends)
         tasks = tuple(self._adapt_task(backend.task, backend, entry) for backend in backends if backend.task)
         service = replace(entry.service, tasks=tasks)
-        if service.traffic_before_ready and all(task.doubtful for task in tasks):
+        if all(task.doubtful for task in tasks):
             service = replace(service, unready_tasks=self._list_unready_tasks(entry))
+        if self.gaps and service.routes and not self.gaps.isdisjoint(list_dependencies(self._received, key)):
+            service = replace(service, awaits_dependency=True)
         service = add_discovered(service) if service.discovers_ports else service
         if service == self._services.get(key):
             return False
@@ -192,9 +247,12 @@ class MapAssembly:
         return [entry for entry in backends if serving.get(entry.replica, entry.generation) == entry.generation]
 
     def _list_unready_tasks(self, service: MapEntry) -> tuple[MappedTask, ...]:
-        """Return the tasks of a service that run on responsive nodes and are not ready."""
-        entries = self._list_backends(service, lambda entry: entry.unready_task)
-        tasks = (self._adapt_task(entry.unready_task, entry, service) for entry in entries if entry.unready_task)
+        """Return the tasks on responsive nodes that receive connections while a service has no ready task."""
+        entries = self._list_outgoing(service.key) if service.key in self.gaps else []
+        if not entries and service.service and service.service.traffic_before_ready:
+            entries = self._list_backends(service, lambda entry: entry.unready_task)
+        listed = ((entry.stopping or entry.unready_task, entry) for entry in entries)
+        tasks = (self._adapt_task(task, entry, service) for task, entry in listed if task)
         return tuple(task for task in tasks if not task.doubtful)
 
     def _list_backends(self, service: MapEntry, is_selected: Callable[[MapEntry], object]) -> list[MapEntry]:

@@ -42,9 +42,9 @@ class MapEntry(Evolving):
     that serves traffic (0 means any other generation). `declared_ports` come from the template of the service or of the
     task, which may use different names for the same ports. `replica` is the task's slot plus one, or 0 if unknown.
 
-    `stopping` is a task that was asked to stop and may still have connections. Its entry has a separate key, because
-    agents wait for the removal of the task's regular entry before they stop the task. For `starts_gap`, see
-    `planned_gaps`.
+    `stopping` is a task that was asked to stop or to restart and may still have connections. Its entry has a separate
+    key, because agents wait for the removal of the task's regular entry before they stop the task. `starts_gap` means
+    that the stop is planned and the task has a volume (see `planned_gaps`).
 
     A running task that is not ready is stored in `unready_task` instead of `task`, so that older agents ignore it.
 

@@ -36,6 +36,7 @@ from cloudless.core.network.encryption.tunnel_plan import to_mapped
 from cloudless.core.network.encryption.tunnel_status import get_tunnel
 from cloudless.core.network.maintenance.lookup import map_maintenance
 from cloudless.core.network.map.compose_defaults import find_project_name, resolve_names, resolve_traffic_before_ready
+from cloudless.core.network.map.planned_gaps import is_stateful_server
 from cloudless.core.network.map.service_map_entries import (
     COORDINATORS,
     NODES,
@@ -56,7 +57,7 @@ from cloudless.core.tasks.discovered_ports import discovers_ports, list_discover
 from cloudless.core.versions import has_reached
 
 if TYPE_CHECKING:
-    from cloudless.core.state.cluster_view import View
+    from cloudless.core.state.cluster_view import Task, View
 
 _PREFIX_OF_KIND = {
     Kind.TASK_DESIRED: TASKS,
@@ -75,7 +76,7 @@ def list_keys(view: View) -> Iterator[str]:
     yield from list_affected_keys(view, keys.NETWORK)
     yield from (service_key(*ref) for ref in view.workloads)
     yield from (TASKS + task_id for task_id in view.tasks)
-    yield from (STOPPING_TASKS + task_id for task_id, task in view.tasks.items() if not task.wanted)
+    yield from (STOPPING_TASKS + task_id for task_id, task in view.tasks.items() if _is_stopping(view, task))
     for stored_key in view.quarantined:
         yield from list_affected_keys(view, stored_key)
 
@@ -91,7 +92,7 @@ def list_affected_keys(view: View, stored_key: str) -> tuple[str, ...]:
     if parsed is None or parsed.kind not in _PREFIX_OF_KIND:
         return ()
     prefix, name = _PREFIX_OF_KIND[parsed.kind], "/".join(parsed.parts)
-    if prefix == TASKS and (name not in view.tasks or not view.tasks[name].wanted):
+    if prefix == TASKS:
         return (TASKS + name, STOPPING_TASKS + name)
     return (prefix + name,)
 
@@ -105,7 +106,7 @@ def derive_entry(view: View, key: str, domain: str, coordinators: Mapping[str, s
     if key.startswith(TASKS):
         return _mark_if_unreadable(view, _derive_task(view, name), keys.task_desired(name), keys.task_observed(name))
     if key.startswith(STOPPING_TASKS):
-        return MapEntry(key=key, stopping=_find_stopping_task(view, name))
+        return _derive_stopping_task(view, name)
     if key.startswith(SERVICES):
         ref = name.split("/")
         stored = (keys.workload(*ref), keys.service_address(*ref), keys.maintenance(ref[0]))
@@ -143,6 +144,13 @@ def build_unready_task_entry(desired: TaskDesired, host: str, ports: Mapping[str
         return MapEntry(key=TASKS + desired.id)
     entry = build_task_entry(desired, host, ports)
     return replace(entry, task=None, unready_task=entry.task)
+
+
+def build_stopping_entry(desired: TaskDesired, host: str, ports: Mapping[str, int], *, is_planned: bool) -> MapEntry:
+    """Return the map entry for a task that was asked to stop or to restart, and may still have connections."""
+    entry = build_task_entry(desired, host, ports)
+    starts_gap = is_planned and entry.task is not None and is_stateful_server(desired, ports)
+    return replace(entry, key=STOPPING_TASKS + desired.id, task=None, stopping=entry.task, starts_gap=starts_gap)
 
 
 def map_ports(spec: WorkloadSpec) -> tuple[MappedPort, ...]:
@@ -301,8 +309,25 @@ def _derive_task(view: View, task_id: str) -> MapEntry:
     return build_entry(task.desired, task.observed.host, task.observed.ports)
 
 
-def _find_stopping_task(view: View, task_id: str) -> MappedTask | None:
+def _derive_stopping_task(view: View, task_id: str) -> MapEntry:
     task = view.tasks.get(task_id)
-    if task is None or task.wanted or task.ended or task.observed is None or not task.observed.ports:
-        return None
-    return build_task_entry(task.desired, task.observed.host, task.observed.ports).task
+    if task is None or task.observed is None or not task.observed.ports or not _is_stopping(view, task):
+        return MapEntry(key=STOPPING_TASKS + task_id)
+    is_running = task.observed.state in (TaskState.RUNNING, TaskState.STOPPING)
+    is_planned = is_running and not task.desired.given_up and (task.observed.ready or _is_interrupted(view, task))
+    return build_stopping_entry(task.desired, task.observed.host, task.observed.ports, is_planned=is_planned)
+
+
+def _is_stopping(view: View, task: Task) -> bool:
+    return not task.ended and (not task.wanted or _is_interrupted(view, task))
+
+
+def _is_interrupted(view: View, task: Task) -> bool:
+    """Return whether the running attempt is ending because of a requested restart or a shutdown of its host."""
+    observed = task.observed
+    if observed is None or observed.state not in (TaskState.RUNNING, TaskState.STOPPING):
+        return False
+    if task.desired.restart_attempt == observed.attempt > 0:
+        return True
+    node = None if observed.ready else view.nodes.get(task.desired.node_id)
+    return node is not None and node.info is not None and find_shutdown(node.info.conditions) is not None
