@@ -53,6 +53,14 @@ def info(client: Any) -> Any:
     return client.info()
 
 
+@pytest.fixture(autouse=True)
+def ignore_earlier_threads() -> None:
+    """A thread that an earlier test has abandoned runs until its socket times out, and must not be counted."""
+    for thread in threading.enumerate():
+        if thread.name == "docker":
+            thread.name = "abandoned"
+
+
 def threads() -> int:
     return sum(thread.name == "docker" for thread in threading.enumerate())
 
@@ -256,7 +264,7 @@ async def test_a_stream_is_read_item_by_item_and_its_thread_ends_with_its_reader
             if len(seen) == 3:
                 break
         assert seen == [0, 1, 2]
-        assert threads() == 1
+        await until(lambda: threads() == 1)  # A thread that has delivered its result may still be exiting.
     await until(lambda: threads() == 0)
 
 
@@ -308,7 +316,7 @@ async def test_containers_that_the_engine_does_not_answer_about_hold_up_no_other
     # As probes, stops and waits do: several calls about each of them.
     asked = [asyncio.create_task(inspect(name)) for name in sorted(scripted.stuck) * 3]
     await until(lambda: slow == scripted.stuck)
-    assert threads() == len(scripted.stuck), "one for each, however much is asked about it"
+    await until(lambda: threads() == len(scripted.stuck))  # One for each, however many calls concern it.
     assert (await inspect(well))["Id"] == well
     assert not any(call.done() for call in asked)
     for call in asked:
