@@ -153,7 +153,8 @@ VERSION_ACCESS = "0.13"
 WAL_STREAMING = "0.13"
 
 FILE_ROLLBACKS = "0.14"
-"""A release records how long its services needed to start before it."""
+"""A release records how long its services needed to start before it, and a folder sync records the changes that a
+rollback must keep."""
 PENDING_UPLOADS = "0.14"
 """The uploads of `compose up` become the newest versions only in the transaction of its release."""
 TRIAL_CLONES = "0.14"

@@ -88,13 +88,14 @@ def sync_folder(
     mounted: Collection[str] = (),
     *,
     marks_generated: bool = True,
+    marks_preexisting: bool = True,
     reverted: Collection[str] = (),
 ) -> list[str]:
     """Copy a version of an uploaded folder into a persistent volume. Return the paths that were not updated. Raises
     OSError.
 
-    `mounted` lists the files that tasks may have mounted individually. `marks_generated` needs `GENERATED_FILES`.
-    `reverted` has the digests of the versions that `target` rolls back.
+    `mounted` lists the files that tasks may have mounted individually. `marks_generated` needs `GENERATED_FILES`,
+    and `marks_preexisting` needs `FILE_ROLLBACKS`. `reverted` has the digests of the versions that `target` rolls back.
     """
     applied, new = read_sync_state(volume), adjust_permissions(target.index)
     if not applied.index and not os.listdir(volume):  # a new claim, whose mode and owner are still the defaults
@@ -120,7 +121,8 @@ def sync_folder(
     changed = find_changed(before, new)
     disk = tree.observe(changed, new)
     plan = plan_folder(changed, new, disk)
-    preexisting = _update_preexisting(applied, changed, list_already_applied(changed, new, disk))
+    already_applied = list_already_applied(changed, new, disk) if marks_preexisting else set()
+    preexisting = _update_preexisting(applied, changed, already_applied)
     _write(volume, replace(applied, begun=tuple(dict.fromkeys((*applied.begun, new))), preexisting=preexisting))
     changed_concurrently = tree.apply_plan(plan, read, mounted)
     since_ms = max(target.since_ms, applied.since_ms)

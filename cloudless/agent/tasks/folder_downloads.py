@@ -130,6 +130,7 @@ class TaskFolders:
                 self._read,
                 mounted,
                 marks_generated=desired.marks_generated_files,
+                marks_preexisting=desired.marks_preexisting_changes,
                 reverted=desired.reverted_folder_digests,
             )
         except OSError as error:

@@ -77,9 +77,12 @@ def _to_assignment(view: View, task: Task) -> TaskDesired:
     if is_drill(view):
         desired = replace(desired, spec=isolate_task(desired.spec))
     if any(volume.folder and volume.persistent for volume in desired.spec.volumes):
-        is_enabled = has_reached(feature_level_of(view), feature_gates.GENERATED_FILES)
-        reverted = list_reverted_folders(view, desired.namespace, desired.spec)
-        desired = replace(desired, marks_generated_files=is_enabled, reverted_folder_digests=reverted)
+        desired = replace(
+            desired,
+            marks_generated_files=has_reached(feature_level_of(view), feature_gates.GENERATED_FILES),
+            marks_preexisting_changes=has_reached(feature_level_of(view), feature_gates.FILE_ROLLBACKS),
+            reverted_folder_digests=list_reverted_folders(view, desired.namespace, desired.spec),
+        )
     workload = view.workloads.get((desired.namespace, desired.workload))
     if workload is None or not keeps_image_volumes(workload.record):
         return desired

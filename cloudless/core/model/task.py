@@ -171,8 +171,8 @@ class TaskDesired(Record):
     - `next_node_id` is the node that downloads the task's image before the task stops and is replaced there.
 
     `keeps_image_volumes` (`core.volumes.image_volumes`), `resumes` and `reuses_container`
-    (`core.tasks.writable_layer_reuse`), `marks_generated_files` and `reverted_folder_digests`
-    (`agent.state.folder_sync`) are set only in the assignment that an agent receives.
+    (`core.tasks.writable_layer_reuse`), `marks_generated_files`, `marks_preexisting_changes` and
+    `reverted_folder_digests` (`agent.state.folder_sync`) are set only in the assignment that an agent receives.
     """
 
     id: str
@@ -207,6 +207,7 @@ class TaskDesired(Record):
     hostname: str = ""
     reuses_container: bool = False
     marks_generated_files: bool = False
+    marks_preexisting_changes: bool = False
     reverted_folder_digests: tuple[str, ...] = ()
     baseline_request: BaselineRequest | None = None
     required_pages: tuple[Route, ...] = ()

@@ -5517,6 +5517,7 @@ class TaskDesired(_message.Message):
     REUSES_CONTAINER_FIELD_NUMBER: _builtins.int
     MARKS_GENERATED_FILES_FIELD_NUMBER: _builtins.int
     REVERTED_FOLDER_DIGESTS_FIELD_NUMBER: _builtins.int
+    MARKS_PREEXISTING_CHANGES_FIELD_NUMBER: _builtins.int
     BASELINE_REQUEST_FIELD_NUMBER: _builtins.int
     REQUIRED_PAGES_FIELD_NUMBER: _builtins.int
     DISCARDS_CONTAINER_FIELD_NUMBER: _builtins.int
@@ -5563,6 +5564,8 @@ class TaskDesired(_message.Message):
     """A restart may start the task's previous container again. Set only in assignments. Since 0.13."""
     marks_generated_files: _builtins.bool
     """A folder sync may record which files the service has generated. Set only in assignments. Since 0.13."""
+    marks_preexisting_changes: _builtins.bool
+    """A folder sync may record which changes the service made first. Set only in assignments. Since 0.14."""
     discards_container: _builtins.bool
     """The agent removes the task's container as soon as the task has terminated, to free disk space. Since 0.14."""
     next_node_id: _builtins.str
@@ -5639,6 +5642,7 @@ class TaskDesired(_message.Message):
         reuses_container: _builtins.bool = ...,
         marks_generated_files: _builtins.bool = ...,
         reverted_folder_digests: _abc.Iterable[_builtins.str] | None = ...,
+        marks_preexisting_changes: _builtins.bool = ...,
         baseline_request: Global___BaselineRequest | None = ...,
         required_pages: _abc.Iterable[Global___Route] | None = ...,
         discards_container: _builtins.bool = ...,
@@ -5646,7 +5650,7 @@ class TaskDesired(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["baseline_request", b"baseline_request", "fence", b"fence", "prefetch", b"prefetch", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "baseline_request", b"baseline_request", "created_at_ms", b"created_at_ms", "desired", b"desired", "discards_container", b"discards_container", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "hostname", b"hostname", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "marks_generated_files", b"marks_generated_files", "namespace", b"namespace", "next_node_id", b"next_node_id", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "required_pages", b"required_pages", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "reuses_container", b"reuses_container", "reverted_folder_digests", b"reverted_folder_digests", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "baseline_request", b"baseline_request", "created_at_ms", b"created_at_ms", "desired", b"desired", "discards_container", b"discards_container", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "hostname", b"hostname", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "marks_generated_files", b"marks_generated_files", "marks_preexisting_changes", b"marks_preexisting_changes", "namespace", b"namespace", "next_node_id", b"next_node_id", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "required_pages", b"required_pages", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "reuses_container", b"reuses_container", "reverted_folder_digests", b"reverted_folder_digests", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -19,10 +19,12 @@ def test_a_skipped_copy_does_not_hide_a_folder_warning(tmp_path):
     assert report.message == "the copy was skipped; a file was kept"
 
 
-@pytest.mark.parametrize(("level", "expected"), [("0.12", False), ("0.13", True)])
-def test_the_assignment_enables_the_marking_of_generated_files(level, expected):
+@pytest.mark.parametrize(
+    ("level", "expected"), [("0.12", (False, False)), ("0.13", (True, False)), ("0.14", (True, True))]
+)
+def test_the_assignment_enables_the_optional_keys_of_the_sync_state(level, expected):
     stage = ContainerStage.deploy(level=level)
     task = stage.only()
     spec = replace(task.desired.spec, volumes=(replace(DATA, folder="data"),))
-    task = task._replace(desired=replace(task.desired, spec=spec))
-    assert _to_assignment(stage.view, task).marks_generated_files is expected
+    assignment = _to_assignment(stage.view, task._replace(desired=replace(task.desired, spec=spec)))
+    assert (assignment.marks_generated_files, assignment.marks_preexisting_changes) == expected
