@@ -22,6 +22,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from loguru import logger
+
 from cloudless.adapters.host.durable_files import write_durably
 from cloudless.core.network.proxy.caddy_config_snippets import (
     ADMIN_SOCKET,
@@ -70,9 +72,13 @@ class ProxyDirectory:
             raise PermissionError(f"{path} is not a file that Caddy can write; delete it")
 
     def sync_directories(self, directories: Mapping[str, Mapping[str, str]]) -> None:
+        """Raises OSError, except for pages, which have a built-in fallback and must not block the other files."""
         self.prepare()
         for directory, files in directories.items():
-            self.sync_files(directory, files)
+            if directory != PAGES:
+                self.sync_files(directory, files)
+        if PAGES in directories:
+            self._sync_pages(directories[PAGES])
 
     def sync_files(self, directory: str, files: Mapping[str, str]) -> None:
         """Replace the files in a subdirectory of Caddy's working directory with `files`. Raises OSError.
@@ -83,10 +89,24 @@ class ProxyDirectory:
             (self.path / directory / name).unlink()
         for name, content in files.items():
             path, staged = self.path / directory / name, self.path / "staged"
-            if not path.exists() or path.read_bytes() != content.encode():
+            if not _has_content(path, content):
                 staged.write_bytes(content.encode())
                 staged.chmod(0o644)
                 staged.replace(path)
+
+    def _sync_pages(self, pages: Mapping[str, str]) -> None:
+        try:
+            self.sync_files(PAGES, pages)
+        except OSError as error:
+            logger.warning(
+                "the proxy uses built-in error pages, because it cannot write to {}: {}",
+                self.path / PAGES,
+                error.strerror,
+            )
+            with suppress(OSError):  # An outdated page or message must not be shown.
+                self.sync_files(
+                    PAGES, {name: text for name, text in pages.items() if _has_content(self.path / PAGES / name, text)}
+                )
 
     def load_failed_version(self) -> str:
         with suppress(OSError):
@@ -106,3 +126,7 @@ class ProxyDirectory:
     def save_ports(self, ports: tuple[int, int]) -> None:
         with suppress(OSError):  # if the disk is full, the ports are chosen again next time
             (self.path / "ports").write_text("{} {}\n".format(*ports), encoding="ascii")
+
+
+def _has_content(path: Path, content: str) -> bool:
+    return path.exists() and path.read_bytes() == content.encode()

@@ -70,7 +70,7 @@ class Route(Evolving):
     `sticky_cookie` overrides the name of that cookie. If `allow_from` is empty, clients may have any address.
 
     `hold_timeout_s` limits how long requests wait for a ready task. None selects the default, and 0 turns the hold off.
-    `error_page` is the HTML that replaces the proxy's built-in error page.
+    `error_page` is the name of a config in the namespace that replaces the proxy's built-in error page.
     """
 
     hosts: tuple[str, ...]
@@ -91,7 +91,7 @@ class Route(Evolving):
     forward_auth: ForwardAuth | None = None
     compress: bool = False
     hold_timeout_s: float | None = None
-    error_page: str = field(default="", repr=False)
+    error_page: str = ""
 
     @property
     def home_page(self) -> str:

@@ -6709,7 +6709,7 @@ class Route(_message.Message):
     hold_timeout_s: _builtins.float
     """How long requests wait while the workload has no ready task. 0 turns the hold off. Default: 30. Since 0.14."""
     error_page: _builtins.str
-    """The HTML that browsers get for the proxy's own errors. If empty (the default), a built-in page is used. Since 0.14."""
+    """The config with the page for the proxy's own errors. If empty (the default), a built-in page is used. Since 0.14."""
     @_builtins.property
     def hosts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property

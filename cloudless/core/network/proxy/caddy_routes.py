@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterator, Sequence
 from cloudless.core.model import Route, RouteTls
 from cloudless.core.network.proxy.access_control import restrict_access
 from cloudless.core.network.proxy.caddy_config_snippets import Json, always, literal, page, redirect, subroute, when
+from cloudless.core.network.proxy.error_responses import respond_unavailable, select_pages
 from cloudless.core.network.proxy.forwarding_headers import CLIENT_USED_HTTP, PORT_SUFFIXES
 from cloudless.core.network.proxy.request_log import LOG_PAGE, log_route_id
 from cloudless.core.network.proxy.request_paths import REJECT_DOT_SEGMENTS, encode_non_ascii, match_prefix, strip_prefix
@@ -83,11 +84,13 @@ def _by_host_and_path(routes: Sequence[ServedRoute]) -> dict[str, dict[str, Serv
 def _serve(served: ServedRoute, path: str, hosts: Collection[str], names_port: int) -> Iterator[Json]:
     route = served.route
     if served.refused or not all(map(_HEADER_NAME.fullmatch, [*route.request_headers, *route.response_headers])):
-        yield page(503, "Service Unavailable: this route cannot be served")
+        yield respond_unavailable("this route cannot be served")
         return
     if route.response_headers:
         yield {"handler": "headers", "response": change_headers(route.response_headers) | {"deferred": True}}
     yield from restrict_access(served, names_port)
+    if not route.redirect:
+        yield from select_pages(served)
     if route.compress:
         yield _COMPRESS
     if route.body_bytes_max:

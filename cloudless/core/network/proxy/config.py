@@ -27,6 +27,7 @@ from cloudless.core.network.proxy.caddy_config_snippets import (
 )
 from cloudless.core.network.proxy.caddy_routes import HOST, build_routes, exact_first
 from cloudless.core.network.proxy.console_route import build_console_route
+from cloudless.core.network.proxy.error_responses import build_error_routes
 from cloudless.core.network.proxy.forwarding_headers import build_client_routes, build_server_options
 from cloudless.core.network.proxy.request_log import ACCESS_LOGGER, REQUEST_LOG_CONFIG
 from cloudless.core.network.proxy.request_paths import build_escape_route
@@ -64,7 +65,6 @@ _HEALTH = when(
 )
 _WELL_KNOWN = when({"path_regexp": {"pattern": r"^/\.well-known/"}}, subroute(_CHALLENGE, _HEALTH))
 _DROP: Json = {"drop": True}
-_ERRORS = {"routes": [_CLOSE_ON_SHUTDOWN, always(page("{http.error.status_code}", "{http.error.status_text}"))]}
 _LOG = {
     "level": "WARN",
     "exclude": [ACCESS_LOGGER],
@@ -164,7 +164,7 @@ def _server(
             ),
         ],
         "named_routes": build_forwarders(routes, ports.names),
-        "errors": _ERRORS,
+        "errors": {"routes": [_CLOSE_ON_SHUTDOWN, *build_error_routes()]},
         **({"logs": {}} if logs_requests else {}),
         **build_server_options(balancers),
     }

@@ -1,15 +1,154 @@
-"""Generate the Caddy handlers that respond when the proxy cannot pass a request to a task."""
+"""Generate the Caddy handlers and the files with which the proxy responds if a request does not reach a task.
+
+All pages are served from Caddy's error routes. These never see a response of the application, and the route's own
+response headers, such as a cache lifetime or a content security policy, do not apply there.
+
+Pages and maintenance markers are files, so they change without a reload, and Caddy expands no placeholders in them. If
+a file is missing, a built-in response from the configuration is used. Only the addresses that bypass maintenance need a
+reload, because Caddy cannot read address ranges from a file.
+"""
 
 from __future__ import annotations
 
-from cloudless.core.network.proxy.caddy_config_snippets import Json, always, page, subroute, when
+import hashlib
+from collections.abc import Iterator, Mapping
 
+from cloudless.core.network.error_pages import render_error_page, render_maintenance_page, render_maintenance_text
+from cloudless.core.network.proxy.caddy_config_snippets import (
+    HOME,
+    MAINTENANCE,
+    PAGES,
+    Json,
+    always,
+    has_file,
+    literal,
+    page,
+    subroute,
+    when,
+)
+from cloudless.core.network.proxy.request_log import get_route_id
+from cloudless.core.network.proxy.served_routes import Item, ServedRoute
+from cloudless.core.network.service_map import ServiceMap
+
+ERROR_RETRY_S = 10
+MAINTENANCE_RETRY_S = 30
+
+_STATUS = "{http.error.status_code}"
+_UNAVAILABLE: Json = {"handler": "error", "status_code": 503}
 _IS_BROWSER: Json = {"header": {"Accept": ["*text/html*"]}}
+_IS_GET: Json = {"method": ["GET"]}
+_ERROR_SUFFIX, _MAINTENANCE_SUFFIX, _TEXT_SUFFIX = ".html", ".maintenance.html", ".maintenance.txt"
 
 
 def respond_unavailable(reason: str) -> Json:
     """Return a handler that responds with 503. A browser gets the error page, and other clients get `reason`."""
-    return subroute(
-        when(_IS_BROWSER, {"handler": "error", "status_code": 503}),
-        always(page(503, f"Service Unavailable: {reason}")),
+    return subroute(when(_IS_BROWSER, _UNAVAILABLE), always(page(503, f"Service Unavailable: {reason}")))
+
+
+def select_pages(served: ServedRoute) -> Iterator[Json]:
+    """Yield the handlers that select a route's pages and end its requests during maintenance.
+
+    They must follow the access checks, because a page or a message can be private.
+    """
+    yield {"handler": "vars", "page": get_route_id(served)}
+    is_closed = has_file(MAINTENANCE, _name_marker(served.owner))
+    if ranges := served.maintenance_allow_from:
+        # The second marker revokes an outdated list before the reload.
+        is_current = has_file(MAINTENANCE, _name_marker(served.owner, ranges))
+        is_closed["not"] = [{"client_ip": {"ranges": list(ranges)}, **is_current}]
+    yield subroute(when(is_closed, {"handler": "vars", "maintenance": "on", "log_skip": True}, _UNAVAILABLE))
+
+
+def build_error_routes() -> list[Json]:
+    in_maintenance = {"vars": {"maintenance": ["on"]}}
+    is_outage = {"vars": {_STATUS: ["502", "503", "504"]}}
+    built_in = subroute(
+        when(_IS_GET, _respond(render_error_page(reloads=True))), always(_respond(render_error_page(reloads=False)))
     )
+    return [
+        when(
+            in_maintenance | _IS_BROWSER,
+            _build_refresh(MAINTENANCE_RETRY_S),
+            *_serve_file(_MAINTENANCE_SUFFIX, "text/html", MAINTENANCE_RETRY_S),
+            _respond(render_maintenance_page()),
+        ),
+        when(
+            in_maintenance,
+            *_serve_file(_TEXT_SUFFIX, "text/plain", MAINTENANCE_RETRY_S),
+            _respond(render_maintenance_text()),
+        ),
+        when(
+            is_outage | _IS_BROWSER,
+            _build_refresh(ERROR_RETRY_S),
+            *_serve_file(_ERROR_SUFFIX, "text/html", ERROR_RETRY_S),
+            built_in,
+        ),
+        always(page(_STATUS, "{http.error.status_text}")),
+    ]
+
+
+def list_page_files(
+    plan: tuple[Item, ...], services: ServiceMap, custom_pages: Mapping[str, str]
+) -> dict[str, dict[str, str]]:
+    """Return the files of the directories `MAINTENANCE` and `PAGES`. For `custom_pages`, see `ProxySecrets`."""
+    switches = {
+        f"{service.namespace}/{service.name}": service.maintenance
+        for service in services.services
+        if service.maintenance
+    }
+    markers: dict[str, str] = {}
+    pages: dict[str, str] = {}
+    for served in plan:
+        if not isinstance(served, ServedRoute):
+            continue
+        namespace = served.owner.partition("/")[0]
+        if custom_page := custom_pages.get(f"{namespace}/{served.route.error_page}", ""):
+            pages[get_route_id(served) + _ERROR_SUFFIX] = custom_page
+        if switch := switches.get(served.owner):
+            markers[_name_marker(served.owner)] = ""
+            markers[_name_marker(served.owner, switch.allow_from)] = ""
+            pages[get_route_id(served) + _MAINTENANCE_SUFFIX] = render_maintenance_page(switch.message, custom_page)
+            pages[get_route_id(served) + _TEXT_SUFFIX] = render_maintenance_text(switch.message)
+    return {MAINTENANCE: markers, PAGES: pages}
+
+
+def _name_marker(owner: str, ranges: tuple[str, ...] = ()) -> str:
+    """A marker belongs to the workload, so it stays in effect while a release changes the routes."""
+    return hashlib.sha256(" ".join((owner, *ranges)).encode()).hexdigest()[:32]
+
+
+def _build_refresh(delay_s: int) -> Json:
+    """Unlike a tag, the header also applies to a route's own page, and can depend on the method."""
+    return subroute(when(_IS_GET, {"handler": "headers", "response": {"set": {"Refresh": [str(delay_s)]}}}))
+
+
+def _serve_file(suffix: str, media_type: str, retry_s: int) -> list[Json]:
+    """Return handlers that send one of the route's files with the error's status, or continue if it is missing."""
+    headers = {
+        "Content-Type": [f"{media_type}; charset=utf-8"],
+        "X-Content-Type-Options": ["nosniff"],
+        "Cache-Control": ["no-store"],
+        "Retry-After": [str(retry_s)],
+    }
+    return [
+        # With these request headers, the file server would send only a part of the file, or none of it.
+        {"handler": "headers", "request": {"delete": ["Range", "If-*"]}, "response": {"set": headers}},
+        {"handler": "headers", "response": {"delete": ["Accept-Ranges", "Etag", "Last-Modified"], "deferred": True}},
+        subroute(
+            when(
+                has_file(PAGES, "{http.vars.page}" + suffix),
+                {"handler": "rewrite", "uri": "{http.matchers.file.relative}"},
+                {
+                    "handler": "file_server",
+                    "root": f"{HOME}/{PAGES}",
+                    "status_code": _STATUS,
+                    "canonical_uris": False,
+                    "pass_thru": True,
+                },
+            )
+        ),
+    ]
+
+
+def _respond(body: str) -> Json:
+    return {"handler": "static_response", "status_code": _STATUS, "body": literal(body)}
