@@ -32,6 +32,7 @@ from cloudless.agent.state.bounded_writes import CacheWriter
 from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import NodeCondition, NodeNetwork
 from cloudless.core.network.proxy.caddy_config_snippets import CHALLENGES, NODE_UNREADY, TOKEN, UNREADY
+from cloudless.core.network.proxy.error_responses import list_page_files
 from cloudless.core.network.proxy.reverse_proxy_handlers import UPSTREAM_EXPIRY_S
 from cloudless.core.network.proxy.served_routes import (
     Item,
@@ -84,6 +85,7 @@ class Proxy:
         self._settled = asyncio.Event()
         self._upstreams: dict[str, list[MappedTask]] = {}
         self._files: dict[str, dict[str, str]] = {}
+        self._page_files: dict[str, dict[str, str]] = {}
         self._closed_upstreams: set[str] = set()
         self._written_files: dict[str, dict[str, str]] = {}
         self._writer = CacheWriter(self._sync_files)
@@ -95,6 +97,7 @@ class Proxy:
 
     async def apply(self, services: ServiceMap, secrets: ProxySecrets) -> None:
         plan = plan_proxy(services, secrets, self._node_id)
+        self._page_files = list_page_files(plan, services, secrets.error_pages)
         has_moved = has_moved_host(self._plan or (), plan)
         if plan != self._plan:
             self._plan = plan
@@ -215,7 +218,7 @@ class Proxy:
         return self._write_error
 
     def _list_wanted_files(self) -> dict[str, dict[str, str]]:
-        wanted = dict(self._files)
+        wanted = self._page_files | self._files
         if self._closed_upstreams:
             wanted[UNREADY] = wanted.get(UNREADY, {}) | dict.fromkeys(self._closed_upstreams, "")
         return wanted
