@@ -28,6 +28,8 @@ const ACTIONS = new Map(Object.entries({
   "compose-logs": logs,
   "ingress-list": projectTab("View routes", "routes"),
   "ingress-explain": projectTab("View routes", "routes"),
+  "ingress-maintenance-off":
+    dialog("End maintenance", "POST /v1/NetworkService/SetMaintenance", "projects/maintenance.js#openEnd"),
   "certificate-set":
     dialog("Upload certificate", "PUT /v1/certificates/{namespace}/{name}", "domains/certificate.js#openCertificate"),
   "certificate-renew": projectTab("View certificates", "routes"),

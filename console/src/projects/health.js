@@ -29,6 +29,8 @@ function assessHealth(services, problems, hasAllProblems) {
   if (problems.length) tones.add("odd");
   const tone = TONES_BY_URGENCY.find((candidate) => tones.has(candidate));
   if (!tone) return { tone: "idle", health: "no services" };
+  const isPlanned = problems.length > 0 && problems.every(({ kind }) => kind === "site-maintenance");
+  if (isPlanned && tone === "odd") return { tone, health: "in maintenance" };
   if (tone === "good" && !hasAllProblems) return { tone: "idle", health: "health unknown" };
   return { tone, health: tone === "idle" && tones.has("good") ? "partly stopped" : HEALTH_LABELS[tone] };
 }

@@ -11,6 +11,7 @@ import { to } from "../router.js";
 import { Table } from "../table.js";
 import { badge, button, panel } from "../ui/components.js";
 import { live } from "../ui/live.js";
+import { maintenancePanel } from "./maintenance.js";
 import { urlLink } from "./summary.js";
 
 const RENEW = "POST /v1/certificates/{namespace}/{host}/renew";
@@ -20,6 +21,7 @@ const UPLOAD_DIALOG = "domains/certificate.js#openCertificate";
 const DIAGNOSIS_INTERVAL_MS = 10_000;
 const SOURCES = { ACME: "ACME", INTERNAL: "Cluster CA", OWN: "Uploaded" };
 const CERTIFICATE_TONES = { VALID: "good", RENEWING: "busy", PENDING: "busy", UNUSED: "idle" };
+const ROUTE_TONES = { READY: "good", MAINTENANCE: "odd" };
 const VERDICT_TONES = { ok: "good", warning: "odd", problem: "bad" };
 
 export function routesTab(context, { namespace }) {
@@ -29,9 +31,12 @@ export function routesTab(context, { namespace }) {
     (response) => certificateTable(context, response.certificates ?? []));
   const add = dialogButton(context, EDIT, "Add domain", "domains/dialogs.js#openDomain", { namespace });
   const upload = dialogButton(context, UPLOAD, "Upload certificate", UPLOAD_DIALOG, { namespace });
+  const maintenance = maintenancePanel(context, namespace);
   return new Page("Routes",
     panel({ title: "Routes", actions: [add] }, routes.element),
-    panel({ title: "Certificates", actions: [upload] }, certificates.element)).also(routes.end, certificates.end);
+    maintenance.element,
+    panel({ title: "Certificates", actions: [upload] }, certificates.element))
+    .also(routes.end, maintenance.end, certificates.end);
 }
 
 async function listRoutes(namespace, signal) {
@@ -64,7 +69,7 @@ function routeTable(context, rows) {
     name: "Routes", rows, empty: "This project has no routes. A route makes a service reachable at a host name.",
     columns: [
       { title: "URL", cell: (route) => urlLink(route.url) },
-      { title: "State", cell: ({ state }) => badge(word(state), state === "READY" ? "good" : "bad") },
+      { title: "State", cell: ({ state }) => badge(word(state), ROUTE_TONES[state] ?? "bad") },
       { title: "Target", cell: target },
       { title: "Ready tasks", cell: (route) => (route.redirect ? "" : route.readyTasks) },
       { title: "Access", cell: access },
