@@ -533,6 +533,48 @@ class AsyncRoutes:
         """Return the routes."""
         return await run_in_thread(lambda: self._blocking.list(namespace=namespace))
 
+    async def start_maintenance(
+        self,
+        *,
+        namespace: str | None = None,
+        workload: str = "",
+        message: str = "",
+        allow_from: Sequence[str] = (),
+        timeout: float = 60.0,
+    ) -> None:
+        """Show visitors the maintenance page, and wait until the reachable proxies have applied the change.
+
+        Calling the method again replaces the message and the addresses.
+
+        Args:
+            workload: The only workload to switch. By default, the whole namespace is switched.
+            message: One line of plain text that the page shows.
+            allow_from: The IP addresses and ranges of the clients that still reach the application.
+
+        Raises:
+            InvalidSpec: The message or an address is invalid.
+            NotFound: The workload does not exist, or the namespace has no workloads.
+            Conflict: There is no route, or the feature level is below 0.14.
+            WaitTimeout: A proxy has not applied the change in time.
+        """
+        await run_in_thread(
+            lambda: self._blocking.start_maintenance(
+                namespace=namespace, workload=workload, message=message, allow_from=allow_from, timeout=timeout
+            )
+        )
+
+    async def end_maintenance(self, *, namespace: str | None = None, workload: str = "", timeout: float = 60.0) -> None:
+        """Let all visitors reach the application again, and wait until the reachable proxies have applied the change.
+
+        Raises:
+            NotFound: The workload does not exist, or the namespace has no workloads.
+            Conflict: `workload` is set, but the whole namespace is in maintenance.
+            WaitTimeout: A proxy has not applied the change in time.
+        """
+        await run_in_thread(
+            lambda: self._blocking.end_maintenance(namespace=namespace, workload=workload, timeout=timeout)
+        )
+
 
 class AsyncRuns:
     """The asyncio variant of `Runs`."""

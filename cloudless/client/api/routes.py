@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from cloudless.client.api.session import SessionBound
-from cloudless.client.operations.network import routes
+from cloudless.client.operations.network import maintenance, routes
 from cloudless.rpc.v1 import network_pb2
 
 
@@ -20,7 +21,7 @@ class Route:
         namespace: The namespace of the workload.
         workload: The name of the workload that declares the route.
         state: `READY`, or the first missing prerequisite: `NO_PROXY`, `NO_CERTIFICATE`, `NO_TASK` or
-            `NO_AUTH_SERVICE`.
+            `NO_AUTH_SERVICE`. A route in maintenance has the state `MAINTENANCE` instead of `READY` or `NO_TASK`.
     """
 
     url: str
@@ -38,6 +39,48 @@ class Routes(SessionBound):
         """Return the routes."""
         with self._session.operation() as client:
             return tuple(map(_to_route, routes.list_routes(client, self._session.select_namespace(namespace))))
+
+    def start_maintenance(
+        self,
+        *,
+        namespace: str | None = None,
+        workload: str = "",
+        message: str = "",
+        allow_from: Sequence[str] = (),
+        timeout: float = 60.0,
+    ) -> None:
+        """Show visitors the maintenance page, and wait until the reachable proxies have applied the change.
+
+        Calling the method again replaces the message and the addresses.
+
+        Args:
+            workload: The only workload to switch. By default, the whole namespace is switched.
+            message: One line of plain text that the page shows.
+            allow_from: The IP addresses and ranges of the clients that still reach the application.
+
+        Raises:
+            InvalidSpec: The message or an address is invalid.
+            NotFound: The workload does not exist, or the namespace has no workloads.
+            Conflict: There is no route, or the feature level is below 0.14.
+            WaitTimeout: A proxy has not applied the change in time.
+        """
+        with self._session.operation() as client:
+            selected = self._session.select_object_namespace(namespace)
+            maintenance.start_maintenance(
+                client, selected, workload, message=message, allow_from=allow_from, timeout_s=timeout
+            )
+
+    def end_maintenance(self, *, namespace: str | None = None, workload: str = "", timeout: float = 60.0) -> None:
+        """Let all visitors reach the application again, and wait until the reachable proxies have applied the change.
+
+        Raises:
+            NotFound: The workload does not exist, or the namespace has no workloads.
+            Conflict: `workload` is set, but the whole namespace is in maintenance.
+            WaitTimeout: A proxy has not applied the change in time.
+        """
+        with self._session.operation() as client:
+            selected = self._session.select_object_namespace(namespace)
+            maintenance.end_maintenance(client, selected, workload, timeout_s=timeout)
 
 
 def _to_route(route: network_pb2.IngressRoute) -> Route:

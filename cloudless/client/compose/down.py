@@ -19,6 +19,7 @@ from cloudless.client.compose.releases.history import delete_releases
 from cloudless.client.compose.safeguards.risk_review import RiskReview
 from cloudless.client.compose.service_lifecycle import delete_volume, remove_workloads
 from cloudless.client.compose.service_tasks.stop_timeout import StopTimeout, send_stop_timeout
+from cloudless.client.operations.network.maintenance import warn_about_maintenance
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
@@ -84,6 +85,7 @@ def remove_project(client: Client, choice: ProjectOptions, options: DownOptions,
     _report_leftovers(namespace, _omit_unrelated_volumes(plan) if options.services else plan, options)
     if options.volumes:
         _report_copies(client, namespace, volumes.keys() - set(plan.deletions), plan.deletions)
+    warn_about_maintenance(client, namespace)
     return _list_removed(plan)
 
 

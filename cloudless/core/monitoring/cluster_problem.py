@@ -16,6 +16,8 @@ WARNING = "warning"
 SEVERITIES = (CRITICAL, ERROR, WARNING)
 IN_PROGRESS = "in-progress"
 """The reason of a problem that is an expected step of an operation. It is notified only if the step stalls."""
+PLANNED = "planned"
+"""The reason of a problem that a user has caused on purpose. It is not notified until its rule changes the reason."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -662,7 +662,7 @@ class IngressRoute(_message.Message):
     certificate_state: _builtins.str
     state: _builtins.str
     """READY, or the first missing prerequisite: NO_PROXY, NO_CERTIFICATE, NO_TASK or NO_AUTH_SERVICE. Since 0.14,
-    MAINTENANCE takes precedence over the last two.
+    a route in maintenance has the state MAINTENANCE instead of READY or NO_TASK.
     """
     auth_service: _builtins.str
     """The name of the service that authenticates requests, as NAMESPACE/NAME. Since 0.12."""

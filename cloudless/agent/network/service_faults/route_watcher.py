@@ -43,8 +43,13 @@ class RouteWatcher:
             self._responses[route_id].update(responses[route_id])
 
     async def update(self, routes: Sequence[ServedRoute], services: ServiceMap, *, is_logging: bool) -> None:
-        """Without the request log, every route is probed periodically."""
-        forwarded = {get_route_id(served): served for served in routes if not served.route.redirect}
+        """Without the request log, every route is probed periodically.
+
+        A route in maintenance has no detector, so failures during the work cannot raise an alarm after it.
+        """
+        closed = {f"{service.namespace}/{service.name}" for service in services.services if service.maintenance}
+        watched = (served for served in routes if not served.route.redirect and served.owner not in closed)
+        forwarded = {get_route_id(served): served for served in watched}
         self._detectors = {key: self._detectors.get(key) or self._build(served) for key, served in forwarded.items()}
         self.restored = {}
         stalled = await self._find_stalled_addresses() if forwarded else set()

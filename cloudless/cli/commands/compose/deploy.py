@@ -150,6 +150,7 @@ def run_up(params: Mapping[str, Any], *, with_next_steps: bool = False) -> Mappi
     from cloudless.client.compose.placement.service_nodes import read_placements
     from cloudless.client.compose.releases.previews import open_preview
     from cloudless.client.compose.up import UpOptions, deploy_project
+    from cloudless.client.operations.network.maintenance import warn_about_maintenance
 
     up_options = UpOptions(
         timeout_s=params["wait_timeout"],
@@ -180,6 +181,7 @@ def run_up(params: Mapping[str, Any], *, with_next_steps: bool = False) -> Mappi
         if with_next_steps:
             for line in ("", *describe_next_steps(deployment, addresses)):
                 click.echo(line, err=True)
+        warn_about_maintenance(client, deployment.namespace)
     return results
 
 

@@ -66,6 +66,7 @@ def rollback(release: int | None, dry_run: bool, run_jobs: bool, **params: Any) 
     from cloudless.cli.output.formats import show_result
     from cloudless.cli.output.serialization import to_plain
     from cloudless.client.compose.releases.rollback import RollbackOptions, roll_back_project
+    from cloudless.client.operations.network.maintenance import warn_about_maintenance
 
     options = RollbackOptions(
         timeout_s=params["wait_timeout"],
@@ -75,7 +76,9 @@ def rollback(release: int | None, dry_run: bool, run_jobs: bool, **params: Any) 
         assume_yes=params["yes"],
     )
     with current().client() as client:
-        result = roll_back_project(client, open_selected_project(client).namespace, options, TerminalHooks())
+        namespace = open_selected_project(client).namespace
+        result = roll_back_project(client, namespace, options, TerminalHooks())
+        warn_about_maintenance(client, namespace)
     if current().output == "name":
         text = f"release/{result.number or result.replaced_number}"
     elif not result.number:

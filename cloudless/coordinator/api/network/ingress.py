@@ -170,13 +170,13 @@ def to_route_message(
 ) -> pb.IngressRoute:
     route = host_path.route
     ready = count_ready(view, host_path.workload, route.port)
-    switch = find_switch(view, host_path.workload)
+    switch = None if route.redirect else find_switch(view, host_path.workload)
     states = {
         "NO_PROXY": not any(node.listens for node in nodes),
         "NO_CERTIFICATE": certificate is not None and not certificate.usable,
-        "MAINTENANCE": switch is not None,
-        "NO_TASK": not ready and not route.redirect,
+        "NO_TASK": not ready and not route.redirect and switch is None,
         "NO_AUTH_SERVICE": find_auth_outage(view, host_path) is not None,
+        "MAINTENANCE": switch is not None,
     }
     auth = route.forward_auth and parse_auth_address(route.forward_auth, host_path.workload.namespace)
     return pb.IngressRoute(

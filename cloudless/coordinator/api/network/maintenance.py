@@ -11,11 +11,11 @@ from cloudless.core.model import MaintenanceSwitch
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.network.external_access.maintenance_status import (
     list_direct_ports,
+    list_page_urls,
     list_pending_proxies,
     list_unavailable_proxies,
 )
 from cloudless.core.network.external_access.node_network_status import NetworkNode, list_nodes
-from cloudless.core.network.external_access.routes import build_url, routes_of
 from cloudless.core.network.maintenance.lookup import list_covered, list_switches
 from cloudless.core.network.maintenance.switching import parse_switch, plan_switch_off, plan_switch_on
 from cloudless.core.plan import PutRecord
@@ -89,6 +89,6 @@ def _to_site(view: View, namespace: str, switch: MaintenanceSwitch, nodes: list[
     records = list_covered(view, namespace, switch.workload)
     return pb.MaintenanceSite(
         settings=codec.to_message(switch, objects_pb2.MaintenanceSwitch),
-        urls=dict.fromkeys(build_url(route, nodes) for record in records for route in routes_of(record)),
+        urls=list_page_urls(records, nodes),
         direct_ports=[f"{port} ({record.name})" for record in records for port in list_direct_ports(record)],
     )

@@ -13,6 +13,7 @@ from cloudless.core.network.certificates.status import CertificateStatus, list_c
 from cloudless.core.network.external_access.network_warnings import list_faults
 from cloudless.core.network.external_access.node_network_status import NetworkNode, list_nodes
 from cloudless.core.network.external_access.workload_addresses import list_entries
+from cloudless.core.network.maintenance.lookup import find_switch
 from cloudless.core.network.service_addresses import find_address
 from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.core.tasks.discovered_ports import has_ports
@@ -40,9 +41,13 @@ class ExposureBuilder:
         if not has_reached(feature_level_of(self._view), feature_gates.SERVICE_NETWORK):
             return None
         routed = bool(record.spec.service.routes)
+        entries = [pb.ExposureEntry(**entry._asdict()) for entry in list_entries(record, self._nodes, self._domain)]
+        for entry in entries if find_switch(self._view, record) else ():
+            if entry.kind == "url":
+                entry.note = entry.note or "visitors see the maintenance page"
         return pb.Exposure(
             address=find_address(self._view, record.namespace, record.name),
-            entries=[pb.ExposureEntry(**entry._asdict()) for entry in list_entries(record, self._nodes, self._domain)],
+            entries=entries,
             faults=list_faults(record, self._nodes, self._certificates if routed else {}),
             proxy_starting=routed and any(node.starts_proxy for node in self._nodes),
         )

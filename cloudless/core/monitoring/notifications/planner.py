@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 
 from cloudless.core.model import NotificationStatus, NotifiedProblem
 from cloudless.core.model.node_condition import DISK_FAILED, POOL_BROKEN
-from cloudless.core.monitoring.cluster_problem import IN_PROGRESS, WARNING, ClusterProblem
+from cloudless.core.monitoring.cluster_problem import IN_PROGRESS, PLANNED, WARNING, ClusterProblem
 from cloudless.core.monitoring.notifications.cause_changes import CauseHistory
 from cloudless.core.monitoring.notifications.impact import OutageHistory
 from cloudless.core.monitoring.notifications.incidents import (
@@ -217,7 +217,7 @@ class NotificationPlanner:
     def _list_news(self, key: str, included: set[str]) -> list[str]:
         """Return the keys of a group's unsent faults and outages. Their timers survive a change of the root cause."""
         group, incident = self._groups[key], self._notified.get(self._incident_keys.get(key, ""))
-        if group.root.silenced_until_ms:
+        if group.root.silenced_until_ms or group.root.reason == PLANNED:
             return []
         outages = [down_key for down_key in list_down_keys(group) if down_key not in included]
         if incident is None and group.root.reason == IN_PROGRESS:

@@ -12,6 +12,7 @@ from cloudless.core.monitoring.problem_groups.silences import mark_silenced, rea
 from cloudless.core.monitoring.problems.catalog import OBJECTS_MAX, WORKLOAD_KINDS
 from cloudless.core.network.external_access.node_network_status import list_nodes
 from cloudless.core.network.external_access.routes import HostPath, build_url, routes_of
+from cloudless.core.network.maintenance.lookup import find_switch
 from cloudless.core.state.cluster_view import View
 
 
@@ -41,6 +42,8 @@ def _add_routes(view: View, problems: Sequence[ClusterProblem]) -> list[ClusterP
 def _list_unserved_routes(view: View, problem: ClusterProblem) -> list[HostPath]:
     workload = view.workloads.get((problem.namespace, problem.subject.partition("/")[2]))
     if workload is None or problem.routes or problem.severity != CRITICAL or problem.kind not in WORKLOAD_KINDS:
+        return []
+    if find_switch(view, workload.record):  # Visitors see the maintenance page in either case.
         return []
     return [host_path for host_path in routes_of(workload.record) if not host_path.route.redirect][:OBJECTS_MAX]
 

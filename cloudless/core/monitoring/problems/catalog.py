@@ -232,6 +232,8 @@ _ROUTES = (
     ProblemKind("route-port-closed", CRITICAL,
         "A running task does not listen on a routed port or a published TCP port. This is a warning for a published "
         "port that has never been open, if the workload serves another port."),
+    ProblemKind("site-maintenance", WARNING,
+        "Visitors of a project or a workload see the maintenance page. This is notified only after an hour."),
     ProblemKind("route-no-proxy", CRITICAL, "Routes exist, but no node has a working proxy."),
     ProblemKind("proxy-port-blocked", CRITICAL,
         "A port of a running proxy is no longer reachable, probably because of a firewall. This is an error if HTTPS "

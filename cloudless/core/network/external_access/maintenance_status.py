@@ -1,4 +1,4 @@
-"""Find where a maintenance switch has no effect: on proxies that have not applied it, and on published ports."""
+"""Find where a maintenance switch is in effect, and the proxies and ports at which it is not."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.network.external_access.node_network_status import NetworkNode
+from cloudless.core.network.external_access.routes import build_url, routes_of
 from cloudless.core.network.kernel.host_network import LOCALHOST
 from cloudless.core.network.maintenance.digest import digest_pages
 from cloudless.core.network.maintenance.lookup import map_maintenance
@@ -29,6 +30,11 @@ def list_pending_proxies(view: View, nodes: Sequence[NetworkNode]) -> list[Netwo
 def list_unavailable_proxies(nodes: Sequence[NetworkNode]) -> list[NetworkNode]:
     """Return the proxy nodes that are offline or cannot run their proxy."""
     return [node for node in nodes if node.proxy and not node.listens and not node.starts_proxy]
+
+
+def list_page_urls(records: Sequence[WorkloadRecord], nodes: Sequence[NetworkNode]) -> list[str]:
+    routes = (entry for record in records for entry in routes_of(record) if not entry.route.redirect)
+    return list(dict.fromkeys(build_url(entry, nodes) for entry in routes))
 
 
 def list_direct_ports(record: WorkloadRecord) -> Iterator[str]:

@@ -145,7 +145,8 @@ def check_certificate(status: CertificateStatus, now_ms: int) -> Check:
 
 
 def check_maintenance(view: View, routes: Sequence[HostPath]) -> Iterator[Check]:
-    switches = ((entry.workload.namespace, find_switch(view, entry.workload)) for entry in routes)
+    records = (entry.workload for entry in routes if not entry.route.redirect)
+    switches = ((record.namespace, find_switch(view, record)) for record in records)
     for namespace, switch in dict.fromkeys(switches):
         if switch is not None:
             exceptions = f", except for {', '.join(switch.allow_from)}" if switch.allow_from else ""

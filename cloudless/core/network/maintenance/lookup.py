@@ -23,9 +23,14 @@ def list_all_switches(view: View) -> Iterator[tuple[str, MaintenanceSwitch]]:
         yield from ((namespace, switch) for switch in list_switches(view, namespace))
 
 
+def has_site(record: WorkloadRecord) -> bool:
+    """Return whether a workload has a route that can show the page. A redirect keeps working during maintenance."""
+    return not record.deleted_at_ms and any(not route.redirect for route in record.spec.service.routes)
+
+
 def find_switch(view: View, record: WorkloadRecord) -> MaintenanceSwitch | None:
-    """Return None if the workload has no routes, even if its project is in maintenance."""
-    switches = list_switches(view, record.namespace) if record.spec.service.routes else ()
+    """Return None if the workload has no site, even if its project is in maintenance."""
+    switches = list_switches(view, record.namespace) if has_site(record) else ()
     return next((switch for switch in switches if switch.workload in ("", record.name)), None)
 
 
@@ -41,5 +46,5 @@ def list_covered(view: View, namespace: str, workload: str) -> list[WorkloadReco
     return [record for record in records if not record.deleted_at_ms]
 
 
-def list_routed(view: View, namespace: str, workload: str) -> list[WorkloadRecord]:
-    return [record for record in list_covered(view, namespace, workload) if record.spec.service.routes]
+def list_sites(view: View, namespace: str, workload: str) -> list[WorkloadRecord]:
+    return list(filter(has_site, list_covered(view, namespace, workload)))

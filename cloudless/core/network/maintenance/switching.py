@@ -12,7 +12,7 @@ from ipaddress import ip_network
 from cloudless.core import feature_gates, keys
 from cloudless.core.manifest.route_access import RANGES_MAX
 from cloudless.core.model import MaintenanceRecord, MaintenanceSwitch
-from cloudless.core.network.maintenance.lookup import list_covered, list_routed, list_switches
+from cloudless.core.network.maintenance.lookup import list_covered, list_sites, list_switches
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state.cluster_view import View, find_record, list_records, record_unchanged, require_level
 from cloudless.core.text.control_characters import escape_controls
@@ -54,9 +54,10 @@ def plan_switch_on(view: View, namespace: str, switch: MaintenanceSwitch) -> Cha
     """A switch that is already on keeps its start time. A project's switch replaces those of its workloads."""
     require_level(view, "maintenance pages", feature_gates.MAINTENANCE)
     _require_target(view, namespace, switch.workload)
-    if not list_routed(view, namespace, switch.workload):
+    if not list_sites(view, namespace, switch.workload):
         raise Conflict(
-            f"{describe_target(namespace, switch.workload)} has no routes, so no proxy can show a maintenance page",
+            f"cannot show a maintenance page, because {describe_target(namespace, switch.workload)} has no route to a "
+            "service",
             hint="add an `ingress` route, or stop the services to close their published ports",
         )
     others = _list_others(view, namespace, switch.workload)
@@ -92,7 +93,7 @@ def plan_switch_reap(view: View, now_ms: int) -> Iterator[Change]:
 
 
 def _track_use(view: View, namespace: str, switch: MaintenanceSwitch, now_ms: int) -> MaintenanceSwitch:
-    is_used = bool(list_routed(view, namespace, switch.workload))
+    is_used = bool(list_sites(view, namespace, switch.workload))
     return replace(switch, unused_since_ms=0 if is_used else switch.unused_since_ms or now_ms)
 
 

@@ -13,6 +13,7 @@ from cloudless.core.monitoring.cluster_problem import WARNING, ClusterProblem
 from cloudless.core.monitoring.problems.catalog import join_names
 from cloudless.core.network.external_access.node_network_status import NetworkNode, list_nodes
 from cloudless.core.network.external_access.routes import HostPath, build_url
+from cloudless.core.network.maintenance.lookup import find_switch
 from cloudless.core.state.cluster_view import Task, View
 
 
@@ -57,7 +58,9 @@ class RouteFacts:
         ]
 
     def list_route_reports(self, record: WorkloadRecord) -> list[Report]:
-        return [report for report in self._reports.get(name_of(record), ()) if report.fault.route]
+        """During maintenance, the remaining reports are outdated, because agents do not watch the routes."""
+        reports = () if find_switch(self.view, record) else self._reports.get(name_of(record), ())
+        return [report for report in reports if report.fault.route]
 
     def list_task_reports(self, record: WorkloadRecord) -> list[Report]:
         """Return the faults of the tasks that receive traffic, or of all active tasks if none is ready."""

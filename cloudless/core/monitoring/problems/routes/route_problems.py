@@ -12,6 +12,7 @@ from cloudless.core.monitoring.problems.catalog import NAMES_SHOWN_MAX, build_pr
 from cloudless.core.monitoring.problems.routes.access_problems import find_access_problems
 from cloudless.core.monitoring.problems.routes.backend_problems import START_GRACE_MS, BackendAnalysis
 from cloudless.core.monitoring.problems.routes.certificate_problems import find_certificate_problems
+from cloudless.core.monitoring.problems.routes.maintenance_problems import find_maintenance_problems
 from cloudless.core.monitoring.problems.routes.route_facts import (
     RouteFacts,
     is_scaled_to_zero,
@@ -51,6 +52,7 @@ def find_route_problems(
         *filter(None, (no_proxy, *backends)),
         *find_access_problems(facts, routes, reports),
         *find_certificate_problems(facts, routes, no_proxy),
+        *find_maintenance_problems(facts, may_see),
     ]
 
 
