@@ -25,6 +25,7 @@ from cloudless.adapters.caddy.proxy_directory import DIRECTORY_NAME, ProxyDirect
 from cloudless.adapters.process.dynamic_users import ID_MAP_PATHS, find_dynamic_uid_range
 from cloudless.agent.network.internal_dns.server import NameServer
 from cloudless.agent.network.proxy.listen_address import choose_address
+from cloudless.agent.network.proxy.maintenance_report import MaintenanceReport
 from cloudless.agent.network.proxy.request_log_switch import RequestLogSwitch
 from cloudless.agent.network.proxy.request_tracker import RequestTracker
 from cloudless.agent.network.proxy.supervisor import STOP_GRACE_S, Supervisor
@@ -94,10 +95,12 @@ class Proxy:
         self._fault = ""
         self._ports = (0, 0)
         self._console_host = ""
+        self._maintenance = MaintenanceReport()
 
     async def apply(self, services: ServiceMap, secrets: ProxySecrets) -> None:
         plan = plan_proxy(services, secrets, self._node_id)
         self._page_files = list_page_files(plan, services, secrets.error_pages)
+        self._maintenance.expect(services, plan, self._page_files)
         has_moved = has_moved_host(self._plan or (), plan)
         if plan != self._plan:
             self._plan = plan
@@ -134,6 +137,7 @@ class Proxy:
             http_port=self._ports[0],
             https_port=self._ports[1],
             console_host=self._console_host,
+            maintenance_digest=self._maintenance.digest,
         )
 
     def list_conditions(self) -> list[NodeCondition]:
@@ -242,6 +246,8 @@ class Proxy:
         status = (fault, self._supervisor.ports, self._supervisor.conditions, self._supervisor.console_host)
         if status != (self._fault, self._ports, self._conditions, self._console_host):
             self._fault, self._ports, self._conditions, self._console_host = status
+            self._on_changed()
+        if self._maintenance.update(self._supervisor.loaded, self._written_files):
             self._on_changed()
 
 
