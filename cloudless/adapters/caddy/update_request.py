@@ -5,6 +5,7 @@ The request and the result are files in the proxy directory, to which only the a
 
 from __future__ import annotations
 
+import os
 import time
 from enum import StrEnum
 
@@ -41,6 +42,10 @@ def request_update(home: ProxyDirectory, method: UpdateMethod) -> tuple[UpdateOu
         time.sleep(_POLL_S)
     outcome, _, message = result.read_text(encoding="utf-8").partition(" ")
     return UpdateOutcome(outcome), message
+
+
+def has_request(home: ProxyDirectory) -> bool:
+    return os.path.exists(home.path / _REQUEST)
 
 
 def take_request(home: ProxyDirectory) -> UpdateMethod | None:

@@ -5,7 +5,7 @@ downloading, starting or reloading Caddy. `run` does that in the background so t
 combines all changes that arrive in the meantime into one reload.
 
 `apply` waits for the reload only when a host name moves to another workload, because the old tasks are needed until
-then.
+then. While requests are held, most reloads are postponed, because Caddy does not retry an earlier request after one.
 """
 
 from __future__ import annotations
@@ -21,28 +21,36 @@ from itertools import chain
 
 from loguru import logger
 
+from cloudless.adapters.caddy.hold_markers import add_markers
 from cloudless.adapters.caddy.proxy_directory import DIRECTORY_NAME, ProxyDirectory
 from cloudless.adapters.process.dynamic_users import ID_MAP_PATHS, find_dynamic_uid_range
 from cloudless.agent.network.internal_dns.server import NameServer
 from cloudless.agent.network.proxy.listen_address import choose_address
 from cloudless.agent.network.proxy.maintenance_report import MaintenanceReport
+from cloudless.agent.network.proxy.request_holder import RequestHolder
 from cloudless.agent.network.proxy.request_log_switch import RequestLogSwitch
 from cloudless.agent.network.proxy.request_tracker import RequestTracker
 from cloudless.agent.network.proxy.supervisor import STOP_GRACE_S, Supervisor
 from cloudless.agent.state.bounded_writes import CacheWriter
 from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import NodeCondition, NodeNetwork
-from cloudless.core.network.proxy.caddy_config_snippets import CHALLENGES, NODE_UNREADY, TOKEN, UNREADY
+from cloudless.core.network.proxy.caddy_config_snippets import CHALLENGES, HOLDING, NODE_UNREADY, TOKEN, UNREADY
 from cloudless.core.network.proxy.error_responses import list_page_files
+from cloudless.core.network.proxy.holds import list_gaps, list_upstreams_in_maintenance
+from cloudless.core.network.proxy.plan_changes import (
+    can_postpone,
+    has_moved_host,
+    list_exposed_upstreams,
+    list_restricted_upstreams,
+    map_renamed_upstreams,
+)
 from cloudless.core.network.proxy.reverse_proxy_handlers import UPSTREAM_EXPIRY_S
 from cloudless.core.network.proxy.served_routes import (
     Item,
     RequestLogging,
     ServedRoute,
     has_lost_tasks,
-    has_moved_host,
     is_drained,
-    list_exposed_upstreams,
     list_upstreams,
     plan_proxy,
 )
@@ -78,6 +86,10 @@ class Proxy:
         self._request_log = RequestLogSwitch(self._home, is_enabled=settings.proxy_request_log)
         self.health = self._supervisor.health
         self.requests = RequestTracker(self._supervisor.list_busy_addresses)
+        self.holder = RequestHolder(self._home, self._update_holds)
+        self._gaps: dict[str, float] = {}
+        self._open_upstreams: dict[str, list[MappedTask]] = {}
+        self._upstreams_lock = asyncio.Lock()
         self._conditions: list[NodeCondition] = []
         self._close_limit_s: float | None = None
         self._is_shutting_down = False
@@ -103,16 +115,27 @@ class Proxy:
         self._maintenance.expect(services, plan, self._page_files)
         has_moved = has_moved_host(self._plan or (), plan)
         if plan != self._plan:
+            self._redirect_held_requests(self._plan or (), plan)
             self._plan = plan
             self._settled.clear()
             self._planned.set()
         if plan or self._files:
             drained = is_drained(services, self._node_id)
-            await self._update_upstreams(list_upstreams(services), secrets.challenges, drained=drained)
+            async with self._upstreams_lock:
+                self._gaps = list_gaps(services) if plan else {}
+                await self.holder.prepare(has_gaps=bool(self._gaps))
+                self.holder.reject(list_upstreams_in_maintenance(services))
+                self._record_upstreams(list_upstreams(services), secrets.challenges, drained=drained)
+                await self._publish_upstreams()
         if has_moved and any(self._ports):
             await _wait(self._settled, _MOVE_WAIT_S)
 
     async def run(self) -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self.holder.run(), name="proxy-holds")
+            await self._run_reconciliation()
+
+    async def _run_reconciliation(self) -> None:
         delay_s = None if self._plan is None else 0.0  # the plan is already set if this loop restarts after a failure
         failures = 0
         while True:
@@ -165,12 +188,17 @@ class Proxy:
         self._close_limit_s = limit_s
         self._settled.clear()
         self._planned.set()
+        await self._update_holds()
         await _wait(self._settled, limit_s + STOP_GRACE_S)
 
     async def tear_down(self) -> None:
         await self._supervisor.stop()
 
-    async def _update_upstreams(
+    def _redirect_held_requests(self, before: tuple[Item, ...], plan: tuple[Item, ...]) -> None:
+        self.holder.reject(list_restricted_upstreams(before, plan))
+        self.holder.rename(map_renamed_upstreams((*self._supervisor.loaded, *before), plan))
+
+    def _record_upstreams(
         self, upstreams: dict[str, list[MappedTask]], challenges: Mapping[str, str], *, drained: bool
     ) -> None:
         before, self._upstreams = self._upstreams, upstreams
@@ -181,11 +209,21 @@ class Proxy:
             UNREADY: dict.fromkeys(unready, ""),
             CHALLENGES: {token: answer for token, answer in challenges.items() if re.fullmatch(TOKEN, token)},
         }
-        await self._write_files()
-        if has_lost_tasks(before, upstreams):
+
+    async def _update_holds(self) -> None:
+        async with self._upstreams_lock:
+            await self._publish_upstreams()
+
+    async def _publish_upstreams(self) -> None:
+        """Put the upstreams and their holds into effect. The tasks of a held upstream count as removed."""
+        with self.holder.changing(self._gaps if self._close_limit_s is None else {}):
+            await self._write_files()
+        held, before = self.holder.holds.held, self._open_upstreams
+        self._open_upstreams = {name: tasks for name, tasks in self._upstreams.items() if name not in held}
+        if has_lost_tasks(before, self._open_upstreams):
             await asyncio.sleep(UPSTREAM_EXPIRY_S)
         if any(self._supervisor.ports):
-            await self.requests.update(chain(*before.values()), chain(*upstreams.values()))
+            await self.requests.update(chain(*before.values()), chain(*self._open_upstreams.values()))
 
     async def _reconcile(self) -> str:
         if self._close_limit_s is not None:
@@ -200,15 +238,26 @@ class Proxy:
         await self._names.ensure_running()
         if await self._request_log.should_log():
             plan = (*plan, RequestLogging())
-        rejections = await self._supervisor.serve(plan, self._names.port)
+        before = self._supervisor.loaded
+        rejections = await self._supervisor.serve(plan, self._names.port, self._should_postpone)
+        if self._supervisor.loaded is not before:
+            self.holder.reject(list_restricted_upstreams(before, plan))
+            self.holder.rename(map_renamed_upstreams(self._supervisor.loaded, self._plan or ()))
+        if not self._supervisor.is_postponing:
+            self.holder.record_reload()
         self._closed_upstreams = set()
         return await self._write_files() or self._names.fault or rejections
+
+    def _should_postpone(self, plan: tuple[Item, ...]) -> bool:
+        is_harmless = can_postpone(self._supervisor.loaded, plan, self.holder.holds.held)
+        return is_harmless and self.holder.may_postpone_reload()
 
     async def _close_exposed_upstreams(self) -> None:
         """After a failed reload, Caddy would keep serving a route without its new restriction."""
         self._closed_upstreams = list_exposed_upstreams(self._supervisor.loaded, self._plan or ())
         if not self._closed_upstreams:
             return
+        self.holder.reject(self._closed_upstreams)
         await self._write_files()
         if not self._closed_upstreams.issubset(self._written_files.get(UNREADY, ())):
             await self._supervisor.stop()
@@ -225,12 +274,17 @@ class Proxy:
         wanted = self._page_files | self._files
         if self._closed_upstreams:
             wanted[UNREADY] = wanted.get(UNREADY, {}) | dict.fromkeys(self._closed_upstreams, "")
+        if self._files:
+            wanted[HOLDING] = self.holder.list_markers(self._closed_upstreams)  # last, see `require_task`
         return wanted
 
     async def _sync_files(self) -> None:
         wanted, self._written_files = self._list_wanted_files(), {}
+        loop, until_ms = asyncio.get_running_loop(), self.holder.find_until_ms()
         try:
-            await asyncio.get_running_loop().run_in_executor(self._thread, self._home.sync_directories, wanted)
+            if wanted.get(HOLDING):
+                await loop.run_in_executor(self._thread, add_markers, self._home, wanted[HOLDING], until_ms)
+            await loop.run_in_executor(self._thread, self._home.sync_directories, wanted)
         except OSError as error:
             self._write_error = (
                 f"the proxy cannot respond to ACME challenges until directory {self._home.path} is writable: "

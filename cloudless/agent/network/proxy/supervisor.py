@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
@@ -25,7 +26,13 @@ from cloudless.adapters.caddy.handover import (
 from cloudless.adapters.caddy.process import CaddyProcess, find_process, list_processes
 from cloudless.adapters.caddy.proxy_directory import ProxyDirectory
 from cloudless.adapters.caddy.server import Caddy, CaddyMetadata
-from cloudless.adapters.caddy.update_request import UpdateMethod, UpdateOutcome, report_result, take_request
+from cloudless.adapters.caddy.update_request import (
+    UpdateMethod,
+    UpdateOutcome,
+    has_request,
+    report_result,
+    take_request,
+)
 from cloudless.adapters.host.programs.lookup import is_newer
 from cloudless.agent.network.proxy.config_validation import PlanValidator
 from cloudless.agent.network.proxy.listen_address import ProxyAddress
@@ -62,6 +69,7 @@ class Supervisor:
         self._predecessors: list[Predecessor] = []
         self._served: tuple[tuple[Item, ...], int] | None = None
         self.loaded: tuple[Item, ...] = ()
+        self.is_postponing = False
 
     @property
     def ports(self) -> tuple[int, int]:
@@ -75,22 +83,20 @@ class Supervisor:
     def is_logging_requests(self) -> bool:
         return self._caddy is not None and RequestLogging() in self.loaded
 
-    async def serve(self, plan: tuple[Item, ...], names_port: int) -> str:
+    async def serve(
+        self, plan: tuple[Item, ...], names_port: int, should_postpone: Callable[[tuple[Item, ...]], bool]
+    ) -> str:
         """Load the proxy configuration into Caddy. Return a message that describes any rejected items.
 
-        This call is cheap if Caddy already serves the plan.
+        This call is cheap if Caddy already serves the plan. `should_postpone` is called before a reload or an update.
         """
         with self.health.awaiting_response():
             await self._check_process()
-        if self._caddy is None:
-            await self._start(await self._validator.get_binary(), plan, names_port)
-        elif self._served != (plan, names_port) or self._validator.is_due(plan):
-            await self._reload(self._caddy, plan, names_port)
-        self._served = (plan, names_port)
-        if method := take_request(self._home):
-            outcome, message = await self._update(method, names_port)
-            logger.info("{}", message)
-            report_result(self._home, outcome, message)
+        is_outdated = self._served != (plan, names_port) or self._validator.is_due(plan)
+        is_working = self._caddy is not None and self._served is not None and self._served[1] == names_port
+        self.is_postponing = is_working and (is_outdated or has_request(self._home)) and should_postpone(plan)
+        if not self.is_postponing:
+            await self._apply(plan, names_port, is_outdated=is_outdated)
         await self._remove_finished_predecessors()
         await self._check_version()
         return self._validator.describe(plan)
@@ -119,6 +125,17 @@ class Supervisor:
         if self._predecessors:
             addresses |= await list_draining_addresses(self._home)
         return addresses
+
+    async def _apply(self, plan: tuple[Item, ...], names_port: int, *, is_outdated: bool) -> None:
+        if self._caddy is None:
+            await self._start(await self._validator.get_binary(), plan, names_port)
+        elif is_outdated:
+            await self._reload(self._caddy, plan, names_port)
+        self._served = (plan, names_port)
+        if method := take_request(self._home):
+            outcome, message = await self._update(method, names_port)
+            logger.info("{}", message)
+            report_result(self._home, outcome, message)
 
     async def _may_be_busy(self) -> bool:
         try:

@@ -5,20 +5,19 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from cloudless.core.model import ForwardAuth
+from cloudless.core.model import ForwardAuth, Route
 from cloudless.core.network.proxy.caddy_config_snippets import (
-    UNREADY,
     Json,
     always,
-    has_file,
     literal,
     page,
     subroute,
     when,
 )
 from cloudless.core.network.proxy.forwarding_headers import CLIENT_ADDRESS, delete_headers
+from cloudless.core.network.proxy.hold_handlers import hold_after_failure, select_upstream
 from cloudless.core.network.proxy.request_paths import REJECT_DOT_SEGMENTS
-from cloudless.core.network.proxy.reverse_proxy_handlers import build_subrequest
+from cloudless.core.network.proxy.reverse_proxy_handlers import build_subrequest, require_task
 from cloudless.core.network.proxy.served_routes import ServedRoute
 from cloudless.core.text.urls import split_url
 
@@ -65,7 +64,8 @@ def restrict_access(served: ServedRoute, names_port: int) -> Iterator[Json]:
         copied = (name for name in served.identity_headers if name not in _CREDENTIALS)
         yield delete_headers([*copied, *_IDENTITY_HEADERS, *_OTHER_SPELLINGS])
     if route.forward_auth is not None:
-        yield _authenticate(route.forward_auth, served.auth_upstream, names_port)
+        yield select_upstream(served)
+        yield _authenticate(route, route.forward_auth, served.auth_upstream, names_port)
 
 
 def _require_basic_auth(logins: str) -> Json:
@@ -74,7 +74,7 @@ def _require_basic_auth(logins: str) -> Json:
     return {"handler": "authentication", "providers": {"http_basic": {"accounts": accounts, "hash_cache": {}}}}
 
 
-def _authenticate(auth: ForwardAuth, upstream: str, names_port: int) -> Json:
+def _authenticate(route: Route, auth: ForwardAuth, upstream: str, names_port: int) -> Json:
     """Continue after a 2xx response of the authentication service, and send any other response to the client."""
     if not upstream:
         return _UNAVAILABLE
@@ -87,7 +87,9 @@ def _authenticate(auth: ForwardAuth, upstream: str, names_port: int) -> Json:
         "headers": {"request": _AUTH_REQUEST_HEADERS},
         "handle_response": [{"match": {"status_code": [2]}, "routes": on_success}],
     }
-    return subroute(REJECT_DOT_SEGMENTS, when(has_file(UNREADY, upstream), _UNAVAILABLE), always(request))
+    checks = require_task(route, upstream, _UNAVAILABLE)
+    attempt = hold_after_failure(route, upstream, request, subroute(*checks, always(request)))
+    return subroute(REJECT_DOT_SEGMENTS, *checks, always(attempt))
 
 
 def _copy_header(name: str) -> Json:

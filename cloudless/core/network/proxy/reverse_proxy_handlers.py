@@ -23,11 +23,20 @@ from cloudless.core.network.proxy.caddy_config_snippets import (
     always,
     has_file,
     literal,
-    page,
     subroute,
     when,
 )
+from cloudless.core.network.proxy.error_responses import respond_unavailable
 from cloudless.core.network.proxy.forwarding_headers import CLIENT_ADDRESS
+from cloudless.core.network.proxy.hold_handlers import (
+    IS_HTTP1,
+    WAS_HELD,
+    build_hold_route,
+    can_hold,
+    hold,
+    hold_after_failure,
+    select_upstream,
+)
 from cloudless.core.network.proxy.served_routes import ServedRoute
 
 _REFRESH_MS = 150
@@ -44,6 +53,10 @@ STREAMS: list[Json] = [
     # The headers of a gRPC call do not show whether it is a stream, but a call with a deadline is certain to end.
     {"header": {"Content-Type": ["application/grpc*"], "Grpc-Timeout": None}},
 ]
+_IS_HELD_AND_CHUNKED = WAS_HELD | IS_HTTP1 | {"header": {"Content-Length": None}}
+_READ_AHEAD = {"request_buffers": 100_000}
+"""A body of unknown length cannot be read during the hold. Reading it before the connection is opened usually reveals
+in time that its client has left."""
 _NEVER: Json = {"not": [{}]}
 _RETRIES = {"try_duration": "10s", "try_interval": "25ms"}
 _KEEP_ALIVE = {"idle_timeout": "1s", "probe_interval": "15s", "max_idle_conns_per_host": 32}
@@ -54,10 +67,7 @@ _SKIP_FAILING_TASKS = {"passive": {"max_fails": 5, "fail_duration": "4s"}}
 
 def forward(served: ServedRoute) -> list[Json]:
     """Return the Caddy handlers that pass a route's requests to its reverse proxy."""
-    return [
-        {"handler": "vars", "upstream": served.upstream},
-        {"handler": "invoke", "name": _forwarder_name(served)},
-    ]
+    return [select_upstream(served), _invoke_forwarder(served)]
 
 
 def build_forwarders(routes: Sequence[ServedRoute], names_port: int) -> Json:
@@ -66,7 +76,7 @@ def build_forwarders(routes: Sequence[ServedRoute], names_port: int) -> Json:
     Routes that differ only in their tasks share a forwarder, which keeps reloads fast. Sticky routes do not.
     """
     kinds = {_forwarder_name(served): served for served in routes if not served.refused}
-    return {name: always(_forwarder(served, names_port)) for name, served in kinds.items()}
+    return {name: always(_forwarder(served, names_port)) for name, served in kinds.items()} | build_hold_route()
 
 
 def build_subrequest(upstream: str, names_port: int) -> Json:
@@ -80,6 +90,16 @@ def build_subrequest(upstream: str, names_port: int) -> Json:
     }
 
 
+def require_task(route: Route, upstream: str, refusal: Json) -> list[Json]:
+    """Return the Caddy routes that hold a request during a gap, and then run `refusal` if `upstream` has no task.
+
+    Caddy treats an empty DNS response as a failed lookup, and would keep using the previous tasks. The marker of a hold
+    is created before the one in `UNREADY` and removed after it, so it is checked second.
+    """
+    is_unready = has_file(UNREADY, upstream)
+    return [when(is_unready, subroute(*hold(route, upstream), when(is_unready, refusal))), *hold(route, upstream)]
+
+
 def change_headers(headers: Mapping[str, str]) -> Json:
     """Return the Caddy configuration that sets the given HTTP headers. A header with an empty value is deleted."""
     return {
@@ -88,21 +108,29 @@ def change_headers(headers: Mapping[str, str]) -> Json:
     }
 
 
+def _invoke_forwarder(served: ServedRoute) -> Json:
+    return {"handler": "invoke", "name": _forwarder_name(served)}
+
+
 def _forwarder_name(served: ServedRoute) -> str:
     route = served.route
     cookie = (served.upstream, route.sticky_cookie) if route.sticky else None
-    kind = (route.protocol.value, sorted(route.request_headers.items()), cookie)
+    kind = (route.protocol.value, sorted(route.request_headers.items()), cookie, can_hold(route))
     return hashlib.sha256(repr(kind).encode()).hexdigest()[:32]
 
 
 def _forwarder(served: ServedRoute, names_port: int) -> Json:
     stream_upstream = _UPSTREAM if served.route.sticky else stream_upstream_name(_UPSTREAM)
-    return subroute(
-        # Caddy treats an empty DNS response as a failed lookup and would keep using the previous tasks.
-        when(has_file(UNREADY, _UPSTREAM), page(503, "Service Unavailable: no task is ready")),
+    send_once = _reverse_proxy(served, names_port, _UPSTREAM, _NO_KEEP_ALIVE)
+    send = subroute(
         {"match": STREAMS} | always(_reverse_proxy(served, names_port, stream_upstream, _NO_KEEP_ALIVE)),
         when(_REPEATABLE, _reverse_proxy(served, names_port, _UPSTREAM, _KEEP_ALIVE)),
-        always(_reverse_proxy(served, names_port, _UPSTREAM, _NO_KEEP_ALIVE)),
+        when(_IS_HELD_AND_CHUNKED, send_once | _READ_AHEAD),
+        always(send_once),
+    )
+    return subroute(
+        *require_task(served.route, _UPSTREAM, respond_unavailable("no task is ready")),
+        always(hold_after_failure(served.route, _UPSTREAM, send, _invoke_forwarder(served))),
     )
 
 

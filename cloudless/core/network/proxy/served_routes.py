@@ -5,6 +5,7 @@ Tasks and ACME challenges are not part of the plan, because they change without 
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 
 from cloudless.core.model import Route
@@ -39,6 +40,17 @@ class ServedRoute:
     maintenance_allow_from: tuple[str, ...] = ()
 
 
+@dataclass(frozen=True, slots=True)
+class UpstreamUse:
+    """A route of `owner` needs the upstream `name`, which consists of `tasks` of the service `target`."""
+
+    owner: MappedService
+    route: Route
+    name: str
+    target: MappedService
+    tasks: list[MappedTask]
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LoadBalancers:
     """The address ranges of the load balancers and CDNs in front of the proxy. See `NetworkRecord`."""
@@ -70,7 +82,7 @@ def plan_proxy(services: ServiceMap, secrets: ProxySecrets, node_id: str) -> tup
             route=route,
             upstream=upstream_name(services.domain, service.namespace, service.name, route.port),
             logins=secrets.logins.get(f"{service.namespace}/{route.basic_auth}", ""),
-            auth_upstream=next(iter(_map_auth_upstream(services, service, route)), ""),
+            auth_upstream=auth.name if (auth := _find_auth_upstream(services, service, route)) else "",
             identity_headers=_list_identity_headers(service),
             maintenance_allow_from=service.maintenance.allow_from if service.maintenance else (),
         )
@@ -85,16 +97,15 @@ def plan_proxy(services: ServiceMap, secrets: ProxySecrets, node_id: str) -> tup
     return (*console, *routes, *secrets.certificates, balancers) if is_needed else ()
 
 
-def _map_auth_upstream(services: ServiceMap, owner: MappedService, route: Route) -> dict[str, list[MappedTask]]:
-    """Return the DNS name and the tasks of a route's authentication service, or nothing if there is none."""
+def _find_auth_upstream(services: ServiceMap, owner: MappedService, route: Route) -> UpstreamUse | None:
     if route.forward_auth is None:
-        return {}
+        return None
     address = parse_auth_address(route.forward_auth, owner.namespace)
     if (service := find_auth_service(services.services, owner, address)) is None:
-        return {}
+        return None
     name = numbered_upstream_name(services.domain, service.namespace, service.name, address.port)
     port_name = map_tcp_ports(service).get(address.port, "")
-    return {name: [task for task in service.tasks if task.ports.get(port_name)]}
+    return UpstreamUse(owner, route, name, service, [task for task in service.tasks if task.ports.get(port_name)])
 
 
 def _list_identity_headers(service: MappedService) -> tuple[str, ...] | None:
@@ -120,41 +131,22 @@ def is_drained(services: ServiceMap, node_id: str) -> bool:
 
 def list_upstreams(services: ServiceMap) -> dict[str, list[MappedTask]]:
     """Return the tasks of all routes and authentication services, keyed by the DNS name that the proxy looks up."""
-    upstreams: dict[str, list[MappedTask]] = {}
+    return {use.name: use.tasks for use in list_upstream_uses(services)}
+
+
+def list_upstream_uses(services: ServiceMap) -> Iterator[UpstreamUse]:
     for service in services.services:
         for route in service.routes:
-            upstreams |= _map_auth_upstream(services, service, route)
+            if auth := _find_auth_upstream(services, service, route):
+                yield auth
             if not route.redirect:
                 name = upstream_name(services.domain, service.namespace, service.name, route.port)
-                upstreams[name] = [task for task in service.tasks if task.find_route_port(route.port)]
-    return upstreams
+                tasks = [task for task in service.tasks if task.find_route_port(route.port)]
+                yield UpstreamUse(service, route, name, service, tasks)
 
 
 def has_lost_tasks(before: dict[str, list[MappedTask]], now: dict[str, list[MappedTask]]) -> bool:
     return any(task not in now.get(name, ()) for name, tasks in before.items() for task in tasks)
-
-
-def has_moved_host(before: tuple[Item, ...], now: tuple[Item, ...]) -> bool:
-    """Return whether the new proxy plan routes a host name to a different upstream and no longer uses the old upstream.
-    The tasks of the old upstream may be about to stop.
-    """
-    old, new = ([item for item in plan if isinstance(item, ServedRoute)] for plan in (before, now))
-    upstreams = {served.upstream for served in new}
-    hosts = {host for served in new for host in served.route.hosts}
-    return any(served.upstream not in upstreams and not hosts.isdisjoint(served.route.hosts) for served in old)
-
-
-def list_exposed_upstreams(loaded: tuple[Item, ...], plan: tuple[Item, ...]) -> set[str]:
-    """Return the upstreams of the routes whose `allowFrom` or `forwardAuth` has not been loaded."""
-    old, new = (
-        {
-            (item.upstream, route.hosts, route.paths, route.allow_from, route.forward_auth)
-            for item in items
-            if isinstance(item, ServedRoute) and ((route := item.route).allow_from or route.forward_auth)
-        }
-        for items in (loaded, plan)
-    )
-    return {restriction[0] for restriction in new - old}
 
 
 def disable_rejected(plan: tuple[Item, ...], refused: list[Item]) -> tuple[Item, ...]:

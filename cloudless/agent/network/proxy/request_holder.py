@@ -1,0 +1,160 @@
+"""Keep the proxy's held requests waiting, and release them when their hold ends. See `core.network.proxy.holds`."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import Counter
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
+from contextlib import contextmanager
+from itertools import islice
+
+from loguru import logger
+
+from cloudless.adapters.caddy.hold_markers import load_gap_ages_s, name_markers
+from cloudless.adapters.caddy.hold_socket import BACKLOG, HeldRequest, bind_hold_socket, has_hold_socket
+from cloudless.adapters.caddy.proxy_directory import ProxyDirectory
+from cloudless.agent.state.bounded_writes import CacheWriter
+from cloudless.core.network.proxy.holds import HELD_REQUESTS_MAX, POSTPONEMENT_MAX_S, Holds
+
+TICK_S = 0.05
+RELEASES_PER_TICK = 25
+"""Requests continue in the order of their arrival, and not all at once, which could overwhelm a new task."""
+
+
+class RequestHolder:
+    """`on_expired` is called in the background after a hold has ended although its gap continues."""
+
+    def __init__(self, home: ProxyDirectory, on_expired: Callable[[], Awaitable[None]]) -> None:
+        self.holds = Holds()
+        self._home = home
+        self._on_expired = CacheWriter(on_expired)
+        self._setup = CacheWriter(self._set_up)
+        self._server: asyncio.Server | None = None
+        self._is_restored = False
+        self._waiting: dict[HeldRequest, None] = {}
+        self._renamed: Mapping[str, str] = {}
+        self._ending: Collection[str] = ()
+        self._has_work = asyncio.Event()
+        self._postponed_since_s: float | None = None
+
+    async def prepare(self, *, has_gaps: bool) -> None:
+        """Continue the holds of the previous agent, and open the socket if it is missing."""
+        if has_gaps or not self._is_restored:
+            await self._setup.flush()
+
+    @contextmanager
+    def changing(self, gaps: Mapping[str, float]) -> Iterator[None]:
+        """Apply the current gaps. The requests of an ended gap keep waiting while the caller updates the markers."""
+        gaps = gaps if self._server else {}
+        self._ending = self.holds.held - gaps.keys()
+        self.holds.update(gaps, time.monotonic())
+        self._is_restored = True
+        try:
+            yield
+        finally:
+            self._ending = ()
+            self._has_work.set()
+
+    def list_markers(self, closed_upstreams: Collection[str]) -> dict[str, str]:
+        return name_markers(self.holds.held.union(self._renamed).difference(closed_upstreams), self.holds.expired)
+
+    def find_until_ms(self) -> int:
+        """Return the wall-clock time at which the last hold ends."""
+        return round(1000 * (time.time() + max(0.0, self.holds.until_s - time.monotonic())))
+
+    def count_requests(self) -> Counter[tuple[str, str]]:
+        """Return the number of waiting requests by the upstream of their route and the upstream that they wait for."""
+        return Counter((request.upstream, request.awaited) for request in self._waiting)
+
+    def rename(self, upstreams: Mapping[str, str]) -> None:
+        """Redirect the requests for upstreams that only the outdated configuration of Caddy uses."""
+        self._renamed = upstreams
+        for request in self._waiting:
+            self._follow_rename(request)
+
+    def reject(self, upstreams: Collection[str]) -> None:
+        for request in [request for request in self._waiting if request.upstream in upstreams]:
+            request.reject()
+
+    def may_postpone_reload(self) -> bool:
+        """Return whether requests are waiting, and the pending reload has not used up its time."""
+        if not self._waiting:
+            return False
+        if self._postponed_since_s is None:
+            self._postponed_since_s = time.monotonic()
+        return time.monotonic() - self._postponed_since_s < POSTPONEMENT_MAX_S
+
+    def record_reload(self) -> None:
+        self._postponed_since_s = None
+
+    async def run(self) -> None:
+        try:
+            while True:
+                await self._has_work.wait()
+                self._advance()
+                if not self._waiting and not self.holds.held:
+                    self._has_work.clear()
+                await asyncio.sleep(TICK_S)
+        finally:
+            self._stop_listening()
+            for request in list(self._waiting):
+                request.disconnect()  # Caddy asks the next agent.
+
+    async def _set_up(self) -> None:
+        if not self._is_restored:
+            ages_s = await asyncio.to_thread(load_gap_ages_s, self._home)
+            self.holds.restore({name: time.monotonic() - age_s for name, age_s in ages_s.items()})
+        if self._server is not None and await asyncio.to_thread(has_hold_socket, self._home):
+            return
+        self._stop_listening()
+        try:
+            listener = await asyncio.to_thread(bind_hold_socket, self._home)
+        except OSError as error:
+            logger.warning("the proxy cannot hold requests until {} is writable: {}", self._home.path, error.strerror)
+            return
+        self._server = await asyncio.get_running_loop().create_unix_server(
+            lambda: HeldRequest(self._admit, self._forget), sock=listener, backlog=BACKLOG
+        )
+
+    def _stop_listening(self) -> None:
+        if self._server is not None:
+            self._server.close()
+            self._server = None
+
+    def _admit(self, request: HeldRequest) -> None:
+        self._follow_rename(request)
+        if self._must_wait(request) and len(self._waiting) >= HELD_REQUESTS_MAX:
+            self._end_largest_hold()
+        if self._must_wait(request):
+            self._waiting[request] = None
+            self._has_work.set()
+        else:
+            request.release()
+
+    def _forget(self, request: HeldRequest) -> None:
+        self._waiting.pop(request, None)
+
+    def _follow_rename(self, request: HeldRequest) -> None:
+        request.awaited = self._renamed.get(request.awaited, request.awaited)
+        request.upstream = self._renamed.get(request.upstream, request.upstream)
+
+    def _must_wait(self, request: HeldRequest) -> bool:
+        is_changing = not self._is_restored or request.awaited in self._ending
+        return is_changing or self.holds.is_holding(request.awaited, request.timeout_s, time.monotonic())
+
+    def _end_largest_hold(self) -> None:
+        ((upstream, count),) = Counter(request.awaited for request in self._waiting).most_common(1)
+        if upstream in self.holds.held:
+            logger.warning("the proxy stops holding requests for {}, because {} are waiting", upstream, count)
+            self.holds.end_early(upstream)
+            self._on_expired.request()
+
+    def _advance(self) -> None:
+        held = self.holds.held
+        self.holds.expire(time.monotonic())
+        if held != self.holds.held:
+            self._on_expired.request()
+        released = (request for request in self._waiting if not self._must_wait(request))
+        for request in list(islice(released, RELEASES_PER_TICK)):
+            request.release()
