@@ -84,4 +84,5 @@ def _merge_secrets(received: ProxySecrets, existing: ProxySecrets) -> ProxySecre
         for certificate in existing.certificates
     )
     certificates = (*received.certificates, *(certificate for certificate in remaining if certificate.hosts))
-    return replace(received, certificates=certificates, logins={**existing.logins, **received.logins})
+    logins, error_pages = {**existing.logins, **received.logins}, {**existing.error_pages, **received.error_pages}
+    return replace(received, certificates=certificates, logins=logins, error_pages=error_pages)

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -15,9 +15,11 @@ from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.compose.project_options import ProjectOptions
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, PathKind, is_older_agent
 from cloudless.core.compose.convert.local_paths import list_local_paths
+from cloudless.core.compose.convert.network_features.route_options import list_page_paths
 from cloudless.core.compose.convert.placement import NODE_LABEL
 from cloudless.core.compose.convert.traefik.labels import PREFIX
 from cloudless.core.compose.project import Project
+from cloudless.core.network.error_pages import PAGE_BYTES_MAX
 
 if TYPE_CHECKING:
     from cloudless.client.compose.deployed_project import DeployedProject
@@ -36,6 +38,7 @@ def collect_file_facts(choice: ProjectOptions, project: Project) -> DeploymentFa
         remapped_ports=choice.moved_ports,
         paths={path: kind for path, kind in kinds.items() if kind is not None},
         programs=frozenset(path for path, kind in kinds.items() if kind is PathKind.FILE and _is_program(path)),
+        page_files=_read_pages(path for path in list_page_paths(project) if kinds[path] is PathKind.FILE),
         home=os.path.expanduser("~"),
     )
 
@@ -87,6 +90,14 @@ def _list_image_ports(project: Project, deployed: DeployedProject) -> Iterator[t
             routed = {route.port for route in spec.service.routes}
             if numbers := tuple(port.container_port or port.host_port for port in spec.ports if port.name in routed):
                 yield name, numbers
+
+
+def _read_pages(paths: Iterable[str]) -> dict[str, bytes]:
+    pages = {}
+    for path in paths:
+        with suppress(OSError), open(path, "rb") as file:
+            pages[path] = file.read(PAGE_BYTES_MAX + 1)
+    return pages
 
 
 def _is_program(path: str) -> bool:

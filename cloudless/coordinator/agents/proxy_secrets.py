@@ -1,5 +1,5 @@
-"""Build the secret data for the nodes that run the HTTP proxy: TLS certificates and keys, ACME challenges and hashed
-basic auth passwords.
+"""Build the secret data for the nodes that run the HTTP proxy: TLS certificates and keys, ACME challenges, hashed
+basic auth passwords and error pages.
 
 Every coordinator builds the same value from the same state, so an agent that switches coordinators does not reload its
 proxy. Corrupt secrets are skipped and do not block the other secrets.
@@ -29,19 +29,21 @@ from cloudless.core.network.certificates.tls_hosts import build_console_tls_host
 from cloudless.core.network.console.publication import CONSOLE_NAMESPACE, find_published_console
 from cloudless.core.network.service_map import ProxyCertificate, ProxyConsole, ProxySecrets
 from cloudless.core.secrets import encryption_label, find_secret
+from cloudless.core.secrets.page_configs import map_error_pages
 from cloudless.core.secrets.secret_catalog import StoredSecret
 from cloudless.core.state import Transition, View
 from cloudless.errors import BadCredentials
 
 
 def affects_proxy_secrets(transition: Transition) -> bool:
-    """Return whether a cluster state change may affect the certificates or credentials that the HTTP proxy uses."""
+    """Return whether a cluster state change may affect the certificates, credentials or pages of the HTTP proxy."""
     if transition.kind is Kind.WORKLOAD:
         return _routes_of(transition.before) != _routes_of(transition.after)
     return transition.kind in (
         Kind.ISSUED_CERTIFICATE,
         Kind.OWN_CERTIFICATE,
         Kind.SECRET,
+        Kind.CONFIG,
         Kind.PUBLISHED_CONSOLE,
         Kind.AUTHORITY,
     )
@@ -88,6 +90,7 @@ class ProxySecretsBuilder:
             challenges=challenges,
             logins=await self._map_logins(secrets),
             console=ProxyConsole(host=console.host) if console else None,
+            error_pages=map_error_pages(view),
         )
         if built != self._last:
             self._last = built

@@ -9,8 +9,10 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-from cloudless.core.manifest.fields.value_types import TextMap
+from cloudless.core.manifest.fields.value_types import Duration, TextMap
 from cloudless.core.model import Port, PortProtocol, Route, RouteTls, ServicePort
+from cloudless.core.model.service import HOLD_TIMEOUT_S
+from cloudless.core.name_patterns import SECRET_PATTERN
 from cloudless.core.text.field_reader import Fields, describe, quote, read_choice
 from cloudless.core.text.urls import (
     ANY_HOST,
@@ -32,10 +34,13 @@ ROUTES_BYTES_MAX = 32_768
 _HEADER_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,127}")
 _HEADER_DESCRIPTION = "a string of letters, digits, '-', '_' or '.' that starts with a letter or digit"
 HEADERS = TextMap(_HEADER_NAME, _HEADER_DESCRIPTION, HEADERS_MAX, length_max=4_096, convert=True)
+HOLD_TIMEOUT = Duration(max_s=300)
 _COOKIE_NAME = re.compile(rf"[A-Za-z0-9_.-]{{1,{COOKIE_NAME_LENGTH_MAX}}}")
 _CONNECTION_HEADERS = frozenset({"connection", "content-length", "te", "trailer", "transfer-encoding", "upgrade"})
 _LOCATION = re.compile(r"[A-Za-z0-9._~:/?#\[\]@!$&'()*+,;=%-]*")
-_FORWARDING_FIELDS = ("port", "protocol", "requestHeaders", "maxBodySize", "sticky", "stickyCookie", "compress")
+_FORWARDING_FIELDS = (
+    "port protocol requestHeaders maxBodySize sticky stickyCookie compress holdTimeout errorPage".split()
+)
 FOREIGN_FIELDS = {
     "allowlist": "allowFrom",
     "auth": "basicAuth",
@@ -43,8 +48,10 @@ FOREIGN_FIELDS = {
     "client_max_body_size": "maxBodySize",
     "domain": "host",
     "domains": "hosts",
+    "error_pages": "errorPage",
     "gzip": "compress",
     "headers": "requestHeaders or responseHeaders",
+    "hold": "holdTimeout",
     "path_prefix": "path",
     "service_port": "port",
     "session_affinity": "sticky",
@@ -101,6 +108,22 @@ def read_cookie_name(item: Fields, name: str) -> str:
 def _parse_cookie_name(value: object) -> str:
     if not isinstance(value, str) or not _COOKIE_NAME.fullmatch(value):
         raise ValueError(f"must be a cookie name of 1 to {COOKIE_NAME_LENGTH_MAX} letters, digits, '-', '_' or '.'")
+    return value
+
+
+def read_hold_timeout(item: Fields, name: str) -> float | None:
+    """The default is stored as None, so that it requires no feature level."""
+    timeout_s = HOLD_TIMEOUT.read(item, name, HOLD_TIMEOUT_S)
+    return None if timeout_s == HOLD_TIMEOUT_S else timeout_s
+
+
+def read_error_page(item: Fields, name: str) -> str:
+    return item.parsed(name, "", _parse_config_name)
+
+
+def _parse_config_name(value: object) -> str:
+    if not isinstance(value, str) or not SECRET_PATTERN.fullmatch(value):
+        raise ValueError("must be the name of a config that you stored with `cloudless config set NAME -f FILE`")
     return value
 
 

@@ -33,18 +33,16 @@ def list_references(spec: TaskSpec | WorkloadSpec) -> tuple[SecretReference, ...
     return (*secrets, *(file for file in files if file.name))
 
 
-def list_logins(spec: WorkloadSpec) -> tuple[SecretReference, ...]:
-    """Return references to the secrets that contain the HTTP basic authentication credentials for a workload's ingress
-    routes.
+def list_route_references(spec: WorkloadSpec) -> tuple[SecretReference, ...]:
+    """Return references to the secrets with the logins of a workload's routes, and to the configs with their pages.
 
-    Tasks do not receive these secrets, and proxies always use the newest version.
+    Tasks do not receive these values, and proxies always use the newest version.
     """
-    routes = enumerate(spec.service.routes)
-    return tuple(
-        SecretReference(Kind.SECRET, route.basic_auth, 0, f"ingress[{n}].basicAuth")
-        for n, route in routes
-        if route.basic_auth
-    )
+    references = []
+    for index, route in enumerate(spec.service.routes):
+        references.append(SecretReference(Kind.SECRET, route.basic_auth, 0, f"ingress[{index}].basicAuth"))
+        references.append(SecretReference(Kind.CONFIG, route.error_page, 0, f"ingress[{index}].errorPage"))
+    return tuple(reference for reference in references if reference.name)
 
 
 def list_versions(spec: WorkloadSpec) -> tuple[str, ...]:

@@ -11,11 +11,12 @@ from cloudless.core.orchestration.revisions import SpecChange, change_spec, find
 from cloudless.core.orchestration.status_summary import WorkloadState, summarize_workload
 from cloudless.core.plan import Change, Precondition
 from cloudless.core.reason_codes import ReasonCode
+from cloudless.core.secrets.page_configs import require_valid_pages
 from cloudless.core.secrets.references import (
     SecretReference,
     find_versions,
-    list_logins,
     list_references,
+    list_route_references,
     replace_versions,
 )
 from cloudless.core.secrets.secret_catalog import find_secret, key_of, require_readable
@@ -57,7 +58,7 @@ def find_uses(view: View, namespace: str, name: str, kind: Kind = Kind.SECRET) -
             number for task in tasks if not task.ended for number in find_versions(task.desired.spec, kind, name)
         }
         required |= earlier if not settled else set()
-        if required or any((entry.kind, entry.name) == (kind, name) for entry in list_logins(record.spec)):
+        if required or any((entry.kind, entry.name) == (kind, name) for entry in list_route_references(record.spec)):
             users[f"workload {record.name}"] = None
         needed |= required
         optional |= earlier
@@ -80,8 +81,8 @@ def map_users(view: View, namespace: str = "", kind: Kind = Kind.SECRET) -> Mapp
     users: dict[tuple[str, str], dict[str, int]] = {}
     for (workload_namespace, workload), entry in sorted(view.workloads.items()):
         if namespace in ("", workload_namespace):
-            for reference in list_logins(entry.record.spec):
-                if reference.kind is kind and (stored := find_secret(view, workload_namespace, reference.name)):
+            for reference in list_route_references(entry.record.spec):
+                if reference.kind is kind and (stored := find_secret(view, workload_namespace, reference.name, kind)):
                     users.setdefault((workload_namespace, reference.name), {})[workload] = stored.newest.number
             for reference in list_references(entry.record.spec):
                 if reference.kind is kind:
@@ -97,12 +98,13 @@ def resolve_secret_versions(
     `existing` is the stored workload, if any. The newest versions are chosen, unless the template is otherwise
     unchanged or the workload was rolled back. Raises InvalidSpec if a secret or config does not exist.
     """
-    references = list_references(spec) + list_logins(spec)
+    references = list_references(spec) + list_route_references(spec)
     if not references:
         return spec
     for reference in references:
         require_readable(view, namespace, reference.name, reference.kind)
     _require_existing(view, namespace, references)
+    require_valid_pages(view, namespace, spec)
     with_current_versions = _with_versions(view, namespace, spec, existing)
     if existing is not None and (existing.rollback_of or same_task_template(existing.spec, with_current_versions)):
         return with_current_versions
@@ -196,7 +198,7 @@ def with_secret_preconditions(
             view, after.namespace, reference.name, reference.kind
         )
         for before, after in workloads
-        for reference in list_references(after.spec) + list_logins(after.spec)
+        for reference in list_references(after.spec) + list_route_references(after.spec)
         if before is None or reference.version not in find_versions(before.spec, reference.kind, reference.name)
     }
     existing = {key: secret for key, secret in sorted(stored.items()) if secret is not None}

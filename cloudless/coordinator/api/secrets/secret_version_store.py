@@ -35,6 +35,7 @@ from cloudless.core.secrets import (
     require_readable,
     require_valid_name,
 )
+from cloudless.core.secrets.page_configs import check_page_config
 from cloudless.core.state import View, Workload
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.state.releases import stores_releases
@@ -152,6 +153,8 @@ class VersionedValues:
         self._check_prerequisites(view)
         if self._kind is Kind.SECRET:
             check_login_secret(view, namespace, name, value)
+        else:
+            check_page_config(view, namespace, name, value)
         require_readable(view, namespace, name, self._kind)
         existing = self._find(view, ref)
         check_revision(existing.mod_revision if existing else 0, options, f"{self._kind_name} {name}")
@@ -177,7 +180,7 @@ class VersionedValues:
             check_revision(existing.mod_revision, options, f"{self._kind_name} {name}")
             if users := find_uses(view, namespace, name, self._kind).users:
                 more = f" and {len(users) - 3} more" if len(users) > 3 else ""
-                field = "`files`" if self._kind is Kind.CONFIG else "`secrets` or `basicAuth`"
+                field = "`files` or `errorPage`" if self._kind is Kind.CONFIG else "`secrets` or `basicAuth`"
                 raise Conflict(
                     f"{self._kind_name} {name} is in use by {', '.join(users[:3])}{more}",
                     hint=f"remove the references to this {self._kind_name} from the workloads ({field} field), "

@@ -49,6 +49,7 @@ class DeploymentFacts:
 
     - `paths`: the file type of each path from `list_local_paths`. Missing paths are omitted.
     - `programs`: the files among `paths` that are executable scripts or binaries.
+    - `page_files`: the content of the readable files from `list_page_paths`. It may be cut off above the size limit.
     - `home`: the user's home directory.
     - `pushed_folders`, `volumes`: the folders and volumes that exist in the namespace.
     - `image_ports`: the TCP ports that each service's image exposes, if known.
@@ -70,6 +71,7 @@ class DeploymentFacts:
     ignored: tuple[str, ...] = ()
     paths: Mapping[str, PathKind] = field(default_factory=dict)
     programs: frozenset[str] = frozenset()
+    page_files: Mapping[str, bytes] = field(default_factory=dict, repr=False)
     home: str = ""
     pushed_folders: frozenset[str] = frozenset()
     volumes: frozenset[str] = frozenset()

@@ -25,6 +25,7 @@ from typing import Any
 from cloudless.core.compose.bind_mounts import BindMounts
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, Folder, PathKind
+from cloudless.core.compose.convert.network_features.route_options import list_page_paths
 from cloudless.core.compose.project import Project
 from cloudless.core.text.folder_names import build_folder_name
 
@@ -63,7 +64,8 @@ def list_local_paths(project: Project) -> tuple[str, ...]:
         declaration for kind in ("secrets", "configs") for declaration in project.document.get(kind, {}).values()
     )
     files = (declaration["file"] for declaration in declared if declaration and declaration.get("file"))
-    return tuple(dict.fromkeys((*(normpath(bind["source"]) for _, bind in _list_binds(project)), *files)))
+    binds = (normpath(bind["source"]) for _, bind in _list_binds(project))
+    return tuple(dict.fromkeys((*binds, *files, *list_page_paths(project))))
 
 
 def is_system_path(path: str) -> bool:

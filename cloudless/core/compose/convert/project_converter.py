@@ -32,6 +32,7 @@ from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 from cloudless.core.compose.convert.minor_differences import report_minor_differences
 from cloudless.core.compose.convert.mounts import MountConverter, convert_volumes_from
 from cloudless.core.compose.convert.network import convert_network, convert_networks
+from cloudless.core.compose.convert.network_features.route_options import convert_route_options, omit_route_options
 from cloudless.core.compose.convert.network_features.routed_ports import declare_routed_ports
 from cloudless.core.compose.convert.placement import convert_placement
 from cloudless.core.compose.convert.previews import adapt_to_preview
@@ -110,7 +111,9 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
     pin_to_gateways(drafts, groups, facts)
     placement_warnings += assign_groups(groups, drafts, facts)
     reasons = {service: explain_placement(draft, groups, facts) for service, draft in drafts.items()}
-    manifests = {service: _build_manifest(draft, drafts, namespace, facts) for service, draft in drafts.items()}
+    manifests = {
+        service: _build_manifest(draft, drafts, namespace, facts, prerequisites) for service, draft in drafts.items()
+    }
     for job in jobs:
         if job.image:
             manifests[job.name], reasons[job.name] = build_run_manifest(job, namespace), "can run on any node"
@@ -165,7 +168,11 @@ def _create_drafts(services: list[ComposeSetting]) -> dict[str, ManifestDraft]:
 
 
 def _build_manifest(
-    draft: ManifestDraft, drafts: dict[str, ManifestDraft], namespace: str, facts: DeploymentFacts
+    draft: ManifestDraft,
+    drafts: dict[str, ManifestDraft],
+    namespace: str,
+    facts: DeploymentFacts,
+    prerequisites: Prerequisites,
 ) -> dict[str, Any]:
     annotations = convert_labels(draft)
     if facts.safe_releases:
@@ -175,8 +182,9 @@ def _build_manifest(
     if draft.inferred_hostname and facts.supports(feature_gates.STABLE_HOST_NAMES):
         annotations[INFERRED_HOSTNAME_ANNOTATION] = draft.inferred_hostname
     report_minor_differences(draft)
-    draft.overlay(draft["x-cloudless"])
+    draft.overlay(omit_route_options(draft["x-cloudless"]))
     declare_routed_ports(draft)
+    convert_route_options(draft, facts, prerequisites)
     metadata = {"name": draft.name, "namespace": namespace, "labels": {PROJECT_LABEL: namespace}}
     manifest = {
         "apiVersion": "cloudless/v1",

@@ -18,20 +18,20 @@ _PERMISSION_KEYS = ("mode", "uid", "gid")
 def convert_secrets_and_configs(draft: ManifestDraft, facts: DeploymentFacts, prerequisites: Prerequisites) -> None:
     root = draft.service.report.root
     for reference in draft["secrets"]:
-        name = _register_content(root["secrets"][reference.value["source"]], facts, prerequisites.secrets)
+        name = register_content(root["secrets"][reference.value["source"]], facts, prerequisites.secrets)
         target = reference["target"].value or reference.value["source"]
         path = target if target.startswith("/") else f"{SECRETS_IN_CONTAINERS}/{target}"
         location = {"file": path.rpartition("/")[2]} if dirname(path) == SECRETS_IN_CONTAINERS else {"path": path}
         _add_file(draft, "secrets", {"name": name, **location}, reference, facts)
     for reference in draft["configs"]:
-        name = _register_content(root["configs"][reference.value["source"]], facts, prerequisites.configs)
+        name = register_content(root["configs"][reference.value["source"]], facts, prerequisites.configs)
         target = reference["target"].value or reference.value["source"]
         _add_file(draft, "files", {"path": f"/{target.removeprefix('/')}", "config": name}, reference, facts)
 
 
 def mark_unused_declarations(declarations: ComposeSetting, used: dict[str, SecretOrConfig]) -> None:
     for declaration in declarations:
-        if _get_stored_name(declaration) not in used:
+        if _get_stored_name(declaration) not in used and not declaration.report.has_result(declaration.path):
             declaration.mark_no_effect("this secret or config has no effect, because no container uses it")
 
 
@@ -98,7 +98,7 @@ def _get_stored_name(declaration: ComposeSetting) -> str:
     return str(declaration["name"].value or declaration.key) if declaration["external"].value else declaration.key
 
 
-def _register_content(declaration: ComposeSetting, facts: DeploymentFacts, contents: dict[str, SecretOrConfig]) -> str:
+def register_content(declaration: ComposeSetting, facts: DeploymentFacts, contents: dict[str, SecretOrConfig]) -> str:
     project, name = declaration.report.project, _get_stored_name(declaration)
     file, variable, content, external = (declaration[key] for key in ("file", "environment", "content", "external"))
     if facts.preview is not None and declaration.path[0] == "secrets" and name in facts.preview.secrets:

@@ -98,7 +98,8 @@ def _filter_needs(needs: Prerequisites, manifests: Mapping[str, Manifest]) -> Pr
     """
     chosen = list(manifests.values())
     images = [manifest["spec"].get("image") for manifest in chosen]
-    folders, configs = list_values(chosen, "volumes", "folder"), list_values(chosen, "files", "config")
+    folders = list_values(chosen, "volumes", "folder")
+    configs = list_values(chosen, "files", "config") + list_values(chosen, "ingress", "errorPage")
     secrets = list_values(chosen, "secrets", "name") + list_values(chosen, "ingress", "basicAuth")
     builders = (*manifests, *(service for service, build in needs.builds.items() if build.image in images))
     return replace(

@@ -13,6 +13,7 @@ from cloudless.core import feature_gates, keys
 from cloudless.core.artifacts.kept_releases import RELEASES_MAX
 from cloudless.core.compose.names import NAME_ANNOTATION
 from cloudless.core.compose.releases.auto_rollback.setup import build_auto_rollback
+from cloudless.core.compose.releases.expired_pages import plan_page_deletions
 from cloudless.core.compose.releases.services import (
     Services,
     as_started,
@@ -32,7 +33,7 @@ from cloudless.core.model import (
     ServiceChange,
     WorkloadRecord,
 )
-from cloudless.core.plan import Change, PutRecord
+from cloudless.core.plan import Change, PutRecord, merge_changes
 from cloudless.core.registry_images.rollbacks import reject_pulls
 from cloudless.core.state.cluster_view import View, feature_level_of, record_unchanged
 from cloudless.core.state.releases import defaults_to_safe_releases, find_project, find_reverted, get_failed_workload
@@ -60,11 +61,12 @@ class HistoryUpdate:
         """Return the change that stores the project record. The caller adds the release records that fit."""
         namespace = self.project.namespace
         key = keys.project(namespace)
-        return Change(
+        change = Change(
             puts=(PutRecord(key, self.project),),
             deletes=tuple(keys.release(namespace, number) for number in self.deleted_numbers),
             preconditions=(record_unchanged(view, key),),
         )
+        return merge_changes(change, plan_page_deletions(view, namespace, self.added, self.deleted_numbers))
 
 
 def plan_adoption(view: View, namespace: str, now_ms: int) -> HistoryUpdate | None:

@@ -19,7 +19,7 @@ from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind, SecretVersion, Volume, WorkloadSpec
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.secrets import find_secret, key_of
-from cloudless.core.secrets.references import list_logins, list_references, replace_versions
+from cloudless.core.secrets.references import list_references, list_route_references, replace_versions
 from cloudless.core.state.cluster_view import View
 
 
@@ -55,9 +55,9 @@ class VersionSelector:
             spec, lambda kind, name, number: self._select_value(kind, name, number, version_ids[kind, name])
         )
         spec = replace(spec, volumes=tuple(map(self._select_folder, spec.volumes)))
-        for login in list_logins(spec):
-            if find_secret(self.view, self.namespace, login.name) is None:
-                self.missing[f"secret {login.name} has been deleted"] = None
+        for reference in list_route_references(spec):
+            if find_secret(self.view, self.namespace, reference.name, reference.kind) is None:
+                self.missing[f"{reference.kind.value} {reference.name} has been deleted"] = None
         in_use = {pin for record in self.deployed.values() for pin in list_pins(record.spec)}
         for pin in list_pins(spec):
             if pin not in in_use:
@@ -126,7 +126,7 @@ def _promote_values(
     view: View, namespace: str, specs: Collection[WorkloadSpec], foreign: Collection[WorkloadSpec]
 ) -> Iterator[Change]:
     used = [reference[:3] for spec in specs for reference in list_references(spec)]
-    shared = {reference[:2] for spec in foreign for reference in list_references(spec) + list_logins(spec)}
+    shared = {reference[:2] for spec in foreign for reference in list_references(spec) + list_route_references(spec)}
     for kind, name in dict.fromkeys(reference[:2] for reference in used):
         if (kind, name) not in shared and (stored := find_secret(view, namespace, name, kind)) is not None:
             versions = sorted(stored.record.versions, key=lambda version: (kind, name, version.number) in used)

@@ -10,6 +10,7 @@ from cloudless.core.compose.resolve.command_parser import command, health_test
 from cloudless.core.compose.resolve.mounts import device, mount, resolve_device
 from cloudless.core.compose.resolve.ports import exposed, ports
 from cloudless.core.compose.resolve.quantities import duration, file_mode, size
+from cloudless.core.compose.resolve.route_options import with_route_options
 from cloudless.core.compose.resolve.short_syntax import declaration, names_or_mapping
 from cloudless.core.compose.resolve.validators import (
     Validator,
@@ -176,7 +177,7 @@ SERVICE = record(
         "ulimits": _ULIMITS,
         "volumes": list_of(mount),
         "volumes_from": _STRINGS,
-        "x-cloudless": mapping_of(anything),
+        "x-cloudless": with_route_options(mapping_of(anything)),
     },
     nullable=("command", "entrypoint", "deploy", "develop", "pid", "x-cloudless"),
 )

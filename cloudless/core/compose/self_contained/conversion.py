@@ -11,6 +11,7 @@ from posixpath import normpath
 
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion, DeploymentFacts, Prerequisites
 from cloudless.core.compose.convert.local_paths import list_local_paths
+from cloudless.core.compose.convert.network_features.route_options import list_page_paths
 from cloudless.core.compose.plan.conversion import convert, list_conversion_notes, select_services
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.inventory import Inventory, list_contents, strip_missing_references
@@ -89,6 +90,7 @@ def _complete_facts(
     return replace(
         facts.deployment,
         paths={path: kind for path, kind in kinds.items() if kind is not None},
+        page_files={path: directory.read(path) for path in list_page_paths(project) if directory.is_file(path)},
         home=HOME,
         claims={**facts.deployment.claims, **claims},
         nodes={service: node for service, node in nodes.items() if node},

@@ -67,6 +67,7 @@ def _list_references(manifest: Manifest) -> Iterator[tuple[str, str]]:
     for kind, field, key in (
         ("folder", "volumes", "folder"),
         ("config", "files", "config"),
+        ("config", "ingress", "errorPage"),
         ("secret", "secrets", "name"),
         ("secret", "ingress", "basicAuth"),
     ):

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Protocol
 
+from cloudless.core.compose.convert.network_features.route_options import SERVICE_ROUTE_OPTIONS
 from cloudless.core.compose.edited_settings import WorkloadEdit
 from cloudless.core.compose.resolve.dotenv import remove_variable, set_variable
 from cloudless.core.compose.resolve.interpolation import escape_values, list_references
@@ -132,7 +133,7 @@ class _ServiceEditor:
 
     def _edit_route(self, edit: RouteEdit) -> None:
         spec, entries = parse_manifest(self._manifest).spec, self._read("x-cloudless", "ingress")
-        if entries is None and (entries := escape_values(self._manifest["spec"].get("ingress", []))):
+        if entries is None and (entries := escape_values(self._list_generated_routes())):
             self.warnings.append(
                 "the routes of this service are copied to `x-cloudless.ingress` in the Compose file, which overrides "
                 "the routes from Traefik labels or `extends`"
@@ -144,6 +145,14 @@ class _ServiceEditor:
             elif str(edit.port) not in (exposed := self._read("expose") or ()):
                 self._write("expose", value=[*exposed, str(edit.port)])
         self._write("x-cloudless", "ingress", value=edit_ingress(entries, spec, edit))
+
+    def _list_generated_routes(self) -> list[Any]:
+        """Omit the options that the service sets for all of its routes, so that they continue to apply."""
+        inherited = [key for key in SERVICE_ROUTE_OPTIONS if self._read("x-cloudless", key) is not None]
+        return [
+            route if isinstance(route, str) else {key: value for key, value in route.items() if key not in inherited}
+            for route in self._manifest["spec"].get("ingress", [])
+        ]
 
     def _expose_routed_ports(self, spec: WorkloadSpec) -> None:
         """List the ports that only a route declares, so that the edit neither removes nor reorders them."""

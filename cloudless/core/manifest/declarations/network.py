@@ -25,6 +25,7 @@ _SERVICE_GATE = (Since("0.3", feature=""),)
 """Service settings are not part of a task, so they do not restrict its placement."""
 _STICKY_GATE = (Since("0.7", feature=""),)
 _PRIVATE_GATE = (Since(feature_gates.PRIVATE_ROUTES, feature=""),)
+_GAPS_GATE = (Since(feature_gates.ROUTE_GAPS, feature=""),)
 _URL = Text(URL_LENGTH_MAX)
 
 
@@ -332,6 +333,25 @@ _ROUTE = Record(
             since=_STICKY_GATE,
             label="cookie name",
             default_label="derived from the workload and port",
+        ),
+        Field(
+            "holdTimeout",
+            "hold_timeout_s",
+            Custom(ingress.read_hold_timeout, ingress.HOLD_TIMEOUT),
+            "How long requests wait while the workload has no ready task, at most 5 minutes. If it is 0, they fail "
+            "immediately.",
+            since=_GAPS_GATE,
+            default_label="30s",
+        ),
+        Field(
+            "errorPage",
+            "error_page",
+            Custom(ingress.read_error_page, TEXT),
+            "The HTML page that browsers get if the proxy cannot reach a task. In a Compose file, it can also be a "
+            "path, such as `./error.html`.",
+            since=_GAPS_GATE,
+            label="name of a config",
+            default_label="a built-in page",
         ),
     ),
     prepare=ingress.prepare_route,

@@ -43,6 +43,7 @@ class NetworkNode:
     supports_load_balancers: bool = True
     has_load_balancers: bool = False
     supports_private_routes: bool = True
+    supports_route_gaps: bool = True
     public_addresses: Sequence[str] = ()
     closed_ports: Mapping[str, str] = field(default_factory=dict)
 
@@ -100,6 +101,7 @@ def list_nodes(view: View, *, restricted: bool) -> list[NetworkNode]:
                     network,
                     supports_load_balancers=field_feature_of(feature_gates.LOAD_BALANCERS) in info.capabilities,
                     supports_private_routes=field_feature_of(feature_gates.PRIVATE_ROUTES) in info.capabilities,
+                    supports_route_gaps=field_feature_of(feature_gates.ROUTE_GAPS) in info.capabilities,
                     public_addresses=tuple(list_public_addresses(node)),
                     has_load_balancers=bool(settings.trusted_proxies or settings.proxy_protocol_from),
                     closed_ports=map_service_commands(network),

@@ -63,7 +63,9 @@ def edit_ingress(entries: Sequence[Any], spec: WorkloadSpec, edit: RouteEdit) ->
         result += others
         if edit.action is RouteAction.SET_PORT:
             result.append({**selected, "port": _refer_to(spec, port)})
-    return [*result, _build_entry(spec, edit, port)] if edit.action is RouteAction.ADD else result
+    if edit.action is RouteAction.ADD:
+        result.append(_build_entry(spec, edit, port) | _find_common_options(entries, routes))
+    return result
 
 
 def follow_routed_ports(spec: WorkloadSpec, routes: Sequence[Route]) -> Probe | None:
@@ -129,6 +131,15 @@ def _build_entry(spec: WorkloadSpec, edit: RouteEdit, port: str) -> dict[str, An
         **_find_restrictions(siblings, edit),
     }
     return {key: value for key, value in entry.items() if value}
+
+
+def _find_common_options(entries: Sequence[Any], routes: Sequence[Route]) -> dict[str, Any]:
+    """Return the hold time and the error page as they are written, if all routes to the tasks have the same value."""
+    forwarding = [entry for entry, route in zip(entries, routes, strict=True) if not route.redirect]
+    if not forwarding or any(isinstance(entry, str) for entry in forwarding):
+        return {}
+    options = {key: forwarding[0][key] for key in ("holdTimeout", "errorPage") if key in forwarding[0]}
+    return {key: value for key, value in options.items() if all(entry.get(key) == value for entry in forwarding)}
 
 
 def _find_restrictions(routes: Sequence[Route], edit: RouteEdit) -> dict[str, Any]:

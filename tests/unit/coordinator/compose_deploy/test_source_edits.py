@@ -6,6 +6,7 @@ import yaml
 from cloudless.core.compose.project import Origin
 from cloudless.core.compose.releases.services import as_started, stays_stopped
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
+from cloudless.core.network.error_pages import derive_config_name
 from cloudless.errors import Conflict, InvalidSpec
 
 FILE = """\
@@ -189,3 +190,30 @@ async def test_a_stop_keeps_the_replicas_and_a_start_includes_the_dependencies(s
     await shop.set_level("0.11")
     with pytest.raises(Conflict, match="feature level"):
         await shop.edit("web", running=True)
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        ("labels: {traefik.http.routers.a.rule: 'Host(`a.test`)'}", "x-cloudless: {errorPage: page, holdTimeout: 0}"),
+        ("x-cloudless: {ingress: [{host: a.test, errorPage: page, holdTimeout: 5s}]}",),
+    ],
+)
+async def test_a_second_domain_gets_the_error_page_of_the_first(shop, settings):
+    text = FILE + "".join(f"    {line}\n" for line in (ROUTED[0], *settings))
+    await shop.set_level("0.14")
+    await shop.deploy(text + "configs: {page: {content: '<p>first</p>'}}\n", ENV, confirmed=True)
+    _, source = await edit_and_redeploy(shop, route={"action": "ADD", "host": "b.test", "port": "3000"})
+    await shop.deploy(source.compose_file.replace("<p>first", "<p>second"), source.env_file)
+    assert [route.error_page for route in shop["web"].spec.service.routes] == [derive_config_name(b"<p>second</p>")] * 2
+    assert shop["web"].task_generation == 1
+
+
+async def test_a_deployment_without_files_cannot_read_an_error_page(shop, tmp_path):
+    (path := tmp_path / "error.html").write_text("<p>on the coordinator</p>")
+    await shop.set_level("0.14")
+    planned = await shop.plan(
+        FILE + f"    {ROUTED[0]}\n    x-cloudless: {{errorPage: {path}, ingress: [a.test]}}\n", ENV
+    )
+    (problem,) = planned.plan.problems
+    assert "is missing; correct the path, or name a config" in problem.message

@@ -174,6 +174,8 @@ FULL = WorkloadSpec(
                 allow_from=("192.0.2.0/24",),
                 forward_auth=ForwardAuth(url="http://sso:9091/verify", copy_headers=("Remote-User",)),
                 compress=True,
+                hold_timeout_s=7.5,
+                error_page="sorry",
             ),
             Route(hosts=("example.com", "*.example.org"), paths=("/a", "/b"), redirect="app.example.com"),
         ),

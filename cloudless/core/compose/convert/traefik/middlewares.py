@@ -121,6 +121,11 @@ def _apply_option(effects: MiddlewareEffects, option: str, setting: ComposeSetti
         case ["compress", *_]:
             effects.compress = setting
             setting.mark_different("this option is fixed: text responses are compressed with zstd or gzip")
+        case ["errors", *_]:
+            setting.reject(
+                "the proxy does not replace the application's errors; for the proxy's own errors, remove this "
+                "middleware and set `x-cloudless: {errorPage: ./error.html}` on the service"
+            )
         case ["chain", "middlewares"] | ["redirectscheme", "permanent"] | ["stripprefix", "forceslash"]:
             pass
         case ["headers", name] if name in (*_HSTS_DIRECTIVES, "stsseconds", "forcestsheader"):

@@ -1,0 +1,31 @@
+"""Normalize the route options in a service's `x-cloudless` section that the conversion reads itself."""
+
+from __future__ import annotations
+
+from cloudless.core.compose.resolve.document_tree import Node
+from cloudless.core.compose.resolve.validators import ValidationContext, Validator, local_path
+
+_ALIASES = {"error_page": "errorPage", "hold_timeout": "holdTimeout"}
+
+
+def with_route_options(validator: Validator) -> Validator:
+    """Make the paths of error pages absolute. A value that is not a path is the name of a config."""
+
+    def read(node: Node, context: ValidationContext) -> Node:
+        section = _normalize(validator(node, context), context)
+        if routes := section["ingress"].items:
+            normalized = [context.read(_normalize, route, "ingress", index) for index, route in enumerate(routes)]
+            section = section.put("ingress", section["ingress"].with_value(normalized))
+        return section
+
+    return read
+
+
+def _normalize(options: Node, context: ValidationContext) -> Node:
+    for alias, key in _ALIASES.items():
+        if alias in options and key not in options:
+            options = options.put(key, options[alias]).without(alias)
+    page = options["errorPage"]
+    if isinstance(page.value, str) and ("/" in page.value or page.value.lower().endswith((".html", ".htm"))):
+        return options.put("errorPage", context.read(local_path, page, "errorPage"))
+    return options
