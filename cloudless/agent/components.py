@@ -389,6 +389,7 @@ class Components:
             counts_gpus=self.settings.capacity.gpus == DETECT,
             describe_network=self.service_faults.describe_network,
             get_memory_used_percent=lambda: self.memory.usage.percent,
+            describe_downloads=self._standby_downloader.build_report,
             describe_pool=self.pool.describe_features,
             condition_sources=[self.disk_space.list_conditions, self.memory.list_conditions, reserve.list_conditions],
         )

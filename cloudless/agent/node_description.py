@@ -22,6 +22,7 @@ from cloudless.agent.tasks.docker_monitor import NAME as DOCKER
 from cloudless.agent.tasks.docker_monitor import DockerMonitor
 from cloudless.core import feature_gates
 from cloudless.core.model import NodeCondition, NodeInfo, NodeNetwork
+from cloudless.core.model.storage.standby_download import DownloadReport
 from cloudless.core.network.kernel.host_network import is_loopback
 from cloudless.core.tasks.gpus import GpuVendor
 from cloudless.core.tasks.network_drives import DRIVER
@@ -69,6 +70,7 @@ class NodeDescription:
     shutdown: NodeCondition | None = None
     describe_network: Callable[[], NodeNetwork | None] = lambda: None
     describe_pool: Callable[[], dict[str, str]] = dict
+    describe_downloads: Callable[[], DownloadReport | None] = lambda: None
     get_memory_used_percent: Callable[[], int] = int
     condition_sources: list[Callable[[], Iterable[NodeCondition]]] = field(default_factory=list)
 
@@ -102,6 +104,7 @@ class NodeDescription:
             memory_used_percent=0 if is_loopback(self.start.address) else self.get_memory_used_percent(),
             volumes=self.volumes.volumes,
             trash=self.trash.describe(),
+            downloads=self.describe_downloads(),
             devices=self.devices.paths if containers else (),
             capacity=replace(self.start.capacity, gpus=gpus),
             capabilities=(

@@ -37,6 +37,11 @@ class WaitReason(Enum):
 
     VOLUME_CONFLICT = "volume-conflict", WaitEnd.USER
     VOLUME_LOST = "volume-lost", WaitEnd.USER
+    DOWNLOAD_FAILED = (
+        "download-failed",
+        WaitEnd.USER,
+        "give the node access to the image, or deploy an available image; the node retries every minute",
+    )
     SIDECAR_CONFLICT = "sidecar-conflict", WaitEnd.USER
     NODE_CORDONED = "node-cordoned", WaitEnd.USER, "run `cloudless node uncordon {node}`"
     NO_SUITABLE_NODE = (

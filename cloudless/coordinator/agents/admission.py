@@ -25,6 +25,7 @@ from cloudless.core import feature_gates, keys
 from cloudless.core.cluster.heartbeat_period import heartbeat_period_s
 from cloudless.core.identity.duplicate_agents import find_duplicate_identifier
 from cloudless.core.model import NodeInfo
+from cloudless.core.model.storage.standby_download import truncate_report
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.tasks.node_features import FIELD_FEATURES
@@ -222,8 +223,10 @@ class AgentAdmission:
             conditions = tuple(replace(condition, unwritable_ms=0) for condition in conditions)
         if not has_reached(level, feature_gates.DISK_DIAGNOSIS):
             conditions = tuple(replace(condition, disk=None) for condition in conditions)
+        downloads = info.downloads if has_reached(level, feature_gates.MOVE_DOWNLOADS) else None
         return replace(
             info,
+            downloads=downloads and truncate_report(downloads),
             network=network and truncate_network_status(network),
             devices=info.devices if has_reached(level, feature_gates.NODE_DEVICES) else (),
             conditions=conditions,
@@ -273,6 +276,7 @@ def _has_withheld_fields(reported: NodeInfo, storable: NodeInfo) -> bool:
         reported.devices != storable.devices
         or bool(reported.conditions) != bool(storable.conditions)
         or any(c.disk for c in reported.conditions) != any(c.disk for c in storable.conditions)
+        or (reported.downloads is None) != (storable.downloads is None)
         or reported.memory_reserve_mb != storable.memory_reserve_mb
         or reported.memory_used_percent != storable.memory_used_percent
     )

@@ -1,24 +1,26 @@
-"""Keep each agent's list of standby downloads up to date. The list is sent with the agent's assignments."""
+"""Keep each agent's list of downloads up to date. The list is sent with the agent's assignments."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection
 
 from cloudless.coordinator.agents.agent_session import AgentSession
 from cloudless.core.keys import Kind
-from cloudless.core.model import VolumeStandby
-from cloudless.core.standbys.downloads import list_standby_downloads, map_takeovers
+from cloudless.core.model import TaskDesired
 from cloudless.core.state import Applied, View
+from cloudless.core.volumes.downloads import list_standby_downloads, map_takeovers
+
+_TAKEOVER_KINDS = frozenset({Kind.VOLUME, Kind.VOLUME_STANDBY, Kind.WORKLOAD})
 
 
-def mark_downloads_due(view: View, applied: Applied, sessions: Iterable[AgentSession]) -> None:
+def mark_downloads_due(view: View, applied: Applied, sessions: Collection[AgentSession]) -> None:
     """Wake the sessions whose downloads may have changed."""
-    affects_standbys = view.entries_of(VolumeStandby) and applied.kinds & {Kind.WORKLOAD, Kind.VOLUME}
-    if not affects_standbys and Kind.VOLUME_STANDBY not in applied.kinds:
-        return
-    takeovers = map_takeovers(view)
-    for session in sessions:
-        if session.downloads or session.node_id in takeovers:
+    node_ids = _list_next_nodes(applied)
+    if applied.kinds & _TAKEOVER_KINDS or _has_new_writer(applied):
+        node_ids |= map_takeovers(view).keys()
+        node_ids |= {session.node_id for session in sessions if session.downloads}
+    for session in sessions if node_ids else ():
+        if session.node_id in node_ids:
             session.downloads_due = True
             session.wake.set()
 
@@ -28,8 +30,17 @@ def refresh_downloads(view: View, session: AgentSession) -> None:
     if not (session.primary and session.downloads_due):
         return
     session.downloads_due = False
-    if not (session.downloads or view.entries_of(VolumeStandby)):
-        return
     if (downloads := list_standby_downloads(view, session.node_id)) != session.downloads:
         session.downloads = downloads
         session.logins_due = session.volumes_due = True
+
+
+def _list_next_nodes(applied: Applied) -> set[str]:
+    records = (record for change in applied.transitions for record in (change.before, change.after))
+    return {record.next_node_id for record in records if isinstance(record, TaskDesired) and record.next_node_id}
+
+
+def _has_new_writer(applied: Applied) -> bool:
+    """A new task may use an earlier template, whose image a move then also waits for."""
+    created = (change.after for change in applied.transitions if change.before is None)
+    return any(isinstance(record, TaskDesired) and record.volume_ids for record in created)

@@ -192,7 +192,7 @@ def _select_visible_info(info: NodeInfo) -> NodeInfo:
     if info.network is not None and info.network.firewall_cures:
         network = replace(info.network, firewall_cures=list_cluster_commands(info.network))
         info = replace(info, network=network)
-    return _hide_other_namespaces(info)
+    return _hide_other_namespaces(replace(info, downloads=None))
 
 
 def _hide_other_namespaces(info: NodeInfo) -> NodeInfo:

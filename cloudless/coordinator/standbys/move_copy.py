@@ -13,17 +13,18 @@ from cloudless.core.model import HeldVolume
 from cloudless.core.model.node_condition import find_shutdown
 from cloudless.core.orchestration.volumes.move_requests import has_full_pool
 from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby
-from cloudless.core.standbys.incremental_moves import has_active_run
+from cloudless.core.standbys.incremental_moves import must_keep_running
 from cloudless.core.standbys.runtime_moves import is_out_of_service
 from cloudless.core.standbys.snapshot_cleanup import index_by_volume
 from cloudless.core.standbys.snapshot_ids import build_snapshot_id
+from cloudless.core.volumes.downloads import reports_downloads
 from cloudless.core.volumes.moves import get_move
 from cloudless.errors import Unavailable
 
 ROUNDS_MAX = 6
 SHORT_ROUND_S = 1.5
 """After a round this short, the remaining changes are few enough to copy while the tasks are stopped."""
-RUN_POLL_PERIOD_S = 5.0
+WAITING_ROUND_PERIOD_S = 5.0
 DOWNLOAD_WAIT_MAX_S = 600.0
 REPORT_TIMEOUT_S = 30.0
 
@@ -45,7 +46,7 @@ class MoveCopy:
         self.copied_bytes: dict[str, int] = {}
 
     async def catch_up(self) -> None:
-        """Copy snapshots while the tasks run, until the target is almost current and no run uses the volumes."""
+        """Copy snapshots while the tasks run, until the target is almost current and the tasks may stop."""
         clock = self._context.clock
         for _ in range(ROUNDS_MAX):
             started_s = clock.monotonic_s()
@@ -53,8 +54,8 @@ class MoveCopy:
             if clock.monotonic_s() - started_s <= SHORT_ROUND_S:
                 break
         deadline_s = clock.monotonic_s() + DOWNLOAD_WAIT_MAX_S
-        while has_active_run(self._context.view, self._group) or await self._should_await_downloads(deadline_s):
-            await clock.sleep(RUN_POLL_PERIOD_S)
+        while must_keep_running(self._context.view, self._group) or await self._should_await_downloads(deadline_s):
+            await clock.sleep(WAITING_ROUND_PERIOD_S)
             await retry(clock, self._copy_round)
 
     async def finish(self) -> None:
@@ -64,8 +65,10 @@ class MoveCopy:
         raise Unavailable(f"node {self._target.node_id} has not reported the new directory")
 
     async def _should_await_downloads(self, deadline_s: float) -> bool:
-        """A task that stops before the target has its image would be down for the rest of the download."""
+        """Ask a target that cannot report its downloads in the cluster state, because it or the cluster is older."""
         context = self._context
+        if reports_downloads(context.view, self._target.node_id):
+            return False
         source = context.view.nodes.get(self._source.node_id)
         is_urgent = source is None or find_shutdown(source.conditions) or is_out_of_service(context.view, self._group)
         if is_urgent or context.clock.monotonic_s() >= deadline_s:

@@ -15,12 +15,12 @@ from cloudless.core.standbys.drain_moves import is_draining, plan_drain_move, re
 from cloudless.core.standbys.groups import VolumeGroup, list_group_tasks
 from cloudless.core.standbys.incremental_moves import (
     check_runtime,
-    has_active_run,
     list_incremental_moves,
+    must_keep_running,
     plan_final_phase,
     plan_move_end,
 )
-from cloudless.core.volumes.moves import PROGRESS_STEP, abort_move, get_move, record_progress
+from cloudless.core.volumes.moves import PROGRESS_STEP, abort_move, get_move, plan_download_step, record_progress
 from cloudless.core.volumes.volume_lookup import find_move
 from cloudless.errors import Conflict
 
@@ -64,7 +64,10 @@ class MoveRunner:
         draining = [group for group in groups if is_draining(view, group)]
         self._drains = {group.ids: self._drains.get(group.ids) or _Drain() for group in draining}
         return [
-            *(plan_move_end(view, group) or self._advance(group) for group in moves.values()),
+            *(
+                plan_move_end(view, group) or plan_download_step(view, group.volumes) or self._advance(group)
+                for group in moves.values()
+            ),
             *map(self._drain, draining),
         ]
 
@@ -78,7 +81,7 @@ class MoveRunner:
             return abort_move(view, group.volumes, error)
         if not job.done():
             return _plan_progress(group, copy)
-        if has_active_run(view, group):  # The run has started since the job ended.
+        if must_keep_running(view, group):  # A run or a download has started since the job ended.
             self._start_copy(group)
             return None
         return plan_final_phase(view, group, build_move_snapshot_id(self._context))

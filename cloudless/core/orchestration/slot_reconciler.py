@@ -12,7 +12,7 @@ The action depends on what a slot contains::
                                 node fits, stop the old task if enough replicas stay available, or else at the drain
                                 deadline. Jobs may keep running until that deadline.
                                 With RECREATE, run-once jobs (NEVER) or exclusive writes to a persistent directory:
-                                if a node fits, stop the old task and start the replacement after it has terminated
+                                if a node fits and has the image, stop the old task, and then start the replacement
     a task on a failing node    as for a drain, but keep the task if no node fits (see `condition_evictions`)
     a task away from its group  as for a drain. A task of a placement group is kept if no node fits (see `groups`)
     a task with a successor     stop the task once its successor is available (see `rebalance`). Keep the task if
@@ -340,7 +340,7 @@ class SlotReconciler(StopPlanner):
         return [slot for slot in vacant if slot.number not in occupied]
 
     def _evict_if_placeable(self, outgoing_tasks: Sequence[OutgoingTask]) -> None:
-        """Evict tasks from their nodes, provided that another node has capacity for them.
+        """Evict tasks from their nodes, provided that another node has capacity for them and has their images.
 
         The replacements start in a later plan.
         """
@@ -357,10 +357,12 @@ class SlotReconciler(StopPlanner):
         requests = [self._build_request(request_replacement(outgoing)) for outgoing in outgoing_tasks]
         outcomes = place(requests, self.view, self.capacity) if requests else ()
         for outgoing, outcome in zip(outgoing_tasks, outcomes, strict=True):
-            if isinstance(outcome, Placed):
-                self._stop(outgoing.occupant, outgoing.occupant.eviction_reason)
-            else:
+            if not isinstance(outcome, Placed):
                 self.unplaced.append((outgoing.slot.number, outcome.diagnosis))
+            elif wait := self._prefetch.request_move(outgoing.occupant, outcome.node_id):
+                self.waiting.append(wait)
+            else:
+                self._stop(outgoing.occupant, outgoing.occupant.eviction_reason)
 
     def _plan_rolling_update(
         self, kept: Sequence[Slot], outgoing_tasks: Sequence[OutgoingTask], vacant: Sequence[Slot]

@@ -21,6 +21,7 @@ from cloudless.core.standbys.shutdown_moves import should_stay
 from cloudless.core.standbys.standby_choice import check_pool
 from cloudless.core.standbys.switch_records import write_group
 from cloudless.core.state.cluster_view import View, find_runtime_failure
+from cloudless.core.volumes.downloads import find_volume_download_wait
 from cloudless.core.volumes.moves import (
     abort_move,
     find_active_moves,
@@ -56,9 +57,10 @@ def plan_move_end(view: View, group: VolumeGroup) -> Change | None:
     return abort_move(view, group.volumes) if is_canceled else None
 
 
-def has_active_run(view: View, group: VolumeGroup) -> bool:
-    """Return whether a run uses the volumes. The move waits for it, because an interrupted run is not repeated."""
-    return any(task.desired.run for task in list_group_tasks(view, group))
+def must_keep_running(view: View, group: VolumeGroup) -> bool:
+    """Return whether a move waits for the target's downloads, or for a run, which is not repeated if interrupted."""
+    has_run = any(task.desired.run for task in list_group_tasks(view, group))
+    return has_run or bool(find_volume_download_wait(view, group.records, get_move(group.records[0]).node_id))
 
 
 def plan_final_phase(view: View, group: VolumeGroup, snapshot_id: str) -> Change:

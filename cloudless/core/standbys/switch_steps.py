@@ -34,6 +34,7 @@ from cloudless.core.standbys.switch_records import (
     update_switch,
 )
 from cloudless.core.state.cluster_view import View
+from cloudless.core.volumes.downloads import find_volume_download_wait, has_download_failed
 from cloudless.core.volumes.volume_fencing import FenceWait, NodeOutage, WaitState, find_fence_wait
 
 
@@ -95,7 +96,10 @@ def _plan_conversion(view: View, group: VolumeGroup, facts: SwitchFacts) -> Swit
         return SwitchStep(needs_agent=True)
     if runs := [task.id for task in tasks if task.desired.run]:  # An interrupted run is not repeated.
         return SwitchStep(_set_message(group, f"waiting for task {runs[0]} to finish"))
-    return SwitchStep(_stop_tasks(view, group))
+    wait = find_volume_download_wait(view, group.records, group.node_id)
+    if has_download_failed(wait):
+        return SwitchStep(abort_switch(view, group, str(wait)))
+    return SwitchStep(_set_message(group, str(wait)) if wait else _stop_tasks(view, group))
 
 
 def _plan_failover(view: View, group: VolumeGroup, facts: SwitchFacts) -> SwitchStep:

@@ -2,11 +2,11 @@
 
 ::
 
-    move requested ─► tasks stop, none start ─► the target agent copies the data ─► one change switches to the copy
+    move requested ─► the target downloads images ─► tasks stop ─► the target copies the data ─► one change switches
                    └► error or `cancel`: the volume is unchanged and the copy is deleted
 
 Each move request gives its copy a unique ID, and an agent reports the copy only when it is complete and stored on disk.
-While a move is active, no task starts with the volume (see `task_binding`), and copying starts after the last task has
+After the `downloads`, no task starts with the volume (see `task_binding`), and copying starts after the last task has
 exited. A reported copy therefore contains all data, regardless of which leader started it. An unreported copy only
 costs time. The old directory is deleted by the same change that switches the volume to the copy, never earlier.
 
@@ -25,8 +25,9 @@ from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.node_features import FEATURE_DESCRIPTIONS, MOVE_VOLUMES
 from cloudless.core.volumes.deletions import schedule_deletion
 from cloudless.core.volumes.directory_installs import Cause, Installation, install_directories
+from cloudless.core.volumes.downloads import find_volume_download_wait, has_download_failed
 from cloudless.core.volumes.status import find_tasks_using
-from cloudless.core.volumes.volume_lookup import StoredVolume, find_move
+from cloudless.core.volumes.volume_lookup import StoredVolume, find_blocking_move, find_move, write_records
 
 PROGRESS_STEP = 0.1
 """The fraction of a volume that must be copied between two progress updates."""
@@ -76,11 +77,31 @@ def plan_moves(view: View) -> MovePlan:
         missing = [volume.record for volume in volumes if not is_copy_complete(view, volume.record)]
         if error := find_move_error(view, volumes, arrived=not missing):
             changes.append(abort_move(view, volumes, error))
+        elif get_move(volumes[0].record).awaits_downloads:
+            changes.extend(filter(None, [plan_download_step(view, volumes)]))
         elif not missing:
             changes.append(switch_to_copies(view, volumes))
         elif not any(find_tasks_using(view, volume.record.id, volume.record.node_id) for volume in volumes):
             transfers.extend(_build_transfer(record) for record in missing)
     return MovePlan(tuple(changes), tuple(transfers), len(moves))
+
+
+def plan_download_step(view: View, volumes: Sequence[StoredVolume]) -> Change | None:
+    """Record whether a move waits for its target's downloads, or abort the move if a download has failed."""
+    records = [volume.record for volume in volumes]
+    if find_blocking_move(records[0]) is not None:
+        return None
+    move = get_move(records[0])
+    wait = find_volume_download_wait(view, records, move.node_id)
+    if has_download_failed(wait):
+        return abort_move(view, volumes, wait)
+    if bool(wait) == move.awaits_downloads:
+        return None
+    updated = [replace(record, move=replace(get_move(record), awaits_downloads=bool(wait))) for record in records]
+    return write_records(
+        [replace(volume, record=record) for volume, record in zip(volumes, updated, strict=True)],
+        f"the move of volume {_join_names(volumes)} {f'waits, because {wait}' if wait else 'needs no more downloads'}",
+    )
 
 
 def find_move_error(view: View, volumes: Sequence[StoredVolume], *, arrived: bool) -> str:
@@ -108,7 +129,7 @@ def abort_move(view: View, volumes: Sequence[StoredVolume], error: str = "") -> 
         key = keys.volume(record.namespace, record.name)
         # If a lost node returns with the copy, the copy must not be mistaken for a newer volume.
         since_ms = max(record.created_at_ms, move.ordered_at_ms)
-        updated = replace(record, created_at_ms=since_ms, move=replace(move, fault=error) if error else None)
+        updated = replace(record, created_at_ms=since_ms, move=replace(move, fault=str(error)) if error else None)
         puts.append(PutRecord(key, updated))
         preconditions.append(Precondition(key, volume.mod_revision))
         source = view.nodes.get(record.node_id)

@@ -46,8 +46,10 @@ def find_move(record: VolumeRecord) -> VolumeMove | None:
 
 def find_blocking_move(record: VolumeRecord) -> VolumeMove | None:
     """Return a volume's active move if the volume's tasks must not run, or None otherwise."""
-    move = find_move(record)
-    return move if move is not None and (move.final_snapshot_id or not move.incremental) else None
+    if (move := find_move(record)) is None:
+        return None
+    is_blocking = bool(move.final_snapshot_id) if move.incremental else not move.awaits_downloads
+    return move if is_blocking else None
 
 
 def is_handing_over(view: View, node_id: str) -> bool:

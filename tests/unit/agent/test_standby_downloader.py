@@ -6,7 +6,7 @@ from pathlib import Path
 from cloudless.agent.state.registry_logins import RegistryLogins
 from cloudless.agent.tasks.images.standby_downloader import CHECK_PERIOD_S, StandbyDownloader
 from cloudless.core.model import ImagePullPolicy
-from cloudless.core.model.storage.standby_download import StandbyDownload, redact_download_failure
+from cloudless.core.model.storage.standby_download import DownloadReport, StandbyDownload, redact_download_failure
 from cloudless.errors import ImageMissing
 from tests.harness.virtual_time import VirtualClock, virtually
 
@@ -57,7 +57,8 @@ async def test_a_failure_is_a_warning_until_a_retry_succeeds():
     (condition,) = node.downloader.list_conditions()
     assert condition.warning
     assert not node.downloader.is_downloading()
-    assert condition.message == "cannot download image db:1 for a standby in namespace shop: access denied"
+    assert condition.message == "cannot download image db:1 for a standby or a move in namespace shop: access denied"
+    assert node.downloader.build_report() == DownloadReport(errors={IMAGE.key: "access denied"})
     assert "shop" not in redact_download_failure(condition).message
     node.error = None
     await asyncio.sleep(CHECK_PERIOD_S)
@@ -73,3 +74,19 @@ async def test_nothing_is_downloaded_to_a_full_disk():
     assert "the disk is full" in node.downloader.list_conditions()[0].message
     node.downloader.update([])
     assert not node.downloader.list_conditions()
+
+
+@virtually
+async def test_the_report_lists_a_download_only_while_the_node_has_it():
+    node = Node(IMAGE)
+    assert node.downloader.build_report() == DownloadReport()
+    await asyncio.sleep(1)
+    assert node.downloader.build_report() == DownloadReport(completed=(IMAGE.key,))
+    node.error = ImageMissing("not found")
+    await asyncio.sleep(CHECK_PERIOD_S)
+    assert node.downloader.build_report() == DownloadReport(errors={IMAGE.key: "not found"})
+    node.error = None
+    await asyncio.sleep(CHECK_PERIOD_S)
+    assert node.downloader.build_report() == DownloadReport(completed=(IMAGE.key,))
+    node.downloader.update([])
+    assert node.downloader.build_report() == DownloadReport()

@@ -1,4 +1,4 @@
-"""Download the images and folders that this node needs if it takes over a protected volume.
+"""Download the images and folders that this node needs if it takes over tasks (`core.volumes.downloads`).
 
 Garbage collection keeps the downloads, because a workload references them. Each download is still checked periodically,
 because `docker image prune` removes images that no container uses. Failures are reported as a node condition.
@@ -17,7 +17,7 @@ from cloudless.agent.state.registry_logins import RegistryLogins
 from cloudless.agent.tasks.images.prefetcher import RETRY_FIRST_S, TEMPORARY_FAILURES_MAX
 from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import ExecutorKind, ImagePullPolicy, NodeCondition, TaskSpec
-from cloudless.core.model.storage.standby_download import STANDBY_DOWNLOAD_FAILED, StandbyDownload
+from cloudless.core.model.storage.standby_download import STANDBY_DOWNLOAD_FAILED, DownloadReport, StandbyDownload
 from cloudless.errors import CloudlessError, PermanentError, TemporaryError
 from cloudless.observability.secret_filter import redact_registered
 from cloudless.ports import ArtifactProvider, Clock, Executor, StartRequest
@@ -46,6 +46,7 @@ class StandbyDownloader:
         self._request_numbers = count(1)
         self._loops: dict[StandbyDownload, asyncio.Task[None]] = {}
         self._failures: dict[StandbyDownload, NodeCondition] = {}
+        self._errors: dict[str, str] = {}
         self._completed: set[StandbyDownload] = set()
 
     def update(self, downloads: Collection[StandbyDownload]) -> None:
@@ -54,6 +55,7 @@ class StandbyDownloader:
             self._loops.pop(download).cancel()
             self._completed.discard(download)
             self._clear_failure(download)
+            self._on_change()
         for download in downloads:
             if download not in self._loops:
                 self._loops[download] = asyncio.create_task(self._run(download), name="standby-download")
@@ -61,6 +63,10 @@ class StandbyDownloader:
     def is_downloading(self) -> bool:
         """Return whether a download has neither completed nor been reported as failed."""
         return bool(self._loops.keys() - self._completed - self._failures.keys())
+
+    def build_report(self) -> DownloadReport:
+        completed = sorted(download.key for download in self._completed)
+        return DownloadReport(completed=tuple(completed), errors=dict(self._errors))
 
     def list_conditions(self) -> tuple[NodeCondition, ...]:
         """Return the oldest failure, because a node reports only one condition of each kind."""
@@ -77,8 +83,10 @@ class StandbyDownloader:
                     self._report_failure(download, error)
                 await self._clock.sleep(compute_backoff(failures, RETRY_FIRST_S, CHECK_PERIOD_S))
                 continue
-            self._clear_failure(download)
-            self._completed.add(download)
+            if download not in self._completed:
+                self._completed.add(download)
+                self._clear_failure(download)
+                self._on_change()
             failures = 0
             if download.image_pull_policy is ImagePullPolicy.ALWAYS:
                 next_fetch = replace(download, image_pull_policy=ImagePullPolicy.IF_NOT_PRESENT)
@@ -113,24 +121,26 @@ class StandbyDownloader:
         )
 
     def _report_failure(self, download: StandbyDownload, error: Exception) -> None:
-        subject = f"folder {download.folder}" if download.folder else f"image {download.image}"
-        message = redact_registered(
-            f"cannot download {subject} for a standby in namespace {download.namespace}: {error}"
+        cause = redact_registered(str(error))
+        message = (
+            f"cannot download {download.subject} for a standby or a move in namespace {download.namespace}: {cause}"
         )
         existing = self._failures.get(download)
         # Temporary errors often contain changing port numbers, and each new message is a write to etcd.
         if existing is not None and (existing.message == message or not isinstance(error, PermanentError)):
             return
         logger.warning("{}", message)
+        self._completed.discard(download)
+        self._errors[download.key] = cause or type(error).__name__
         self._failures[download] = NodeCondition(
             kind=STANDBY_DOWNLOAD_FAILED,
             message=message,
-            fix="Fix the error, or the workload may not start after a failover. The node retries every minute.",
+            fix="Fix the error, or the workload cannot move or fail over to this node. The node retries every minute.",
             since_ms=existing.since_ms if existing is not None else self._clock.wall_ms(),
             warning=True,
         )
         self._on_change()
 
     def _clear_failure(self, download: StandbyDownload) -> None:
-        if self._failures.pop(download, None) is not None:
-            self._on_change()
+        self._failures.pop(download, None)
+        self._errors.pop(download.key, None)

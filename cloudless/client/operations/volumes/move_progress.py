@@ -13,6 +13,8 @@ def describe_move(volume: PersistentVolume) -> str:
     move = volume.move
     if not volume.HasField("move") or move.fault:
         return f"failed: {move.fault}" if move.fault else "-"
+    if move.awaits_downloads:
+        return f"downloading images to {move.node_id}"
     if move.incremental and (move.final_snapshot_id or not move.copied_bytes or not move.size_bytes):
         return f"{'switching' if move.final_snapshot_id else 'copying'} to {move.node_id}"
     return f"{100 * move.copied_bytes // max(1, move.size_bytes)}% to {move.node_id}"

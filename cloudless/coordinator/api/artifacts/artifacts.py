@@ -35,8 +35,8 @@ from cloudless.core.artifacts.replica_placement import (
 )
 from cloudless.core.model import ArtifactHolder, ArtifactKind, ArtifactVersion
 from cloudless.core.plan import Change, Precondition
-from cloudless.core.standbys.downloads import list_standby_downloads
 from cloudless.core.state import View
+from cloudless.core.volumes.downloads import list_standby_downloads
 from cloudless.errors import (
     CloudlessError,
     Conflict,

@@ -1,7 +1,8 @@
 """Run the workload planner on a copy of the state in which some nodes are unreachable.
 
-The agents of the remaining nodes are assumed to start and stop tasks successfully. The downtime of the lost nodes
-advances, but the wall clock does not, so that schedules and rollout deadlines do not affect the result.
+The agents of the remaining nodes are assumed to download images and to start and stop tasks successfully. The downtime
+of the lost nodes advances, but the wall clock does not, so that schedules and rollout deadlines do not affect the
+result.
 """
 
 from __future__ import annotations
@@ -28,6 +29,9 @@ class DryRun:
         self.view = Sandbox(view)
         self.now_ms = now_ms
         self.plans: dict[tuple[str, str], WorkloadPlan] = {}
+        for node in view.nodes.values():
+            if node.info is not None and node.info.downloads is not None:  # Without a report, no move waits.
+                self.view.put(keys.node_info(node.id), replace(node.info, downloads=None))
         for node_id in sorted(lost_node_ids):
             self._mark_unreachable(node_id)
             for task_id in view.tasks_on(node_id):

@@ -16,6 +16,9 @@ without a prefetch in these cases:
 
 A node that is cordoned, draining, tainted or out of disk space does not get the replacement. It still fetches the
 image to verify that the image is available. If that fetch fails because the disk is full, the task is stopped.
+
+A task that stops before it is replaced on another node waits for that node instead. The leader writes
+`TaskDesired.next_node_id`, and `core.volumes.downloads` describes the rest.
 """
 
 from __future__ import annotations
@@ -24,7 +27,15 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 
 from cloudless.core import feature_gates, keys
-from cloudless.core.model import ExecutorKind, ImagePullPolicy, Placement, PrefetchRequest, TaskSpec, WorkloadRecord
+from cloudless.core.model import (
+    ExecutorKind,
+    ImagePullPolicy,
+    Placement,
+    PrefetchRequest,
+    TaskDesired,
+    TaskSpec,
+    WorkloadRecord,
+)
 from cloudless.core.model.node_condition import DISK_PRESSURE, INODE_PRESSURE
 from cloudless.core.orchestration.placement_requests import build_placement_request
 from cloudless.core.orchestration.prefetch.prefetch_status import (
@@ -42,6 +53,8 @@ from cloudless.core.state.cluster_view import Node, Task, View, feature_level_of
 from cloudless.core.tasks.node_features import START, field_feature_of
 from cloudless.core.tasks.registry_digests import build_reference, get_pull_policy
 from cloudless.core.versions import has_reached
+from cloudless.core.volumes.downloads import find_task_download_wait
+from cloudless.core.waits import NO_WAIT, Wait
 
 LOOKAHEAD_MAX = 10
 """How many tasks of a rolling update prefetch the image before it is their turn. This limits the load on a registry."""
@@ -55,6 +68,7 @@ class PrefetchPlanner:
     record: WorkloadRecord
     get_template: Callable[[int], Template]
     _requested: set[str] = field(default_factory=set)
+    _next_node_ids: dict[str, str] = field(default_factory=dict)
     _previous_tasks: dict[int, Task] | None = None
 
     def must_wait(self, occupant: Occupant) -> bool:
@@ -64,26 +78,40 @@ class PrefetchPlanner:
     def request(self, occupants: Iterable[Occupant]) -> None:
         self._requested.update(occupant.task.id for occupant in occupants)
 
+    def request_move(self, occupant: Occupant, node_id: str) -> Wait:
+        """Let a node download what an evicted task needs. Return why the task must keep running until then, or ""."""
+        if occupant.outdated or not occupant.running:
+            return NO_WAIT
+        if wait := find_task_download_wait(self.view, occupant.task, node_id):
+            self._next_node_ids[occupant.task.id] = node_id
+        return wait.with_prefix(f"task {occupant.task.id} keeps running, because ")
+
     def plan_changes(self, remaining: Iterable[Occupant], stamp: DecisionStamp) -> Iterator[Change]:
         """Yield the changes that add, renew or cancel the prefetch requests of the tasks that keep running."""
         for occupant in remaining:
             task = occupant.task
+            next_node_id = self._next_node_ids.get(task.id, task.desired.next_node_id if occupant.draining else "")
+            if next_node_id != task.desired.next_node_id:
+                yield _write_next_node(task, next_node_id, stamp)
+                continue
             if task.desired.prefetch is None and task.id not in self._requested:
                 continue
             if (request := self._choose_request(occupant)) != task.desired.prefetch:
                 yield _write_request(task, request, stamp)
 
     def find_node_with_image(self, slot: int, template: Template) -> str:
-        """Return the node on which a slot's outdated task was stopped, if the replacement should use the image there.
+        """Return the node that has the image for the replacement of a slot's task, if the replacement should use it.
 
-        If the image is unchanged, the node is returned only for a workload with one replica and no placement
+        If the image is unchanged, the old task's node is returned only for a workload with one replica and no placement
         preferences. A restart can therefore still spread the replicas of a workload or move them to preferred nodes.
         """
+        previous = self._find_previous_task(slot)
+        if previous is not None and previous.desired.next_node_id:
+            return previous.desired.next_node_id
         if template.spec.executor is not ExecutorKind.DOCKER or not has_reached(
             feature_level_of(self.view), feature_gates.IMAGE_PREFETCH
         ):
             return ""
-        previous = self._find_previous_task(slot)
         if previous is None or previous.wanted or previous.desired.task_generation == template.generation:
             return ""
         request, spec = previous.desired.prefetch, self.record.spec
@@ -161,10 +189,20 @@ def _has_preferences(placement: Placement) -> bool:
 
 
 def _write_request(task: Task, request: PrefetchRequest | None, stamp: DecisionStamp) -> Change:
-    key = keys.task_desired(task.id)
     action = f"fetch image {request.image}" if request is not None else "cancel the image prefetch"
+    desired = replace(task.desired, prefetch=request, term=stamp.term)
+    return _write_task(task, desired, f"{action} on {task.desired.node_id}")
+
+
+def _write_next_node(task: Task, node_id: str, stamp: DecisionStamp) -> Change:
+    action = f"start the downloads on {node_id}" if node_id else "cancel the downloads"
+    return _write_task(task, replace(task.desired, next_node_id=node_id, term=stamp.term), action)
+
+
+def _write_task(task: Task, desired: TaskDesired, action: str) -> Change:
+    key = keys.task_desired(task.id)
     return Change(
-        puts=(PutRecord(key, replace(task.desired, prefetch=request, term=stamp.term)),),
+        puts=(PutRecord(key, desired),),
         preconditions=(Precondition(key, task.desired_revision),),
-        reason=f"{action} on {task.desired.node_id} for the replacement of {task.id}",
+        reason=f"{action} for the replacement of {task.id}",
     )

@@ -29,6 +29,7 @@ from cloudless.core.state.cluster_view import View, require_level
 from cloudless.core.tasks.node_features import FEATURE_DESCRIPTIONS, FIELDS_OF_0_4, PROTECT_VOLUMES
 from cloudless.core.tasks.task_template import build_task_spec
 from cloudless.core.volumes.claims import list_stored_volumes
+from cloudless.core.volumes.downloads import find_volume_download_wait
 from cloudless.core.volumes.moves import abort_move, find_active_moves, find_move_error
 from cloudless.core.volumes.names import IMAGE_VOLUME, NODE_VOLUMES_MAX, parse_name
 from cloudless.core.volumes.network_drive_volumes import find_drive_volume
@@ -109,6 +110,7 @@ def plan_volume_move(
             return VolumeMovePlan(None, names)
         require_allowed(stored.record, VolumeRequest.MOVE)
     moved, incremental = [], can_move_incrementally(view, volumes)
+    awaits_downloads = bool(find_volume_download_wait(view, [stored.record for stored in volumes], node_id))
     for stored in volumes:
         if newer := describe_newer_copy(
             view, stored.record
@@ -118,7 +120,7 @@ def plan_volume_move(
         # ignore it.
         ordered_at_ms = max(now_ms, monotonic_timestamp_ms(view, namespace, stored.record.name, stored, 0) + 1)
         move = _build_move(stored.record, node.info, order_id, ordered_at_ms, sizes)
-        move = replace(move, incremental=incremental, for_drain=for_drain)
+        move = replace(move, incremental=incremental, for_drain=for_drain, awaits_downloads=awaits_downloads)
         moved.append(StoredVolume(replace(stored.record, move=move), stored.mod_revision))
     if problem := find_move_error(view, moved, arrived=False) or find_move_obstacle(view, namespace, volumes, node_id):
         raise Conflict(f"volume {name} cannot be moved to node {node_id}: {problem}")

@@ -5,9 +5,10 @@ from dataclasses import replace
 from cloudless.coordinator.api.artifacts.artifacts import _may_download
 from cloudless.core import keys
 from cloudless.core.model import Placement, Volume, VolumeRecord, VolumeStandby
-from cloudless.core.standbys.downloads import list_standby_downloads
+from cloudless.core.volumes.downloads import list_standby_downloads
 from tests.harness.builders import DOCKER, build_workload
 from tests.harness.virtual_time import virtually
+from tests.unit.agent.probes_fixtures import build_task
 from tests.unit.coordinator.agents.sessions_fixtures import Agent, with_logins
 from tests.unit.core.monitoring.what_if.scenario import DATA, with_database
 
@@ -52,4 +53,23 @@ async def test_the_login_precedes_the_download_and_both_end_with_the_standby():
         await cluster.put(keys.volume_standby("default", "data"), replace(standby, node_id="n3"))
         assert not (await receive("registries")).logins
         assert not (await receive("assignments")).standby_downloads
+        await messages.aclose()
+
+
+@virtually
+async def test_the_next_node_of_a_task_downloads_its_image_until_the_move_is_canceled():
+    async with with_logins(ghcr=b"secret") as (cluster, sessions):
+        messages = sessions.Session(Agent(sessions, "n2")._words(), None)
+
+        async def receive_images():
+            while not (message := await anext(messages)).HasField("assignments"):
+                pass
+            return [item.image for item in message.assignments.standby_downloads]
+
+        assert await receive_images() == []
+        task = replace(build_task(executor=DOCKER, image="ghcr.io/team/db"), next_node_id="n2")
+        await cluster.put(keys.task_desired(task.id), task)
+        assert await receive_images() == ["ghcr.io/team/db"]
+        await cluster.put(keys.task_desired(task.id), replace(task, next_node_id=""))
+        assert await receive_images() == []
         await messages.aclose()

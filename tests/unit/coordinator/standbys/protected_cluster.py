@@ -23,6 +23,7 @@ from tests.harness.builders import build_node
 from tests.harness.virtual_time import eventually, running
 from tests.unit.coordinator.api.rollouts_fixtures import Serving
 from tests.unit.coordinator.leading import CLOCK, leading, report
+from tests.unit.core.orchestration.prefetch_fixtures import build_download_report
 
 ZONES = {"n1": "a", "n2": "a", "n3": "b"}
 NAME = "web.data.0"
@@ -118,6 +119,8 @@ class ProtectedCluster(Serving):
         """Maps a node to the state of its containers: "exited", "serving" or "hung"."""
         self.broken_pools = {}
         """Maps a node to the `unwritable_ms` of its pool."""
+        self.downloads = {}
+        """Maps a node that reports its downloads to their state: "pending", "failed" or "completed"."""
         self.wanted_state = TaskState.RUNNING
         self.stop_reason = None
         """If set, stopped tasks stay STOPPING with this reason code."""
@@ -223,6 +226,8 @@ class ProtectedCluster(Serving):
             condition = NodeCondition(kind=POOL_BROKEN, unwritable_ms=self.broken_pools[node_id])
             capabilities = tuple(name for name in info.capabilities if name != PROTECT_VOLUMES)
             info = replace(info, conditions=(*info.conditions, condition), capabilities=capabilities)
+        if node_id in self.downloads:
+            info = replace(info, downloads=build_download_report(self.view, node_id, self.downloads[node_id]))
         if info != node.info:
             await self.cluster.put(keys.node_info(node_id), info)
 

@@ -9,13 +9,24 @@ from cloudless.core.model import (
     RolloutStrategy,
     TaskState,
 )
+from cloudless.core.model.storage.standby_download import DownloadReport
 from cloudless.core.monitoring.problems.problem_list import find_suspects, find_workload_problems
 from cloudless.core.orchestration import explain_workload
+from cloudless.core.volumes.downloads import list_standby_downloads
 from tests.unit.core.orchestration.placement_groups_fixtures import STOP_FIRST, Groups
 
 RECREATE = Rollout(strategy=RolloutStrategy.RECREATE)
 NEW_IMAGE = "ghcr.io/shop/web:2"
 ERROR = "cannot pull the image: manifest unknown"
+
+
+def build_download_report(view, node_id, state):
+    """Return the report of a node whose assigned downloads are all "pending", "failed" or "completed"."""
+    download_keys = tuple(download.key for download in list_standby_downloads(view, node_id))
+    return DownloadReport(
+        completed=download_keys if state == "completed" else (),
+        errors=dict.fromkeys(download_keys, ERROR) if state == "failed" else {},
+    )
 
 
 class Update(Groups):
