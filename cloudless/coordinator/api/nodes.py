@@ -36,7 +36,7 @@ from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.scheduling import describe_taint
 from cloudless.core.scheduling.node_equivalence import NUMERIC_LABELS, millionths
-from cloudless.core.standbys.drain_moves import can_drain
+from cloudless.core.standbys.evacuations import can_drain
 from cloudless.core.state import Node, View
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.versions import has_reached

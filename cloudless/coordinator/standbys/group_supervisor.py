@@ -7,7 +7,6 @@ from typing import Any
 
 from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.lag_tracker import LagTracker
-from cloudless.coordinator.standbys.move_copy import build_move_snapshot_id
 from cloudless.coordinator.standbys.replicator import Replicator
 from cloudless.core import feature_gates
 from cloudless.core.model import SwitchKind, VolumeProtection, VolumeSwitch
@@ -29,7 +28,6 @@ from cloudless.core.standbys.failover import (
 )
 from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby, find_newest_standby, is_pooled
 from cloudless.core.standbys.pool_failures import find_pool_wait
-from cloudless.core.standbys.shutdown_moves import plan_shutdown_move
 from cloudless.core.standbys.standby_choice import check_disk
 from cloudless.core.standbys.standby_records import is_failing_over, plan_checkpoint, plan_standby_update
 from cloudless.core.standbys.switch_records import build_directory_id
@@ -102,10 +100,8 @@ class GroupSupervisor:
 
     def _protect(self, group: VolumeGroup, protection: VolumeProtection, now_ms: int) -> Change | None:
         view, writer_stop = self._context.view, self._plan_writer_stop(group, protection)
-        if move := plan_shutdown_move(view, group, now_ms, build_move_snapshot_id(self._context)):
-            return writer_stop or move
         if should_delay_standby(view, group, now_ms):
-            return None
+            return writer_stop
         error: str | None = ""
         if pooled := tuple(volume for volume in group.volumes if is_pooled(view, volume.record)):
             self.due_in_s = self._replicator.reconcile(VolumeGroup(pooled), protection)

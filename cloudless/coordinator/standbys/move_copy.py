@@ -12,9 +12,9 @@ from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot
 from cloudless.core.model import HeldVolume
 from cloudless.core.model.node_condition import find_shutdown
 from cloudless.core.orchestration.volumes.move_requests import has_full_pool
+from cloudless.core.standbys.evacuation_causes import is_out_of_service
 from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby
 from cloudless.core.standbys.incremental_moves import must_keep_running
-from cloudless.core.standbys.runtime_moves import is_out_of_service
 from cloudless.core.standbys.snapshot_cleanup import index_by_volume
 from cloudless.core.standbys.snapshot_ids import build_snapshot_id
 from cloudless.core.volumes.downloads import reports_downloads

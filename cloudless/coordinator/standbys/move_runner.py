@@ -1,17 +1,11 @@
-"""Carry out the moves of protected volumes, and start such moves for draining nodes."""
+"""Carry out the moves of protected volumes."""
 
 from __future__ import annotations
-
-import math
-from collections.abc import Sequence
-from dataclasses import dataclass, field
 
 from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.move_copy import MoveCopy, build_move_snapshot_id
 from cloudless.coordinator.state.job_runner import Job, describe_failure
-from cloudless.core.backoff import compute_backoff
 from cloudless.core.plan import Change
-from cloudless.core.standbys.drain_moves import is_draining, plan_drain_move, record_drain_failure
 from cloudless.core.standbys.groups import VolumeGroup, list_group_tasks
 from cloudless.core.standbys.incremental_moves import (
     check_runtime,
@@ -21,26 +15,9 @@ from cloudless.core.standbys.incremental_moves import (
     plan_move_end,
 )
 from cloudless.core.volumes.moves import PROGRESS_STEP, abort_move, get_move, plan_download_step, record_progress
-from cloudless.core.volumes.volume_lookup import find_move
-from cloudless.errors import Conflict
 
-DRAIN_RETRY_S = 2.0
-"""The delay after the first failed move of a drain. It doubles after each further failure."""
-DRAIN_RETRY_MAX_S = 60.0
-INTERRUPTION_RETRIES_S = (10.0, 60.0, 300.0, 1_800.0)
-"""The delays after successive moves that stopped the tasks and then failed. The last delay repeats."""
 EXIT_TIMEOUT_S = 15.0
 """How long a move waits beyond `stopGrace` while Docker has failed. The standby is not updated meanwhile."""
-
-
-@dataclass(slots=True)
-class _Drain:
-    """The attempts to move one group off its node. `orders` maps each target node to the latest move there."""
-
-    orders: dict[str, str] = field(default_factory=dict)
-    interrupting_orders: set[str] = field(default_factory=set)
-    delay_s: float = 0.0
-    retry_at_s: float = -math.inf
 
 
 class MoveRunner:
@@ -49,11 +26,10 @@ class MoveRunner:
     def __init__(self, context: StandbyContext) -> None:
         self._context = context
         self._copies: dict[tuple[str, str], tuple[MoveCopy, Job]] = {}
-        self._drains: dict[tuple[str, ...], _Drain] = {}
         self._exit_deadlines_s: dict[tuple[str, str], float] = {}
         self.is_active = False
 
-    def reconcile(self, groups: Sequence[VolumeGroup]) -> list[Change | None]:
+    def reconcile(self) -> list[Change | None]:
         """Start and cancel the calls to agents, and return the changes to commit."""
         view = self._context.view
         moves = {_build_key(group): group for group in list_incremental_moves(view)}
@@ -61,14 +37,9 @@ class MoveRunner:
         for key in [key for key in self._copies if key not in moves]:
             self._copies.pop(key)[1].cancel()
         self._exit_deadlines_s = {key: at_s for key, at_s in self._exit_deadlines_s.items() if key in moves}
-        draining = [group for group in groups if is_draining(view, group)]
-        self._drains = {group.ids: self._drains.get(group.ids) or _Drain() for group in draining}
         return [
-            *(
-                plan_move_end(view, group) or plan_download_step(view, group.volumes) or self._advance(group)
-                for group in moves.values()
-            ),
-            *map(self._drain, draining),
+            plan_move_end(view, group) or plan_download_step(view, group.volumes) or self._advance(group)
+            for group in moves.values()
         ]
 
     def _advance(self, group: VolumeGroup) -> Change | None:
@@ -102,27 +73,6 @@ class MoveRunner:
         work = copy.finish() if move.final_snapshot_id else copy.catch_up()
         job = context.jobs.start(f"moving {group.describe()} to node {move.node_id}", work)
         self._copies[_build_key(group)] = (copy, job)
-
-    def _drain(self, group: VolumeGroup) -> Change | None:
-        drain, clock = self._drains[group.ids], self._context.clock
-        if move := next(filter(None, map(find_move, group.records)), None):
-            if drain.orders.get(move.node_id) != move.order:
-                if move.node_id in drain.orders:  # All candidates have failed, so each of them gets another attempt.
-                    drain.orders.clear()
-                drain.orders[move.node_id] = move.order
-                # The backoff continues from the previous delay, which an interruption may have replaced.
-                drain.delay_s = compute_backoff(2, drain.delay_s, DRAIN_RETRY_MAX_S) or DRAIN_RETRY_S
-            if move.final_snapshot_id:
-                drain.interrupting_orders.add(move.order)
-                drain.delay_s = max(INTERRUPTION_RETRIES_S[: len(drain.interrupting_orders)])
-            drain.retry_at_s = clock.monotonic_s() + drain.delay_s
-        if move or clock.monotonic_s() < drain.retry_at_s:
-            return None
-        try:
-            return plan_drain_move(self._context.view, group, clock.wall_ms(), avoid=drain.orders)
-        except Conflict as error:
-            drain.retry_at_s = clock.monotonic_s() + DRAIN_RETRY_S
-            return record_drain_failure(group, error.message)
 
 
 def _plan_progress(group: VolumeGroup, copy: MoveCopy) -> Change | None:

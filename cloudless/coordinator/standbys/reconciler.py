@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cloudless.coordinator.standbys.context import StandbyContext
+from cloudless.coordinator.standbys.evacuation_runner import EvacuationRunner
 from cloudless.coordinator.standbys.group_supervisor import GroupSupervisor
 from cloudless.coordinator.standbys.lag_tracker import LagTracker
 from cloudless.coordinator.standbys.move_runner import MoveRunner
 from cloudless.coordinator.standbys.outage_timer import OutageTimer
 from cloudless.coordinator.standbys.pool_sweeper import PoolSweeper
-from cloudless.coordinator.standbys.runtime_evacuation import RuntimeEvacuation
 from cloudless.coordinator.standbys.switch_runner import SwitchRunner
 from cloudless.coordinator.standbys.undo_snapshotter import UndoSnapshotter
 from cloudless.core import keys
@@ -36,7 +36,7 @@ class StandbyReconciler:
         self._outages = outages
         self._switch_runner = SwitchRunner(context, self._observe)
         self._moves = MoveRunner(context)
-        self._evacuation = RuntimeEvacuation(context)
+        self._evacuations = EvacuationRunner(context)
         self._undo = UndoSnapshotter(context)
         self._sweeper = PoolSweeper(context)
         self._supervisors: dict[tuple[str, ...], GroupSupervisor] = {}
@@ -72,8 +72,8 @@ class StandbyReconciler:
         return [
             *self._switch_runner.reconcile(self._switches),
             *(self._supervisors[group.ids].reconcile(group, self._observe(group)) for group in self._groups),
-            *self._moves.reconcile(self._groups),
-            *self._evacuation.reconcile(self._groups),
+            *self._moves.reconcile(),
+            *self._evacuations.reconcile(self._groups),
             *self._undo.reconcile(self._groups),
             *plan_retirements(view),
             *(plan_base_expiry(view, group, self._context.clock.wall_ms()) for group in self._groups),

@@ -18,7 +18,7 @@ not evict such a job either, because the job may still finish. It is replaced on
 
 Two rules apply to every condition. A task stays on the node that stores its data, because the node is still reachable
 and will probably recover. Nothing is evicted while most nodes have the same condition, because the cause is then
-probably shared and the remaining nodes would be overloaded. `core.standbys.runtime_moves` may move the data.
+probably shared and the remaining nodes would be overloaded. `core.standbys.evacuations` may move the data.
 
 During `node reboot`, the node's conditions are ignored. All tasks are replaced except for those that `stays_for_reboot`
 selects, and those of per-node workloads.

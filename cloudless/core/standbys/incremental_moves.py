@@ -14,10 +14,9 @@ from dataclasses import replace
 
 from cloudless.core.orchestration.volumes.move_requests import find_move_obstacle
 from cloudless.core.plan import Change, merge_changes
+from cloudless.core.standbys.evacuation_causes import is_out_of_service, should_stay
 from cloudless.core.standbys.fallbacks import plan_move_fallback
 from cloudless.core.standbys.groups import VolumeGroup, find_volume_group, list_group_tasks
-from cloudless.core.standbys.runtime_moves import is_out_of_service
-from cloudless.core.standbys.shutdown_moves import should_stay
 from cloudless.core.standbys.standby_choice import check_pool
 from cloudless.core.standbys.switch_records import write_group
 from cloudless.core.state.cluster_view import View, find_runtime_failure

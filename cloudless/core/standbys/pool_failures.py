@@ -10,6 +10,7 @@ from cloudless.core import feature_gates
 from cloudless.core.model import TaskState
 from cloudless.core.model.node_condition import DISK_FAILED, DISK_PRESSURE, POOL_BROKEN
 from cloudless.core.orchestration.condition_evictions import UNWRITABLE_GRACE_S, is_widespread
+from cloudless.core.standbys.evacuation_history import RETURN_AFTER_S, list_left_nodes
 from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby, list_group_tasks
 from cloudless.core.state.cluster_view import Task, View, feature_level_of
 from cloudless.core.versions import has_reached
@@ -17,8 +18,6 @@ from cloudless.core.volumes.volume_fencing import FenceWait, NodeOutage, WaitSta
 
 UNAVAILABLE_GRACE_S = 45.0
 """The time in which a pool may still be mounted after a boot."""
-RETURN_AFTER_S = 900.0
-"""How long a group does not return to a node that it has left. Its own tasks may have caused the fault."""
 
 
 def find_pool_wait(view: View, group: VolumeGroup, outage: NodeOutage, now_ms: int) -> FenceWait:
@@ -49,8 +48,6 @@ def _find_shared_cause(view: View, group: VolumeGroup, now_ms: int) -> str:
     kinds = {condition.kind for condition in view.nodes[group.node_id].conditions}
     if DISK_PRESSURE in kinds and DISK_FAILED not in kinds:
         return f"the disk of node {group.node_id} is full, and the volume may fill the standby's disk too"
-    failovers = (past for record in group.records for past in record.failovers if not past.node_was_offline)
-    left_ids = {past.from_node_id for past in failovers if abs(now_ms - past.completed_at_ms) < RETURN_AFTER_S * 1000}
-    if (standby := find_complete_standby(view, group)) and standby.node_id in left_ids:
-        return f"the volume failed over from node {standby.node_id} less than {RETURN_AFTER_S / 60:g} minutes ago"
+    if (standby := find_complete_standby(view, group)) and standby.node_id in list_left_nodes(group, now_ms):
+        return f"the volume left node {standby.node_id} after a fault less than {RETURN_AFTER_S / 60:g} minutes ago"
     return ""

@@ -17,6 +17,7 @@ from cloudless.core.model import (
     VolumeSwitch,
 )
 from cloudless.core.plan import Change, Precondition, PutRecord, merge_changes
+from cloudless.core.standbys.evacuation_history import record_departure
 from cloudless.core.standbys.fallbacks import retire_for_switch
 from cloudless.core.standbys.groups import VolumeGroup, list_group_tasks
 from cloudless.core.standbys.standby_records import write_standbys
@@ -133,6 +134,8 @@ def _build_installation(view: View, volume: StoredVolume, now_ms: int) -> Instal
         )
         failover = _add_cause(view, failover)
         record = replace(record, failovers=(*record.failovers, failover)[-FAILOVERS_MAX:])
+        if not failover.node_was_offline:
+            record = record_departure(view, record, now_ms)
     record = replace(record, switch=replace(switch, phase=SwitchPhase.COMPLETED, message=""))
     return Installation(
         replace(volume, record=record), switch.id, switch.node_id, switch.agent_id, switch.ordered_at_ms

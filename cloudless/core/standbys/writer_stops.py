@@ -73,6 +73,11 @@ def plan_writer_stop(
     return plan_standby_update(view, group, writer_stop=stop)
 
 
+def is_writer_stop_due(view: View, group: VolumeGroup) -> bool:
+    """Return whether the writers have stopped, but `plan_writer_stop` has not recorded that yet."""
+    return _find_valid_stop(view, group) is None and _list_stopped_attempts(view, group) is not None
+
+
 def plan_invalid_stop_removal(view: View, group: VolumeGroup) -> Change | None:
     """A stop would appear valid again after the deletion of the task that has run since."""
     return None if _find_valid_stop(view, group) else plan_standby_update(view, group, writer_stop=None)

@@ -12,9 +12,9 @@ from cloudless.core.monitoring.problem_actions import ProblemAction, build_actio
 from cloudless.core.monitoring.problems.catalog import join_names
 from cloudless.core.network.external_access.routes import list_routes
 from cloudless.core.network.public_dns.zone_catalog import is_managed
+from cloudless.core.standbys.evacuations import describe_runtime_move
 from cloudless.core.standbys.failover import find_suspension
 from cloudless.core.standbys.groups import find_volume_group
-from cloudless.core.standbys.runtime_moves import describe_runtime_move
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.preview_catalog import is_production
 from cloudless.core.volumes.standby_state import describe_pending_failover, suggest_failover

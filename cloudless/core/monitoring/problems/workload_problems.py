@@ -46,7 +46,7 @@ from cloudless.core.orchestration.volumes.database_conflicts import find_second_
 from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.orchestration.workload_planner import WorkloadPlan
 from cloudless.core.reason_codes import ReasonCode
-from cloudless.core.standbys.runtime_moves import describe_runtime_move
+from cloudless.core.standbys.evacuations import describe_runtime_move
 from cloudless.core.state.cluster_view import Task, View, Workload
 from cloudless.core.tasks.crash_history import FailureReason
 from cloudless.core.tasks.registry_digests import build_reference

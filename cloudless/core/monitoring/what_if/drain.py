@@ -16,7 +16,8 @@ from cloudless.core.monitoring.what_if.dry_run import DryRun
 from cloudless.core.monitoring.what_if.task_outcomes import build_outcome, find_stop_reason, list_unavailable_workloads
 from cloudless.core.orchestration.condition_evictions import has_unmanaged_data
 from cloudless.core.orchestration.task_inventory import tasks_of
-from cloudless.core.standbys.drain_moves import is_draining, plan_drain_move
+from cloudless.core.standbys.evacuation_causes import EvacuationCause, find_evacuation
+from cloudless.core.standbys.evacuations import Evacuation, plan_evacuation
 from cloudless.core.standbys.groups import list_protected_groups
 from cloudless.core.standbys.undo_snapshots import warn_about_move
 from cloudless.core.state.cluster_view import Task, View, list_records
@@ -67,11 +68,12 @@ class _DrainRun(DryRun):
 
     def move_volumes(self) -> None:
         self._complete_moves()
+        evacuation = Evacuation(EvacuationCause.DRAIN, self.now_ms)
         for group in list_protected_groups(self.view):
-            if group.node_id != self.node_id or not is_draining(self.view, group):
+            if group.node_id != self.node_id or find_evacuation(self.view, group) is None:
                 continue
             try:
-                self.view.apply(filter(None, [plan_drain_move(self.view, group, self.now_ms)]))
+                self.view.apply(filter(None, [plan_evacuation(self.view, group, evacuation)]))
             except Conflict as error:
                 self.obstacles |= dict.fromkeys(group.ids, error.message)
             self._complete_moves()

@@ -89,8 +89,6 @@ def plan_volume_move(
     order_id: str,
     now_ms: int,
     sizes: Mapping[str, int],
-    *,
-    for_drain: bool = False,
 ) -> VolumeMovePlan:
     """Plan the move of a volume and of all volumes that must stay on the same node.
 
@@ -120,7 +118,7 @@ def plan_volume_move(
         # ignore it.
         ordered_at_ms = max(now_ms, monotonic_timestamp_ms(view, namespace, stored.record.name, stored, 0) + 1)
         move = _build_move(stored.record, node.info, order_id, ordered_at_ms, sizes)
-        move = replace(move, incremental=incremental, for_drain=for_drain, awaits_downloads=awaits_downloads)
+        move = replace(move, incremental=incremental, awaits_downloads=awaits_downloads)
         moved.append(StoredVolume(replace(stored.record, move=move), stored.mod_revision))
     if problem := find_move_error(view, moved, arrived=False) or find_move_obstacle(view, namespace, volumes, node_id):
         raise Conflict(f"volume {name} cannot be moved to node {node_id}: {problem}")

@@ -4,7 +4,8 @@ import pytest
 
 from cloudless.core.model import TaskState
 from cloudless.core.monitoring.problems.node_contents import ContentsIndex
-from cloudless.core.standbys.runtime_moves import describe_runtime_move
+from cloudless.core.standbys.evacuations import describe_runtime_move
+from cloudless.rpc.v1.node_pb2 import UpdateNodeRequest
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.standbys.protected_cluster import AUTO, DATA, LOG, MANUAL, NAME, protected_cluster
@@ -22,11 +23,51 @@ async def test_a_group_moves_after_the_grace_period_and_does_not_move_back():
         await cluster.wait_for_task("n3", within_s=10)
         cluster.without_docker = {}
         assert (len(cluster.group.ids), cluster.volume.failovers) == (2, ())
+        assert not cluster.volume.evacuated_at_ms, "the feature level is too low"
         await cluster.set_online("n2", False)
         await cluster.wait_for_standby("n1", within_s=150)
         cluster.without_docker = {"n3": "exited"}
         await CLOCK.sleep(60)
         assert cluster.volume.node_id == "n3"
+
+
+async def move_away_and_rebuild_standby(cluster):
+    """Leave the volume on n3, with its standby on n1, where Docker has failed before."""
+    cluster.without_docker = {"n1": "exited"}
+    await cluster.wait_for_task("n3", within_s=40)
+    cluster.without_docker = {}
+    await cluster.set_online("n2", False)
+    await cluster.wait_for_standby("n1", within_s=150)
+    await cluster.restart_leader()
+
+
+@pytest.mark.extended
+@virtually
+@pytest.mark.parametrize("fault", ["docker", "disk"])
+async def test_a_new_leader_does_not_move_a_group_back_within_15_minutes(fault):
+    async with protected_cluster(level="0.14", **CONTAINER) as cluster:
+        await move_away_and_rebuild_standby(cluster)
+        if fault == "docker":
+            cluster.without_docker = {"n3": "exited"}
+        else:
+            cluster.broken_pools = {"n3": 1}
+        await CLOCK.sleep(700 if fault == "docker" else 30)
+        assert cluster.volume.node_id == "n3"
+        if fault == "disk":
+            assert "left node n1 after a fault" in cluster.standby.failover_wait
+        else:
+            await cluster.wait_for_task("n1", within_s=220)
+
+
+@virtually
+@pytest.mark.parametrize(("has_other_node", "target"), [(True, "n2"), (False, "n1")])
+async def test_a_drain_returns_to_a_failed_node_only_as_a_last_resort(has_other_node, target):
+    async with protected_cluster(level="0.14", **CONTAINER) as cluster:
+        await move_away_and_rebuild_standby(cluster)
+        await cluster.set_online("n2", has_other_node)
+        await cluster.nodes.UpdateNode(UpdateNodeRequest(node_id="n3", draining=True, cordoned=True), None)
+        await cluster.wait_for_task(target)
+        assert list(cluster.volume.evacuated_at_ms) == ["n1"]
 
 
 @virtually
