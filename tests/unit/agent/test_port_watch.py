@@ -24,7 +24,7 @@ class StartingTask:
         self.looks_s, self.results = [], []
         monkeypatch.setattr(asyncio, "to_thread", self.call_directly)
         monkeypatch.setattr(port_checks, "_list_tcp_ports", lambda pid: ({80} if self.is_open() else set(), set()))
-        monkeypatch.setattr(port_checks, "_accepts_connection", self.connect)
+        monkeypatch.setattr(port_checks, "accepts_connection", self.connect)
         probe = tcp_probe(period_s=10.0, required_ports=("http",))
         desired = build_task(executor=executor, ports=(Port(name="http", container_port=80),), readiness_probe=probe)
         task = LocalTask(
