@@ -108,6 +108,10 @@ def check_agent_versions(nodes: Sequence[NetworkNode], routes: Sequence[Route]) 
     if closed and any(route.allow_from or route.forward_auth for route in routes):
         text = f"the proxy on {format_name_list(closed)} cannot enforce `allowFrom` or `forwardAuth`, and returns 503"
         yield Check("proxy", Verdict.PROBLEM, text, f"upgrade the agents to {feature_gates.PRIVATE_ROUTES} or later")
+    ignoring = [node.id for node in nodes if node.proxy and not node.supports_route_gaps]
+    if ignoring and any(route.hold_timeout_s or route.error_page for route in routes):
+        text = f"the proxy on {format_name_list(ignoring)} ignores `holdTimeout` and `errorPage`"
+        yield Check("proxy", Verdict.WARNING, text, f"upgrade the agents to {feature_gates.ROUTE_GAPS} or later")
 
 
 def check_managed_name(view: View, entry: HostPath) -> Iterator[Check]:

@@ -14,6 +14,7 @@ from cloudless.core.network.proxy.caddy_config_snippets import (
     subroute,
     when,
 )
+from cloudless.core.network.proxy.error_responses import respond_unavailable
 from cloudless.core.network.proxy.forwarding_headers import CLIENT_ADDRESS, delete_headers
 from cloudless.core.network.proxy.hold_handlers import hold_after_failure, select_upstream
 from cloudless.core.network.proxy.request_paths import REJECT_DOT_SEGMENTS
@@ -51,7 +52,7 @@ _RESET_CONNECTION = [
     always(delete_headers(["connection"])),
     when({"header": {"Upgrade": ["*"]}}, {"handler": "headers", "request": {"set": {"Connection": ["Upgrade"]}}}),
 ]
-_UNAVAILABLE = page(503, "Service Unavailable: the authentication service is not ready")
+_UNAVAILABLE = respond_unavailable("the authentication service is not ready")
 
 
 def restrict_access(served: ServedRoute, names_port: int) -> Iterator[Json]:

@@ -57,6 +57,14 @@ async def test_a_new_kind_of_route_requires_the_feature_level_and_reports_older_
 
 
 @virtually
+async def test_a_hold_time_reports_older_agents():
+    async with serving("0.14") as made:
+        await add_node(made, 1, WORKING)
+        applied = await apply(made.workloads, write("web", ingress=[{"host": "a.test", "holdTimeout": 60}]))
+        assert "the proxy on n1 ignores `holdTimeout` and `errorPage`" in str(applied.exposure)
+
+
+@virtually
 async def test_any_host_belongs_to_one_namespace_and_does_not_reserve_named_hosts():
     async with serving("0.7") as made:
         await apply(made.workloads, write("before", "blog", ingress=["localhost", "*.blog.test"]))
