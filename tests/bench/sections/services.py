@@ -101,8 +101,10 @@ def _populate(bench: Bench, cluster: LocalCluster) -> None:
 
 
 def _time_changes(bench: Bench, site: Site) -> list[Figure]:
+    # A held request would add the proxy's retry interval to the time of a change.
+    route = {"host": "changing.test", "holdTimeout": "0s"}
     # It goes on answering after its stop signal: only the rules can keep a connection from it.
-    spec = {"env": {"LINGER_S": "3"}, "readinessProbe": None, "ingress": [{"host": "changing.test"}]}
+    spec = {"env": {"LINGER_S": "3"}, "readinessProbe": None, "ingress": [route]}
     scale = partial(site.run, "changing", port={"publish": CHANGING_PORT}, **spec)
     scale(1)
     site.wait_answers("changing.test", "/", "changing")

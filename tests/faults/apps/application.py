@@ -36,6 +36,8 @@ def retry(action: Callable[[], _Result]) -> _Result:
 
 
 class Application(ABC):
+    is_released_under_load = False
+
     def __init__(self, project: Project) -> None:
         self.project = project
         self.required: set[str] = set()
@@ -69,6 +71,10 @@ class Application(ABC):
         record = retry(self._write_next)
         retry(lambda: self._require_record(record))
         return record
+
+    def add_record_once(self) -> None:
+        """Write a new record without a retry. It must survive from now on."""
+        self.required.add(self._write_next())
 
     def verify(self) -> None:
         """Wait until the application responds. It must then have the right records, and accept another."""

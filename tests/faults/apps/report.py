@@ -35,7 +35,8 @@ images were not tested. Each row is a single run.
 | `up` | The project is deployed to the first host, and set up as its Compose file describes. |
 | `protect` | The volumes get backups on an SFTP server, and standbys if there are three hosts. |
 | `crash` | Every container is killed with SIGKILL. |
-| `release` | A changed variable replaces every container. |
+| `release` | A changed variable replaces every container. Meanwhile, WordPress gets four page views per second and a \
+post with an upload every two seconds, and no request may fail. |
 | `typo` | Two releases have a typo in a writable mounted file: one stops Apache, and one breaks every page. Each \
 time, the site must be back within two minutes without a command, and the database must keep running. |
 | `power-cut` | The host with the volumes and the leader loses power and its unflushed writes. With three hosts, every \

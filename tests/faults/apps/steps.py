@@ -12,6 +12,7 @@ from pathlib import Path
 from cloudless.core.versions import has_reached
 from tests.faults.apps.application import Application, retry
 from tests.faults.apps.checkouts import release_from_each_checkout
+from tests.faults.apps.load import run_under_load
 from tests.faults.apps.mistakes import follow_advice, make_mistakes, release_errors
 from tests.faults.apps.project import COMMAND_TIMEOUT_S, Project, run_logged
 from tests.faults.apps.random_faults import RandomFaults
@@ -95,7 +96,7 @@ class Steps:
         self._for_each(lambda application: _kill_containers(application.project))
 
     def release(self) -> None:
-        self._for_each(lambda application: _release(application.project))
+        self._for_each(_release)
 
     def typo(self) -> None:
         self._for_each(lambda application: release_typos(application.project))
@@ -198,10 +199,14 @@ def _kill_containers(project: Project) -> None:
     retry(lambda: _require_replaced(project, processes))
 
 
-def _release(project: Project) -> None:
+def _release(application: Application) -> None:
+    project = application.project
     processes = project.list_processes()
     project.change_all_services()
-    project.run("up")
+    if application.is_released_under_load:
+        run_under_load(application, partial(project.run, "up"))
+    else:
+        project.run("up")
     retry(lambda: _require_replaced(project, processes))
 
 

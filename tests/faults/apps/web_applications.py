@@ -37,6 +37,8 @@ def _has_attachment(project: Project, record: str, path: str, token: str = "") -
 class WordPress(Application):
     """A record is a post with an uploaded file."""
 
+    is_released_under_load = True
+
     def install(self) -> None:
         super().install()
         retry(lambda: self.project.request("GET", "/wp-admin/install.php"))

@@ -11,6 +11,7 @@ from tests.faults.hosts import faults
 from tests.faults.scorecard.host_outage import find_database_host, prepare_database_host
 from tests.faults.scorecard.shop import Shop
 from tests.faults.scorecard.testbed import POLL_S
+from tests.faults.scorecard.visitor import list_lost_writes
 from tests.waiting import wait_until
 
 _LIST_CONNECTIONS = """
@@ -50,7 +51,9 @@ class HostFault:
         time.sleep(_SETTLING_S)
         shop.testbed.wait_for_nodes()
         wait_until(lambda: not shop.visitor.writes[-1].error, POLL_S)
-        if any(write.ended_s >= repaired_s for write in shop.visitor.find_lost_writes() or ()):
+        acknowledged = shop.visitor.acknowledged.copy()
+        lost = list_lost_writes(acknowledged, shop.visitor.find_stored_orders() or acknowledged)
+        if any(write.ended_s >= repaired_s for write in lost):
             yield "A write was lost after the repair."
         has_stayed = find_database_host(shop) is host
         if has_stayed != (self.outcome == "stays"):

@@ -6,11 +6,11 @@ import re
 import time
 from contextlib import AbstractContextManager
 
-from tests.faults.scorecard.row import Row, Score, check_visitor_goals
+from tests.faults.scorecard.row import Row, Score, check_visitor_goals, score_writes
 from tests.faults.scorecard.shop import Shop
 from tests.faults.scorecard.step_errors import recording_errors
 from tests.faults.scorecard.testbed import POLL_S, Testbed
-from tests.faults.scorecard.visitor import count_failed_seconds, measure_longest_gap_s
+from tests.faults.scorecard.visitor import count_failed_seconds, measure_longest_gap_s, measure_longest_wait_s
 from tests.waiting import wait_until
 
 NOTIFICATION_WAIT_S = 120
@@ -27,6 +27,8 @@ class Measurement:
         self._testbed, self._row, self._score = testbed, row, Score()
         self.shop = Shop(testbed, project)
         self._score.notes = self.shop.notes
+        if row.is_planned:
+            self.shop.visitor.become_patient()
 
     def run(self) -> Score:
         with self._recording_errors("setup"):
@@ -46,6 +48,8 @@ class Measurement:
     def _run_incident(self) -> None:
         time.sleep(self.shop.warm_up_s)
         self._wait_for_writes()
+        if self._row.is_planned:
+            wait_until(lambda: self.shop.visitor.slow_requests)
         assert not self.shop.visitor.list_failures(), "requests failed before the incident"
         started_s = time.monotonic()
         self._score.missed_goals.extend(self._row.incident.run(self.shop))
@@ -69,14 +73,14 @@ class Measurement:
         score, visitor = self._score, self.shop.visitor
         score.requests, score.failed_requests = len(visitor.list_requests()), len(visitor.list_failures())
         score.failed_s = count_failed_seconds(visitor.list_requests())
-        if visitor.slow_reads:
-            finished = sum(not request.error for request in visitor.slow_reads)
-            score.notes.append(f"{finished} of {len(visitor.slow_reads)} slow requests finished.")
+        if visitor.slow_requests and not self._row.is_planned:
+            finished = sum(not request.error for request in visitor.slow_requests)
+            score.notes.append(f"{finished} of {len(visitor.slow_requests)} slow requests finished.")
         score.longest_gap_s = round(max(map(measure_longest_gap_s, (visitor.reads, visitor.writes))), 1)
-        lost, limit_s = visitor.find_lost_writes(), self.shop.loss_limit_s
-        score.acknowledged_writes, score.lost_writes = len(visitor.acknowledged), None if lost is None else len(lost)
-        if lost:
-            score.lost_s = round(lost[-1].ended_s - lost[0].started_s, 1)
+        score.longest_wait_s = round(measure_longest_wait_s(visitor.list_requests()), 1)
+        score_writes(score, visitor.acknowledged, visitor.find_stored_orders())
+        limit_s = self.shop.loss_limit_s
+        if score.lost_writes:
             score.notes.append(f"The lost writes span {score.lost_s:g} s, and the limit is {limit_s:g} s.")
         score.missed_goals.extend(check_visitor_goals(score, self._row.outage_limit_s, limit_s))
 

@@ -25,7 +25,7 @@ class RollingReboot:
         cluster = shop.testbed.cluster
         client = cluster.spawn("node", "reboot", "--all", "-y", *SSH_OPTIONS, log=shop.directory / "reboot.log")
         try:
-            yield from _supervise_hosts(shop, client)
+            yield from supervise_hosts(shop, client, list(cluster.hosts))
         finally:
             client.kill()
         if exit_code := client.wait():
@@ -40,8 +40,11 @@ class RollingReboot:
         return None
 
 
-def _supervise_hosts(shop: Shop, client: subprocess.Popen[bytes]) -> Iterator[str]:
-    """Until the client exits, boot each host that has shut down, and send the visitor to the hosts that listen."""
+def supervise_hosts(shop: Shop, client: subprocess.Popen[bytes], expected: list[str]) -> Iterator[str]:
+    """Until the client exits, boot each host that has shut down. Each `expected` host must reboot once.
+
+    If all hosts reboot, the visitor is sent to those that listen.
+    """
     hosts, addresses = shop.testbed.cluster.hosts, shop.testbed.addresses
     boot_times_s: dict[Host, float] = {}
     rebooted = []
@@ -57,10 +60,11 @@ def _supervise_hosts(shop: Shop, client: subprocess.Popen[bytes]) -> Iterator[st
                 del boot_times_s[host]
                 host.switch_on()
                 rebooted.append(host.name)
-        shop.visitor.use_addresses(list(filter(_is_listening, addresses)) or addresses)
+        if len(expected) == len(hosts):
+            shop.visitor.use_addresses(list(filter(_is_listening, addresses)) or addresses)
         time.sleep(_HEALTH_CHECK_S)
-    if sorted(rebooted) != sorted(hosts):
-        yield f"Each host should reboot once, but the reboots were {rebooted}."
+    if sorted(rebooted) != sorted(expected):
+        yield f"The hosts {expected} should reboot once, but the reboots were {rebooted}."
 
 
 def _is_listening(address: str) -> bool:

@@ -19,6 +19,7 @@ from tests.faults.scorecard.host_faults import (
 from tests.faults.scorecard.host_outage import HostOutage
 from tests.faults.scorecard.images import FOREIGN_ARCHITECTURE
 from tests.faults.scorecard.managed_dns import WithManagedDns
+from tests.faults.scorecard.planned_changes import DatabaseVariable, FirstProtect, NodeReboot, Restart, VolumeMove
 from tests.faults.scorecard.previews import DestructivePreview
 from tests.faults.scorecard.program_upgrade import ProgramUpgrade, PythonRemoval
 from tests.faults.scorecard.release import Release
@@ -28,9 +29,11 @@ from tests.faults.scorecard.shop import (
     OLD_VERSION,
     add_health_check,
     add_protected_volumes,
+    add_uploads_folder,
     add_uploads_volume,
     remove_database,
     remove_restart_policies,
+    start_slowly,
 )
 from tests.faults.scorecard.upgrade import Upgrade
 
@@ -39,7 +42,7 @@ _UPLOADS = {"customize": add_uploads_volume, "outage_limit_s": 30}
 _HOST_FAULT = {"customize": add_protected_volumes, "outage_limit_s": 90}
 _UPGRADE = {"customize": add_protected_volumes, "installed_release": "0.11.0"}
 
-ROWS = (
+INCIDENT_ROWS = (
     Row("slow-start", "A good release needs 20 seconds to start", Release("slow-start")),
     Row(
         "slow-start-kill-both",
@@ -185,5 +188,40 @@ ROWS = (
         outage_limit_s=math.inf,
     ),
 )
-RELEASE_ROWS = tuple(row for row in ROWS if isinstance(row.incident, Release))
+_CHANGES = (
+    ("release", "A release", Release()),
+    ("restart", "`compose restart`", Restart()),
+    ("failed-release", "A release exits immediately, and is rolled back", replace(_CRASH, behavior="exit")),
+    ("db-variable", "A variable of the database changes", DatabaseVariable()),
+)
+_FOLDER = {"customize": start_slowly(add_uploads_folder), "is_planned": True, "host_count": 1}
+_VOLUME = {"customize": start_slowly(add_uploads_volume), "is_planned": True}
+_PROTECTED = {"customize": start_slowly(add_protected_volumes), "is_planned": True}
+PLANNED_ROWS = (
+    *(Row(f"{name}-1", description, change, **_FOLDER) for name, description, change in _CHANGES),
+    *(Row(f"{name}-3", description, change, **_VOLUME) for name, description, change in _CHANGES),
+    Row("move-uploads", "`volume move` moves the uploads to their standby", VolumeMove(("web",)), **_PROTECTED),
+    Row("move-db", "`volume move` moves the database to its standby", VolumeMove(("db",)), **_PROTECTED),
+    Row(
+        "move-no-standby",
+        "`volume move` moves the uploads and then the database, without standbys",
+        VolumeMove(("web", "db"), has_standby=False),
+        **_VOLUME,
+    ),
+    Row(
+        "reboot-site",
+        "`node reboot` reboots the host of the web server and the database",
+        NodeReboot(has_web_server=True),
+        **_PROTECTED,
+    ),
+    Row(
+        "reboot-db",
+        "`node reboot` reboots the host of only the database",
+        NodeReboot(has_web_server=False),
+        **_PROTECTED,
+    ),
+    Row("first-protect", "The first `protect` adds backups and standbys", FirstProtect(), **_VOLUME),
+)
+ROWS = INCIDENT_ROWS + PLANNED_ROWS
+RELEASE_ROWS = tuple(row for row in INCIDENT_ROWS if isinstance(row.incident, Release))
 """These rows also run on a single host."""

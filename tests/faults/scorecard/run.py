@@ -26,9 +26,10 @@ from tests.faults.scorecard.alerting.row import AlertScore
 from tests.faults.scorecard.alerting.rows import FAULT_ROWS
 from tests.faults.scorecard.databases.rows import DATABASE_ROWS
 from tests.faults.scorecard.measurement import Measurement
+from tests.faults.scorecard.planned_changes import FirstProtect
 from tests.faults.scorecard.program_upgrade import ProgramUpgrade, fetch_old_etcd
 from tests.faults.scorecard.row import Row, Score
-from tests.faults.scorecard.rows import RELEASE_ROWS, ROWS
+from tests.faults.scorecard.rows import PLANNED_ROWS, RELEASE_ROWS, ROWS
 from tests.faults.scorecard.step_errors import recording_errors
 from tests.faults.scorecard.testbed import Testbed
 from tests.faults.scorecard.visitor import SLOW_REQUEST_S, SLOW_TIMEOUT_S
@@ -36,7 +37,8 @@ from tests.integration.console_page import BROWSERS
 
 _SCENARIO = Scenario((), needs=(Need.HOSTS, Need.LOOP, Need.CGROUP, Need.DOCKER, Need.POSTGRESQL))
 _ROWS_BY_NAME = {row.name: row for row in ROWS}
-_ALL_FAULTS = "alerts"
+_SINGLE_HOST_NAMES = [row.name for row in ROWS if row.host_count == 1]
+_ALL_FAULTS, _ALL_CHANGES = "alerts", "planned"
 
 
 def main() -> int:
@@ -55,9 +57,10 @@ def group_by_cluster(names: list[str]) -> list[tuple[str, list[str]]]:
     releases = {row.name: row.installed_release for row in ROWS if row.installed_release} | dict.fromkeys(
         DATABASE_ROWS, ""
     )
-    shared = [name for name in names if name not in releases]
+    single_host = [name for name in names if name in _SINGLE_HOST_NAMES]
+    shared = [name for name in names if name not in releases and name not in single_host]
     separate = [(releases[name], [name]) for name in names if name in releases]
-    return [("", shared), *separate] if shared else separate
+    return [("", group) for group in (shared, single_host) if group] + separate
 
 
 def select_rows(names: list[str]) -> list[Row]:
@@ -72,6 +75,7 @@ def select_rows(names: list[str]) -> list[Row]:
 
 def parse_options(arguments: list[str]) -> argparse.Namespace:
     choices = report.DESCRIPTIONS | {_ALL_FAULTS: f"The rows from {FAULT_ROWS[0].name} to {FAULT_ROWS[-1].name}"}
+    choices[_ALL_CHANGES] = f"The rows from {PLANNED_ROWS[0].name} to {PLANNED_ROWS[-1].name}"
     parser = argparse.ArgumentParser(
         prog="scripts/faults site",
         description="Measure how incidents affect the visitors of a site.",
@@ -102,13 +106,15 @@ def parse_options(arguments: list[str]) -> argparse.Namespace:
     if unknown := [name for name in options.rows if name not in choices]:
         parser.error(f"there is no row named {unknown[0]}; --help lists the rows")
     if options.hosts == 1:
-        supported = [row.name for row in RELEASE_ROWS]
+        supported = [row.name for row in RELEASE_ROWS] + _SINGLE_HOST_NAMES
         if unsupported := [name for name in options.rows if name not in supported]:
             parser.error(f"the row {unsupported[0]} needs three hosts; omit --hosts")
         options.rows = options.rows or supported
     options.rows = options.rows or list(report.DESCRIPTIONS)
     if _ALL_FAULTS in options.rows:
         options.rows += [row.name for row in FAULT_ROWS]
+    if _ALL_CHANGES in options.rows:
+        options.rows += [row.name for row in PLANNED_ROWS]
     return options
 
 
@@ -118,6 +124,8 @@ def _restart_in_sandbox(names: list[str]) -> None:
     programs = [("docker-registry",), ("knotd",), ("tcpdump",)]
     if alerting_report.DESCRIPTIONS.keys() & names:
         programs += [("restic",), ("sshd",), ("nft",), BROWSERS]
+    if any(isinstance(row.incident, FirstProtect) for row in select_rows(names)):
+        programs += [("restic",), ("sshd",)]
     for alternatives in programs:
         if not any(map(shutil.which, alternatives)):
             sys.exit(f"The scorecard needs {alternatives[0]}. Run scripts/install-test-packages.")
@@ -138,7 +146,8 @@ def _run_cluster(release: str, names: list[str], options: argparse.Namespace) ->
             (trial.root / "registry").symlink_to(image_cache.REGISTRY_STORAGE)
             testbed = Testbed(trial, "", row.host_count, row.host_size)
         else:
-            testbed = Testbed(trial, release or options.release, options.hosts)
+            host_count = 1 if names[0] in _SINGLE_HOST_NAMES else options.hosts
+            testbed = Testbed(trial, release or options.release, host_count)
         if options.release and not release:
             testbed.cluster.cli("network", "set", "--encryption", "on")
         met = _run_rows(testbed, names, options)

@@ -10,6 +10,7 @@ from typing import Any
 
 import yaml
 
+from tests.faults.hosts.host import Host
 from tests.faults.scorecard.testbed import POLL_S, Testbed
 from tests.faults.scorecard.visitor import Visitor
 from tests.waiting import wait_until
@@ -17,12 +18,25 @@ from tests.waiting import wait_until
 SERVICES = ("web", "worker")
 PORT = 8000
 OLD_VERSION, NEW_VERSION = "1", "2"
+START_DELAY_S = 5
 ComposeFile = dict[str, Any]
 
 
 def add_uploads_volume(compose: ComposeFile) -> None:
     compose["services"]["web"] |= {"volumes": ["uploads:/uploads"], "environment": {"UPLOADS": "/uploads"}}
     compose["volumes"]["uploads"] = None
+
+
+def add_uploads_folder(compose: ComposeFile) -> None:
+    compose["services"]["web"] |= {"volumes": ["./uploads:/uploads"], "environment": {"UPLOADS": "/uploads"}}
+
+
+def start_slowly(add_uploads: Callable[[ComposeFile], None]) -> Callable[[ComposeFile], None]:
+    def customize(compose: ComposeFile) -> None:
+        add_uploads(compose)
+        compose["services"]["web"]["environment"]["START_DELAY_S"] = str(START_DELAY_S)
+
+    return customize
 
 
 def add_protected_volumes(compose: ComposeFile) -> None:
@@ -102,11 +116,22 @@ class Shop:
         output = "".join(host.run(command) for host in self._cluster.hosts.values())
         return sorted(output.replace('"', "").splitlines())
 
+    def find_container(self, service: str) -> tuple[Host, str]:
+        """Return the host and the ID of the service's only running container, according to Docker."""
+        command = (
+            f"docker ps -q --filter label=cloudless.namespace={self.name} --filter label=cloudless.workload={service}"
+        )
+        (found,) = ((host, id_) for host in self._cluster.hosts.values() for id_ in host.run(command).split())
+        return found
+
     def save_diagnostics(self, name: str = "cluster.log") -> None:
         commands = (("compose", "history", "-o", "wide"), ("task", "list", "-o", "wide"), ("events",), ("status",))
         results = (self._cluster.run("-n", self.name, *command) for command in commands)
         (self.directory / name).write_text("\n".join(result.stdout + result.stderr for result in results))
         messages = (message["message"] for _, message in self.testbed.webhook.arrivals)
         (self.directory / "notifications.log").write_text("\n\n---\n".join(messages))
-        failures = (f"{request.address}: {request.error}\n" for request in self.visitor.list_failures())
+        failures = (
+            f"{request.address}: {request.error}, after {request.ended_s - request.started_s:.1f} s\n"
+            for request in self.visitor.list_failures()
+        )
         (self.directory / "failed-requests.log").write_text("".join(failures))

@@ -1,5 +1,7 @@
 """The site scorecard must not report a better result than the visitor observed."""
 
+import threading
+from collections import Counter
 from dataclasses import replace
 
 import pytest
@@ -9,9 +11,16 @@ from tests.faults.scorecard.alerting.notifications import list_entries, score_en
 from tests.faults.scorecard.alerting.row import AlertScore
 from tests.faults.scorecard.alerting.rows import SERVER_ERRORS
 from tests.faults.scorecard.release import Release
-from tests.faults.scorecard.row import Score, check_visitor_goals
+from tests.faults.scorecard.row import Score, check_visitor_goals, score_writes
 from tests.faults.scorecard.run import group_by_cluster, parse_options, select_rows
-from tests.faults.scorecard.visitor import Request, count_failed_seconds, measure_longest_gap_s
+from tests.faults.scorecard.visitor import (
+    Request,
+    Visitor,
+    count_failed_seconds,
+    measure_longest_gap_s,
+    measure_longest_wait_s,
+)
+from tests.waiting import wait_until
 
 
 def test_a_single_host_runs_only_the_release_rows(capsys):
@@ -34,6 +43,46 @@ def test_the_longest_gap_includes_delayed_responses_and_an_outage_that_never_end
     assert measure_longest_gap_s([*requests, Request(5, 10, "h3", "timeout"), Request(10, 11, "h1", "503")]) == 6
 
 
+def test_the_longest_gap_does_not_depend_on_the_order_of_concurrent_requests():
+    assert measure_longest_gap_s([Request(2, 9, "h1"), Request(0, 1, "h2"), Request(1, 8, "h3")]) == 7
+
+
+def test_the_longest_wait_excludes_the_time_that_a_request_takes_on_purpose():
+    assert measure_longest_wait_s([Request(0, 7, "h1"), Request(1, 10, "h2", work_s=3)]) == 7
+
+
+def test_duplicate_lost_and_unacknowledged_writes_are_counted_separately():
+    score = Score()
+    acknowledged = {order: Request(int(order), int(order) + 1, "h1") for order in "123"}
+    score_writes(score, acknowledged, Counter("11134"))
+    assert (score.duplicate_writes, score.lost_writes, score.unacknowledged_writes) == (2, 1, 1)
+
+
+class HeldVisitor(Visitor):
+    """Gets no response until `released` is set."""
+
+    def __init__(self):
+        super().__init__("shop.test", ["h1", "h2"], None)
+        self.sent, self.released = [], threading.Event()
+
+    def _send(self, address, method, path, body=None):
+        self.sent.append((address, body))
+        self.released.wait()
+        return body
+
+
+def test_the_patient_visitor_keeps_sending_distinct_orders_to_all_hosts_while_requests_wait():
+    visitor = HeldVisitor()
+    visitor.become_patient()
+    with visitor:
+        try:
+            wait_until(lambda: {address for address, body in visitor.sent if body} == {"h1", "h2"})
+        finally:
+            visitor.released.set()
+    assert sorted(visitor.acknowledged) == sorted(body for _, body in visitor.sent if body)
+    assert len(visitor.list_requests()) == len(visitor.sent)
+
+
 @pytest.mark.parametrize(
     ("score", "outage_limit_s", "is_missed"),
     [
@@ -43,6 +92,7 @@ def test_the_longest_gap_includes_delayed_responses_and_an_outage_that_never_end
         (Score(lost_writes=0, failed_s=30), 30, True),
         (Score(lost_writes=0, failed_s=25, longest_gap_s=30), 30, True),
         (Score(lost_writes=1), 30, True),
+        (Score(lost_writes=0, duplicate_writes=1), 30, True),
         (Score(lost_writes=None), 30, True),
     ],
 )
@@ -64,6 +114,20 @@ def test_each_upgrade_starts_from_its_own_cluster_of_the_earlier_release():
     upgrades = [("0.11.0", ["upgrade"]), ("0.11.0", ["upgrade-interrupted"])]
     assert group_by_cluster(["upgrade", "upgrade-interrupted"]) == upgrades
     assert group_by_cluster(["crash", "upgrade", "slow-oom"]) == [("", ["crash", "slow-oom"]), upgrades[0]]
+
+
+def test_the_planned_changes_of_one_server_share_a_cluster_of_their_own():
+    groups = group_by_cluster(["release-1", "release-3", "restart-1"])
+    assert groups == [("", ["release-3"]), ("", ["release-1", "restart-1"])]
+
+
+def test_a_planned_change_shows_the_longest_wait_and_the_duplicates(tmp_path):
+    path = tmp_path / "site.json"
+    environment = {"machine": {"cpus": 2, "cpu_model": "test"}, "versions": {"cloudless": "1.0"}}
+    score = Score(requests=90, longest_wait_s=8.2, duplicate_writes=0, acknowledged_writes=20, lost_writes=0)
+    report.save_score(path, "release-1", score, environment)
+    section = report.render_section(report.read_scores(path))
+    assert "| `release-1` | A release | 1 | 0 of 90 | 8.2 s | 0 | 0 of 20 | met |" in section
 
 
 def test_up_must_fail_and_name_the_cause_only_for_a_bad_release():
