@@ -50,7 +50,7 @@ def render_error_page(*, reloads: bool) -> str:
         return _render("Temporarily unavailable", "The site is not responding.\nThis page reloads automatically.")
     return _render(
         "Temporarily unavailable",
-        "Your request may not have been completed.\nWait a moment, and check before you send it again.",
+        "Your request may not have been completed. Wait a moment, and check before you send it again.",
     )
 
 
@@ -63,6 +63,11 @@ def render_maintenance_page(message: str = "", custom_page: str = "") -> str:
 
 def render_maintenance_text(message: str = "") -> str:
     return "503 Service Unavailable: down for maintenance\n" + (f"{message}\n" if message else "")
+
+
+def add_reload_script(page: str, delay_s: int) -> str:
+    """Browsers ignore the `Refresh` header if the URL has a fragment."""
+    return f"{page}<script>location.hash&&setTimeout(()=>location.reload(),{delay_s * 1000})</script>\n"
 
 
 def _render(title: str, text: str) -> str:

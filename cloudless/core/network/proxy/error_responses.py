@@ -12,8 +12,14 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterator, Mapping
+from typing import NamedTuple
 
-from cloudless.core.network.error_pages import render_error_page, render_maintenance_page, render_maintenance_text
+from cloudless.core.network.error_pages import (
+    add_reload_script,
+    render_error_page,
+    render_maintenance_page,
+    render_maintenance_text,
+)
 from cloudless.core.network.proxy.caddy_config_snippets import (
     HOME,
     MAINTENANCE,
@@ -30,14 +36,29 @@ from cloudless.core.network.proxy.request_log import get_route_id
 from cloudless.core.network.proxy.served_routes import Item, ServedRoute
 from cloudless.core.network.service_map import ServiceMap
 
-ERROR_RETRY_S = 10
-MAINTENANCE_RETRY_S = 30
+
+class _Page(NamedTuple):
+    """A kind of page. After a GET request, a variant with a reload script is served."""
+
+    suffix: str
+    retry_s: int
+
+    @property
+    def reloading_suffix(self) -> str:
+        return f".reloading{self.suffix}"
+
+    def list_files(self, served: ServedRoute, html: str) -> dict[str, str]:
+        route_id = get_route_id(served)
+        return {route_id + self.suffix: html, route_id + self.reloading_suffix: add_reload_script(html, self.retry_s)}
+
+
+_ERROR_PAGE = _Page(".error.html", retry_s=10)
+_MAINTENANCE_PAGE = _Page(".maintenance.html", retry_s=30)
+_TEXT_SUFFIX = ".maintenance.txt"
 
 _STATUS = "{http.error.status_code}"
 _UNAVAILABLE: Json = {"handler": "error", "status_code": 503}
 _IS_BROWSER: Json = {"header": {"Accept": ["*text/html*"]}}
-_IS_GET: Json = {"method": ["GET"]}
-_ERROR_SUFFIX, _MAINTENANCE_SUFFIX, _TEXT_SUFFIX = ".html", ".maintenance.html", ".maintenance.txt"
 
 
 def respond_unavailable(reason: str) -> Json:
@@ -62,27 +83,13 @@ def select_pages(served: ServedRoute) -> Iterator[Json]:
 def build_error_routes() -> list[Json]:
     in_maintenance = {"vars": {"maintenance": ["on"]}}
     is_outage = {"vars": {_STATUS: ["502", "503", "504"]}}
-    built_in = subroute(
-        when(_IS_GET, _respond(render_error_page(reloads=True))), always(_respond(render_error_page(reloads=False)))
-    )
+    maintenance_page = _serve_page(_MAINTENANCE_PAGE, render_maintenance_page(), render_maintenance_page())
+    maintenance_text = _serve_file(_TEXT_SUFFIX, "text/plain", _MAINTENANCE_PAGE.retry_s, render_maintenance_text())
+    error_page = _serve_page(_ERROR_PAGE, render_error_page(reloads=True), render_error_page(reloads=False))
     return [
-        when(
-            in_maintenance | _IS_BROWSER,
-            _build_refresh(MAINTENANCE_RETRY_S),
-            *_serve_file(_MAINTENANCE_SUFFIX, "text/html", MAINTENANCE_RETRY_S),
-            _respond(render_maintenance_page()),
-        ),
-        when(
-            in_maintenance,
-            *_serve_file(_TEXT_SUFFIX, "text/plain", MAINTENANCE_RETRY_S),
-            _respond(render_maintenance_text()),
-        ),
-        when(
-            is_outage | _IS_BROWSER,
-            _build_refresh(ERROR_RETRY_S),
-            *_serve_file(_ERROR_SUFFIX, "text/html", ERROR_RETRY_S),
-            built_in,
-        ),
+        when(in_maintenance | _IS_BROWSER, maintenance_page),
+        when(in_maintenance, *maintenance_text),
+        when(is_outage | _IS_BROWSER, error_page),
         always(page(_STATUS, "{http.error.status_text}")),
     ]
 
@@ -103,11 +110,11 @@ def list_page_files(
             continue
         namespace = served.owner.partition("/")[0]
         if custom_page := custom_pages.get(f"{namespace}/{served.route.error_page}", ""):
-            pages[get_route_id(served) + _ERROR_SUFFIX] = custom_page
+            pages |= _ERROR_PAGE.list_files(served, custom_page)
         if switch := switches.get(served.owner):
             markers[_name_marker(served.owner)] = ""
             markers[_name_marker(served.owner, switch.allow_from)] = ""
-            pages[get_route_id(served) + _MAINTENANCE_SUFFIX] = render_maintenance_page(switch.message, custom_page)
+            pages |= _MAINTENANCE_PAGE.list_files(served, render_maintenance_page(switch.message, custom_page))
             pages[get_route_id(served) + _TEXT_SUFFIX] = render_maintenance_text(switch.message)
     return {MAINTENANCE: markers, PAGES: pages}
 
@@ -117,38 +124,39 @@ def _name_marker(owner: str, ranges: tuple[str, ...] = ()) -> str:
     return hashlib.sha256(" ".join((owner, *ranges)).encode()).hexdigest()[:32]
 
 
-def _build_refresh(delay_s: int) -> Json:
-    """Unlike a tag, the header also applies to a route's own page, and can depend on the method."""
-    return subroute(when(_IS_GET, {"handler": "headers", "response": {"set": {"Refresh": [str(delay_s)]}}}))
+def _serve_page(kind: _Page, fallback_after_get: str, fallback: str) -> Json:
+    refresh = {"handler": "headers", "response": {"set": {"Refresh": [str(kind.retry_s)]}}}
+    reloading_fallback = add_reload_script(fallback_after_get, kind.retry_s)
+    reloading = _serve_file(kind.reloading_suffix, "text/html", kind.retry_s, reloading_fallback)
+    return subroute(
+        when({"method": ["GET"]}, refresh, *reloading),
+        always(*_serve_file(kind.suffix, "text/html", kind.retry_s, fallback)),
+    )
 
 
-def _serve_file(suffix: str, media_type: str, retry_s: int) -> list[Json]:
-    """Return handlers that send one of the route's files with the error's status, or continue if it is missing."""
+def _serve_file(suffix: str, media_type: str, retry_s: int, fallback: str) -> list[Json]:
+    """Return handlers that send one of the route's files with the error's status, or `fallback` if it is missing."""
     headers = {
         "Content-Type": [f"{media_type}; charset=utf-8"],
         "X-Content-Type-Options": ["nosniff"],
         "Cache-Control": ["no-store"],
         "Retry-After": [str(retry_s)],
     }
+    send_file = when(
+        has_file(PAGES, "{http.vars.page}" + suffix),
+        {"handler": "rewrite", "uri": "{http.matchers.file.relative}"},
+        {
+            "handler": "file_server",
+            "root": f"{HOME}/{PAGES}",
+            "status_code": _STATUS,
+            "canonical_uris": False,
+            "pass_thru": True,
+        },
+    )
     return [
         # With these request headers, the file server would send only a part of the file, or none of it.
         {"handler": "headers", "request": {"delete": ["Range", "If-*"]}, "response": {"set": headers}},
         {"handler": "headers", "response": {"delete": ["Accept-Ranges", "Etag", "Last-Modified"], "deferred": True}},
-        subroute(
-            when(
-                has_file(PAGES, "{http.vars.page}" + suffix),
-                {"handler": "rewrite", "uri": "{http.matchers.file.relative}"},
-                {
-                    "handler": "file_server",
-                    "root": f"{HOME}/{PAGES}",
-                    "status_code": _STATUS,
-                    "canonical_uris": False,
-                    "pass_thru": True,
-                },
-            )
-        ),
+        subroute(send_file),
+        {"handler": "static_response", "status_code": _STATUS, "body": literal(fallback)},
     ]
-
-
-def _respond(body: str) -> Json:
-    return {"handler": "static_response", "status_code": _STATUS, "body": literal(body)}
