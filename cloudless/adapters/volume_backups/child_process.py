@@ -35,6 +35,10 @@ class ChildProcess:
         )
         return cls(process)
 
+    @property
+    def is_running(self) -> bool:
+        return self._process.returncode is None
+
     def send(self, message: object) -> None:
         assert self._process.stdin is not None
         if not self._process.stdin.is_closing():

@@ -20,7 +20,7 @@ from cloudless.adapters.volume_backups import copy_on_write
 from cloudless.adapters.volume_backups.clock_steps import ClockSteps
 from cloudless.adapters.volume_backups.source_tree import TreeUsage, open_entry
 from cloudless.adapters.volume_backups.staging_space import StagingSpace
-from cloudless.adapters.volume_backups.timestamp_trust import TimestampTrust
+from cloudless.adapters.volume_backups.timestamp_trust import IDLE_S, TimestampTrust
 from cloudless.adapters.volume_backups.tree_sync import TreeSync
 from cloudless.errors import BackupError, InsufficientDiskSpace
 
@@ -56,29 +56,29 @@ class CopyWorker:
         }
         self._usage = TreeUsage()
         self._clock_steps: ClockSteps | None = None
+        self._idle_s = IDLE_S
         self._done_bytes = 0
         self._reported_at_s = 0.0
 
     def copy_live(self) -> dict[str, Any]:
-        for source in self._trees:
-            with background_priority(), open_entry(source) as top:
-                self._usage.add(top, lambda: self._advance(0))
+        self._measure_usage()
         can_clone = self._reflinks and self._usage.devices == {self._snapshot.parent.stat().st_dev}
         self._space.require(0 if can_clone else self._usage.disk_bytes, self._usage.inodes)
         if can_clone and self._copy_from_snapshot():
             return {"method": "snapshot", "captured_at_ms": time.time_ns() // 1_000_000}
-        memory_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-        if self._usage.inodes * INDEX_ENTRY_BYTES <= memory_bytes * INDEX_MEMORY_SHARE:
-            self._clock_steps = ClockSteps()
-            self._reset_indexes()
+        self._enable_indexes()
         pass_s = run_live_passes(lambda: self._run_pass(live=True))
         if self._reset_after_clock_step():  # the frozen pass would otherwise compare everything
             pass_s = run_live_passes(lambda: self._run_pass(live=True))
         return {"method": "reflink" if can_clone else "freeze", "pass_s": pass_s}
 
-    @background_priority()
     def update_live(self) -> dict[str, Any]:
-        self._run_pass(live=True)
+        """The copy will replace the volume, so later passes skip only the files that had no writer."""
+        self._idle_s = sys.maxsize
+        if not self._usage.inodes:
+            self._measure_usage()
+            self._enable_indexes()
+        run_live_passes(lambda: self._run_pass(live=True))
         return {"updated": True}
 
     def copy_frozen(self) -> dict[str, Any]:
@@ -90,6 +90,17 @@ class CopyWorker:
         for tree in self._trees.values():
             tree.finish()
         return {"totals": [(tree.file_count, tree.size_bytes) for tree in self._trees.values()]}
+
+    def _measure_usage(self) -> None:
+        for source in self._trees:
+            with background_priority(), open_entry(source) as top:
+                self._usage.add(top, lambda: self._advance(0))
+
+    def _enable_indexes(self) -> None:
+        memory_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+        if self._usage.inodes * INDEX_ENTRY_BYTES <= memory_bytes * INDEX_MEMORY_SHARE:
+            self._clock_steps = ClockSteps()
+            self._reset_indexes()
 
     def _run_pass(self, *, live: bool) -> float:
         started_s = time.monotonic()
@@ -105,7 +116,7 @@ class CopyWorker:
 
     def _reset_indexes(self) -> None:
         for source, tree in self._trees.items():
-            tree.reset_index(TimestampTrust(source))
+            tree.reset_index(TimestampTrust(source, self._idle_s))
 
     @background_priority()
     def _copy_from_snapshot(self) -> bool:

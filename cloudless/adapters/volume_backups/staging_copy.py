@@ -45,6 +45,10 @@ class StagingCopy:
     def is_consistent(self) -> bool:
         return bool(self.captured_at_ms)
 
+    @property
+    def is_running(self) -> bool:
+        return self._worker.is_running
+
     async def copy_live(self) -> None:
         """Check the free space and copy the volumes. The copy is consistent only if it comes from a snapshot."""
         result = await self._run_step("copy_live")
@@ -55,7 +59,7 @@ class StagingCopy:
         require_short_freeze(self._pass_s, timeout_s)
 
     async def update_live(self) -> None:
-        """Run a single live pass, which reuses the files that an earlier worker has copied."""
+        """Run live passes, which reuse the files that an earlier worker has copied."""
         await self._run_step("update_live")
 
     async def copy_frozen(self) -> None:

@@ -3,6 +3,7 @@
 import asyncio
 import errno
 import io
+import mmap
 import os
 import subprocess
 import tarfile
@@ -11,7 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloudless.adapters.btrfs.subvolumes import create_snapshot, create_subvolume
+from cloudless.adapters.btrfs.subvolumes import create_snapshot, create_subvolume, delete_subvolume
 from cloudless.adapters.btrfs.support import check_pool_support
 from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.adapters.host import tar_stream, tree_copy
@@ -138,6 +139,39 @@ async def test_a_conversion_requires_stopped_tasks_and_keeps_their_last_writes(n
     await until(lambda: not node.list_staging())
     assert (await restart(node)).get("data").pooled
     assert node.pool.is_native == (filesystem == "btrfs")
+
+
+async def test_the_final_pass_reads_only_the_files_that_may_have_changed(node):
+    await create(node, protected=False)
+    for name in ("unchanged", "rewritten", "mapped", "deleted"):
+        (node.data / name).write_text("old")
+    with (node.data / "mapped").open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapping:
+        mapping[:1] = b"O"
+        await node.pooled.convert("data", final=False)
+        mapping[:] = b"new"  # The page is already writable, so the timestamps stay the same.
+    (node.pool.staging_dir / "convert-data/volume/unchanged").write_text("not read again")
+    status = (node.data / "rewritten").stat()
+    (node.data / "rewritten").write_text("new")
+    os.utime(node.data / "rewritten", ns=(status.st_atime_ns, status.st_mtime_ns))
+    (node.data / "deleted").unlink()
+    (node.data / "added").write_text("new")
+    await node.pooled.convert("data", final=True)
+    contents = {path.name: path.read_text() for path in node.data.iterdir()}
+    assert contents == {"rows": "1", "unchanged": "not read again", "rewritten": "new", "mapped": "new", "added": "new"}
+
+
+@pytest.mark.parametrize("loss", ["worker", "copy"])
+async def test_the_final_pass_is_complete_after_the_loss_of_the_live_pass(node, loss):
+    await create(node, protected=False)
+    await node.pooled.convert("data", final=False)
+    if loss == "worker":
+        (node.pool.staging_dir / "convert-data/volume/rows").write_text("0")
+        await node.pooled.converter._workers["data"][0]._worker.kill()
+    else:
+        delete_subvolume(node.pool.staging_dir / "convert-data")
+    await node.pooled.convert("data", final=True)
+    assert node.volumes.get("data").pooled
+    assert (node.data / "rows").read_text() == "1"
 
 
 async def test_a_task_that_starts_during_the_final_pass_waits_for_it(node, monkeypatch):

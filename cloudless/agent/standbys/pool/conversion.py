@@ -1,7 +1,8 @@
 """Move the directory of a volume into the pool.
 
-Live passes copy the directory to a staging subvolume while tasks run. The final pass compares all contents while no
-task uses the volume. One atomic rename then exchanges the directory for a symlink. Until that rename, the original
+Live passes copy the directory to a staging subvolume while tasks run. The final pass runs while no task uses the
+volume. It runs in the same worker, so it reads only the files that have changed or were open for writing. A new worker
+compares all contents. One atomic rename then exchanges the directory for a symlink. Until that rename, the original
 directory is unchanged, so a crash or an error loses nothing.
 """
 
@@ -11,7 +12,7 @@ import asyncio
 import fcntl
 import os
 from collections.abc import Callable, Container, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AsyncExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -21,7 +22,7 @@ from cloudless.adapters.btrfs.subvolumes import create_subvolume, delete_subvolu
 from cloudless.adapters.host.durable_files import exchange_durably, sync_filesystem
 from cloudless.adapters.host.mounts import MOUNTS, parse_mounts
 from cloudless.adapters.host.tar_stream import measure
-from cloudless.adapters.volume_backups.staging_copy import start_copy
+from cloudless.adapters.volume_backups.staging_copy import StagingCopy, start_copy
 from cloudless.adapters.volume_backups.tree_sync import remove_tree
 from cloudless.agent.backups.writers import mounts_volume
 from cloudless.agent.standbys.pool.volume_operations import VolumeOperations, run_to_completion
@@ -59,6 +60,7 @@ class VolumeConverter:
         self._operations = VolumeOperations()
         self._final_passes: dict[HeldVolume, asyncio.Event] = {}
         self._staged_at_s: dict[str, float] = {}
+        self._workers: dict[str, tuple[StagingCopy, AsyncExitStack]] = {}
 
     async def convert(self, volume_id: str, *, final: bool) -> None:
         """Run one pass, unless the volume is already in the pool. Raises CloudlessError."""
@@ -132,25 +134,42 @@ class VolumeConverter:
 
     async def _copy(self, volume: HeldVolume, *, final: bool) -> None:
         source, staging = self._path_of(volume.id), self._staging_of(volume.id)
+        keeps_worker = False
         try:
+            if not await asyncio.to_thread(staging.exists):
+                await self._stop_worker(volume.id)  # It would skip the files of a deleted staging directory.
             await run_to_completion(asyncio.to_thread(_prepare_copy, source, staging))
             if not self._pool.is_native:  # on the same file system, the copy consists of reflinks
                 await self._pool.ensure_capacity(max(0, await measure(source) - await measure(staging)))
-            unused_snapshot = staging.with_suffix(".snapshot")
-            async with start_copy(
-                {source: staging}, unused_snapshot, self._pool.reserve_bytes, lambda *_: None
-            ) as copy:
-                if final:
-                    await copy.copy_frozen()
-                    await copy.finish()
-                else:
-                    await copy.update_live()
+            copy = await self._ensure_worker(volume.id)
+            if final:
+                await copy.copy_frozen()
+                await copy.finish()
+            else:
+                await copy.update_live()
             await asyncio.to_thread(sync_filesystem, staging)
+            keeps_worker = not final
         except (CloudlessError, OSError):
             await self._discard_staging(volume.id)
             raise
         finally:
             self._staged_at_s[volume.id] = self._clock.monotonic_s()
+            if not keeps_worker:
+                await self._stop_worker(volume.id)
+
+    async def _ensure_worker(self, volume_id: str) -> StagingCopy:
+        if volume_id in self._workers and not self._workers[volume_id][0].is_running:
+            await self._stop_worker(volume_id)  # The kernel kills a worker first if memory runs out.
+        if volume_id not in self._workers:
+            staging, stack = self._staging_of(volume_id), AsyncExitStack()
+            staging_dirs, unused_snapshot = {self._path_of(volume_id): staging}, staging.with_suffix(".snapshot")
+            worker = start_copy(staging_dirs, unused_snapshot, self._pool.reserve_bytes, lambda *_: None)
+            self._workers[volume_id] = await stack.enter_async_context(worker), stack
+        return self._workers[volume_id][0]
+
+    async def _stop_worker(self, volume_id: str) -> None:
+        if (worker := self._workers.pop(volume_id, None)) is not None:
+            await worker[1].aclose()
 
     async def _commit(self, volume: HeldVolume) -> None:
         original = self._path_of(f"{STAGING_PREFIX}{volume.id}.converted")
@@ -160,6 +179,7 @@ class VolumeConverter:
         asyncio.get_running_loop().run_in_executor(None, remove_tree, original)
 
     async def _discard_staging(self, volume_id: str) -> None:
+        await self._stop_worker(volume_id)  # Its index describes the staging directory.
         with suppress(OSError):
             await run_to_completion(asyncio.to_thread(delete_subvolume, self._staging_of(volume_id)))
             self._staged_at_s.pop(volume_id, None)
