@@ -153,6 +153,7 @@ class Components:
             clock=self.clock,
             report_condition=partial(self.node.announce_shutdown, self.links, self._gate),
             has_runtime_failed=self.docker_health.has_runtime_failed,
+            is_standby_downloading=lambda: self._gate.is_standby_downloading,
             report_progress=report_progress,
             wait_for_standbys=lambda: wait_for_replication(
                 self.snapshots, [volume.id for volume in self.volumes.volumes if volume.pooled], self.clock

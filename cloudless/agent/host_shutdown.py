@@ -4,7 +4,8 @@ The sessions, the service network and the task runner keep running during these 
 
 1. The agent reports the `shutting-down` condition, so the leader starts to replace the tasks that can move. The
    proxy's health endpoint starts to fail.
-2. A task that is the last one to serve its service keeps serving until its replacement is ready.
+2. A task that is the last one to serve its service keeps serving until its replacement is ready. A task with
+   automatic failover keeps serving until the standby's node has its image.
 3. If load balancers are configured, they get time to notice the failing health check. The node's proxy then closes its
    ports and finishes its requests.
 4. The frontend tasks, and then all other tasks, are drained and stopped as in a rollout. They resume after the boot,
@@ -61,6 +62,7 @@ class HostShutdown:
 
     - `report_condition` reports a condition, and returns whether the leader can now act on it.
     - `has_runtime_failed` returns whether Docker is down or hung.
+    - `is_standby_downloading` returns whether a node that will take over a volume still lacks an image.
     - `report_progress` is called regularly, so that systemd does not kill the agent during a long grace period.
     - `wait_for_standbys` returns when the standbys of the node's volumes are up to date.
     """
@@ -71,6 +73,7 @@ class HostShutdown:
     clock: Clock
     report_condition: Callable[[NodeCondition], Awaitable[bool]]
     has_runtime_failed: Callable[[], bool]
+    is_standby_downloading: Callable[[], bool]
     report_progress: Callable[[], None]
     wait_for_standbys: Callable[[], Awaitable[None]]
 
@@ -99,7 +102,10 @@ class HostShutdown:
 
     async def _wait_for_replacements(self) -> None:
         def is_done() -> bool:
-            return not any(awaits_replacement(task, self._services) for task in self._list_tasks(TaskState.RUNNING))
+            running = self._list_tasks(TaskState.RUNNING)
+            if running and self.is_standby_downloading():
+                return False
+            return not any(awaits_replacement(task, self._services) for task in running)
 
         if not is_done():
             logger.info("waiting up to {:g} s for other nodes to take over services", REPLACEMENT_WAIT_S)

@@ -76,6 +76,7 @@ class AssignmentGate:
         self._write_error = ""
         self._node_id = node_id
         self.feature_level = ""
+        self.is_standby_downloading = False
         self.on_feature_level: Callable[[str], None] = lambda level: None
         self.delete_volumes: Callable[..., None] = lambda volume_ids, purge: None
         self.on_ca_pins: Callable[[Sequence[str], int], None] = lambda pins, revision: None
@@ -154,6 +155,7 @@ class AssignmentGate:
             self.delete_volumes(message.deleted_volume_ids, purge=True)
         if message.trashed_volume_ids:
             self.delete_volumes(message.trashed_volume_ids, purge=False)
+        self.is_standby_downloading = message.is_standby_downloading
         try:
             self.on_standby_downloads([from_message(item, StandbyDownload) for item in message.standby_downloads])
         except Malformed as error:

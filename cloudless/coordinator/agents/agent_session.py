@@ -37,6 +37,7 @@ class AgentSession:
         self.secrets_due: list[pb.SecretRef] = []
         self.volumes_due = False
         self.downloads: tuple[StandbyDownload, ...] = ()
+        self.is_standby_downloading = False
         self.downloads_due = True
         self.logins_due = False
         self.sent_logins: dict[tuple[str, str], str] | None = None

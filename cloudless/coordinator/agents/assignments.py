@@ -48,6 +48,7 @@ def build_assignments(view: View, session: AgentSession) -> pb.Assignments:
         term=_find_leader_term(view),
         feature_level=feature_level_of(view),
         standby_downloads=[codec.to_message(download, pb.StandbyDownload) for download in session.downloads],
+        is_standby_downloading=session.is_standby_downloading,
         tasks=tasks,
         removed_task_ids=removed,
         unreadable_task_ids=_list_unreadable_task_ids(view) if complete else [],

@@ -14,6 +14,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from cloudless.core.model import (
     ExecutorKind,
+    FailoverMode,
     ImagePullPolicy,
     SwitchKind,
     TaskSpec,
@@ -46,10 +47,7 @@ def map_takeovers(view: View) -> dict[str, list[VolumeRecord]]:
 
 def list_standby_downloads(view: View, node_id: str) -> tuple[StandbyDownload, ...]:
     """Return the downloads of a node. During a rollout, they cover both the old and the new template."""
-    volumes = map_takeovers(view).get(node_id)
-    downloads: list[StandbyDownload] = []
-    for record in _list_followers(view, volumes) if volumes else ():
-        downloads += _list_workload_downloads(record, _list_replicas(view, record))
+    downloads = list(_list_volume_downloads(view, map_takeovers(view).get(node_id, ())))
     arriving_ids = sorted(task.id for task in view.tasks.values() if task.desired.next_node_id == node_id)
     for task in (view.tasks[task_id] for task_id in arriving_ids):
         downloads += _list_task_downloads(task) if task.active else ()
@@ -71,6 +69,17 @@ def find_volume_download_wait(view: View, volumes: Sequence[VolumeRecord], node_
 def find_task_download_wait(view: View, task: Task, node_id: str) -> Wait:
     """Return why a task must keep running before it is replaced on a node, or ""."""
     return _find_wait(view, node_id, _list_task_downloads(task)) if _is_up(view, task) else NO_WAIT
+
+
+def is_standby_downloading(view: View, node_id: str) -> bool:
+    """Return whether a shutdown of a node would move volumes to a node that is still downloading their images."""
+    for target_id, volumes in map_takeovers(view).items():
+        own = (volume for volume in volumes if volume.node_id == node_id != target_id)
+        leaving = [volume for volume in own if volume.protection and volume.protection.failover is FailoverMode.AUTO]
+        wait = _find_wait(view, target_id, _list_volume_downloads(view, leaving))
+        if wait and not has_download_failed(wait):
+            return True
+    return False
 
 
 def has_download_failed(wait: Wait) -> bool:
@@ -108,6 +117,11 @@ def _is_up(view: View, task: Task) -> bool:
 def _list_replicas(view: View, record: WorkloadRecord) -> list[Task]:
     tasks = (view.tasks[task_id] for task_id in sorted(view.tasks_of(record.namespace, record.name)))
     return [task for task in tasks if task.active and not task.desired.run]
+
+
+def _list_volume_downloads(view: View, volumes: Collection[VolumeRecord]) -> Iterator[StandbyDownload]:
+    for record in _list_followers(view, volumes) if volumes else ():
+        yield from _list_workload_downloads(record, _list_replicas(view, record))
 
 
 def _list_workload_downloads(record: WorkloadRecord, tasks: Iterable[Task]) -> Iterator[StandbyDownload]:

@@ -418,6 +418,7 @@ class Assignments(_message.Message):
     TRASHED_VOLUME_IDS_FIELD_NUMBER: _builtins.int
     FEATURE_LEVEL_FIELD_NUMBER: _builtins.int
     STANDBY_DOWNLOADS_FIELD_NUMBER: _builtins.int
+    IS_STANDBY_DOWNLOADING_FIELD_NUMBER: _builtins.int
     kind: Global___Assignments.Kind.ValueType
     sequence: _builtins.int
     """Increases by one with each message of a PRIMARY session, starting at 1 for the COMPLETE message. If there is a gap,
@@ -429,6 +430,8 @@ class Assignments(_message.Message):
     """The leader's term at that revision."""
     feature_level: _builtins.str
     """The cluster's feature level. Coordinators before 0.4 leave it empty."""
+    is_standby_downloading: _builtins.bool
+    """Whether a node that would take over this node's volumes is still downloading their images. Since 0.14."""
     @_builtins.property
     def tasks(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.TaskDesired]: ...
     @_builtins.property
@@ -467,10 +470,11 @@ class Assignments(_message.Message):
         trashed_volume_ids: _abc.Iterable[_builtins.str] | None = ...,
         feature_level: _builtins.str = ...,
         standby_downloads: _abc.Iterable[Global___StandbyDownload] | None = ...,
+        is_standby_downloading: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted_volume_ids", b"deleted_volume_ids", "feature_level", b"feature_level", "kind", b"kind", "removed_task_ids", b"removed_task_ids", "revision", b"revision", "sequence", b"sequence", "standby_downloads", b"standby_downloads", "tasks", b"tasks", "term", b"term", "trashed_volume_ids", b"trashed_volume_ids", "unreadable_task_ids", b"unreadable_task_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted_volume_ids", b"deleted_volume_ids", "feature_level", b"feature_level", "is_standby_downloading", b"is_standby_downloading", "kind", b"kind", "removed_task_ids", b"removed_task_ids", "revision", b"revision", "sequence", b"sequence", "standby_downloads", b"standby_downloads", "tasks", b"tasks", "term", b"term", "trashed_volume_ids", b"trashed_volume_ids", "unreadable_task_ids", b"unreadable_task_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -478,7 +482,7 @@ Global___Assignments: _TypeAlias = Assignments  # noqa: Y015
 
 @_typing.final
 class StandbyDownload(_message.Message):
-    """An image or a pushed folder that a node needs if it takes over a protected volume."""
+    """An image or a pushed folder that a node needs if it takes over a volume or a task."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

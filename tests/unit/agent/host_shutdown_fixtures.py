@@ -67,6 +67,7 @@ class Agent:
         self.executor, self.reports = RecordingExecutor(machine), ReportBuffer()
         self.network = ServiceNetwork(HOST, CLOCK, lambda: None)
         self.start_blocker = ""
+        self.is_standby_downloading = False
         self.runner = TaskComponents(
             AgentSettings(node_id="n1", advertise_address=f"{HOST}:1", data_dir=directory),
             AgentLimits(),
@@ -132,6 +133,7 @@ class Agent:
             clock=CLOCK,
             report_condition=report_condition,
             has_runtime_failed=lambda: runtime_failed,
+            is_standby_downloading=lambda: self.is_standby_downloading,
             wait_for_standbys=self.wait_for_standbys,
             report_progress=lambda: self.progress_s.append(CLOCK.monotonic_s()),
         ).run(reboot=reboot)

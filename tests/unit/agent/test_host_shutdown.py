@@ -265,3 +265,16 @@ async def test_a_planned_reboot_overrides_the_restart_policy_except_for_a_run(tm
         agent.runner.unassign_others({task.id})
         await CLOCK.sleep(10)
     assert agent.report("db").state is state
+
+
+@virtually
+@pytest.mark.parametrize(("download_s", "wait_s"), [(8, 8), (100, REPLACEMENT_WAIT_S)])
+async def test_a_task_serves_while_its_standby_downloads_the_image(tmp_path, download_s, wait_s):
+    async with booted(tmp_path) as agent:
+        await agent.start(build_task("db"))
+        agent.is_standby_downloading, started_s = True, CLOCK.monotonic_s()
+        shutdown = asyncio.create_task(agent.shut_down())
+        await CLOCK.sleep(download_s)
+        agent.is_standby_downloading = False
+        await shutdown
+        assert wait_s <= agent.executor.signaled_s["db"] - started_s <= wait_s + 1
