@@ -135,6 +135,16 @@ def start_coordinator():
         rpc_catalog.LIST_WORKLOADS, workload_pb2.ListWorkloadsResponse(workloads=[{"record": {"spec": {}}}])
     )
     coordinator.answer(rpc_catalog.RESTORE_RELEASE, rpc_catalog.RESTORE_RELEASE.response(restored_number=1, number=3))
+    maintenance = rpc_catalog.GET_MAINTENANCE.response()
+
+    def switch_maintenance(request):
+        del maintenance.sites[:]
+        if request.enabled:
+            maintenance.sites.add()
+        return maintenance
+
+    coordinator.answer(rpc_catalog.SET_MAINTENANCE, switch_maintenance)
+    coordinator.answer(rpc_catalog.GET_MAINTENANCE, maintenance)
     return coordinator
 
 
