@@ -44,7 +44,7 @@ def start_maintenance(
     if site is None:
         raise Conflict(
             f"the maintenance of {describe_target(namespace, workload)} was ended in the meantime",
-            hint="run `cloudless events` to see who ended it",
+            hint="run `cloudless events` to see who switched it off",
         )
     if site.direct_ports:
         warn(f"these ports bypass the proxy and stay open: {', '.join(site.direct_ports)}")
@@ -59,7 +59,7 @@ def end_maintenance(
     if any(not workload or site.settings.workload in ("", workload) for site in response.sites):
         raise Conflict(
             f"the maintenance of {describe_target(namespace, workload)} was started again in the meantime",
-            hint="run `cloudless events` to see who started it",
+            hint="run `cloudless events` to see who switched it on",
         )
 
 
