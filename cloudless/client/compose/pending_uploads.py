@@ -138,6 +138,6 @@ def _list_references(manifest: Manifest) -> dict[str, list[str]]:
     return {
         "image": [manifest["spec"].get("image", "")],
         "folder": list_values([manifest], "volumes", "folder"),
-        "config": list_values([manifest], "files", "config") + list_values([manifest], "ingress", "errorPage"),
+        "config": list_values([manifest], "files", "config"),
         "secret": list_values([manifest], "secrets", "name") + list_values([manifest], "ingress", "basicAuth"),
     }

@@ -73,6 +73,7 @@ from cloudless.core.plan import Change, PutRecord, merge_changes
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.registry_images.selection import ApplyOrigin
 from cloudless.core.secrets import describe_outdated
+from cloudless.core.secrets.version_resolution import require_project_pages
 from cloudless.core.standbys.declared_protection import require_declared_pools
 from cloudless.core.state import View, Workload
 from cloudless.core.state.cluster_view import feature_level_of
@@ -298,6 +299,8 @@ class WorkloadHandlers:
         is_up = request.HasField("compose")
         origin = ApplyOrigin.UP if is_up else _get_origin(request)
         validated, guard = self._validate(view, manifests, request.new_defaults, request.options, origin=origin)
+        for manifest in () if request.dry_run else manifests:
+            require_project_pages(view, manifest.namespace, manifest.spec)
         results = [item.result for item in validated]
         updates = [item.change for item in validated if item.change is not None]
         if is_up:

@@ -6,10 +6,15 @@ from contextlib import suppress
 
 from cloudless.core.keys import Kind
 from cloudless.core.model import WorkloadSpec
-from cloudless.core.network.error_pages import decode_page
+from cloudless.core.network.error_pages import DERIVED_NAME, decode_page
+from cloudless.core.secrets.references import SecretReference
 from cloudless.core.secrets.secret_catalog import find_secret
 from cloudless.core.state.cluster_view import View
 from cloudless.errors import FieldViolation, InvalidSpec
+
+
+def is_project_page(reference: SecretReference) -> bool:
+    return reference.path.endswith(".errorPage") and DERIVED_NAME.fullmatch(reference.name) is not None
 
 
 def map_error_pages(view: View) -> dict[str, str]:

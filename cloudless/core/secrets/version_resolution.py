@@ -11,7 +11,7 @@ from cloudless.core.orchestration.revisions import SpecChange, change_spec, find
 from cloudless.core.orchestration.status_summary import WorkloadState, summarize_workload
 from cloudless.core.plan import Change, Precondition
 from cloudless.core.reason_codes import ReasonCode
-from cloudless.core.secrets.page_configs import require_valid_pages
+from cloudless.core.secrets.page_configs import is_project_page, require_valid_pages
 from cloudless.core.secrets.references import (
     SecretReference,
     find_versions,
@@ -103,12 +103,17 @@ def resolve_secret_versions(
         return spec
     for reference in references:
         require_readable(view, namespace, reference.name, reference.kind)
-    _require_existing(view, namespace, references)
+    _require_existing(view, namespace, (reference for reference in references if not is_project_page(reference)))
     require_valid_pages(view, namespace, spec)
     with_current_versions = _with_versions(view, namespace, spec, existing)
     if existing is not None and (existing.rollback_of or same_task_template(existing.spec, with_current_versions)):
         return with_current_versions
     return _with_versions(view, namespace, spec, None)
+
+
+def require_project_pages(view: View, namespace: str, spec: WorkloadSpec) -> None:
+    """Raise InvalidSpec if an error page has not been uploaded. Plans precede the upload, and omit this check."""
+    _require_existing(view, namespace, filter(is_project_page, list_route_references(spec)))
 
 
 def renew_secrets(view: View, record: WorkloadRecord, always: bool = False) -> WorkloadSpec:

@@ -82,17 +82,20 @@ def strip_missing_references(conversion: Conversion, inventory: Inventory) -> di
     needs = conversion.prerequisites
     secrets, configs = set(needs.secrets) - inventory.secrets, set(needs.configs) - inventory.configs
     folders = set(needs.folders) - inventory.folders
-    references = (("files", "config", configs), ("ingress", "basicAuth", secrets), ("ingress", "errorPage", configs))
     manifests = {service: copy_manifest(manifest) for service, manifest in conversion.manifests.items()}
     for spec in (manifest["spec"] for manifest in manifests.values()):
         if "secrets" in spec:
             spec["secrets"] = [
                 secret for secret in spec["secrets"] if isinstance(secret, str) or secret["name"] not in secrets
             ]
-        for section, key, missing in references:
+        for section, key, missing in (("files", "config", configs), ("ingress", "basicAuth", secrets)):
             for item in spec.get(section, ()):
                 if isinstance(item, dict) and item.get(key) in missing:
                     del item[key]
+        for route in spec.get("ingress", ()):
+            page = route.get("errorPage") if isinstance(route, dict) else None
+            if page in configs and needs.configs[page].external:  # A plan accepts the project's own new pages.
+                del route["errorPage"]
         for volume in spec.get("volumes", ()):
             if volume.get("folder") in folders:
                 for key in ("folder",) if "claim" in volume else ("folder", "subPath", "readOnly", "noCopy"):

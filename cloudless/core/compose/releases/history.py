@@ -236,11 +236,13 @@ def plan_history_deletion(view: View, namespace: str) -> Change | None:
             f"cannot delete the releases in namespace {namespace}, because service {', '.join(services)} is deployed",
             hint="run `cloudless compose down -v` to remove the services, their volumes and the releases",
         )
-    return Change(
-        deletes=(key, *(keys.release(namespace, release.number) for release in project.releases)),
+    numbers = [release.number for release in project.releases]
+    change = Change(
+        deletes=(key, *(keys.release(namespace, number) for number in numbers)),
         preconditions=(record_unchanged(view, key),),
         reason=f"delete the releases in namespace {namespace}",
     )
+    return merge_changes(change, plan_page_deletions(view, namespace, (), numbers))
 
 
 def list_changes(before: Services, after: Services) -> tuple[ServiceChange, ...]:

@@ -67,7 +67,6 @@ def _list_references(manifest: Manifest) -> Iterator[tuple[str, str]]:
     for kind, field, key in (
         ("folder", "volumes", "folder"),
         ("config", "files", "config"),
-        ("config", "ingress", "errorPage"),
         ("secret", "secrets", "name"),
         ("secret", "ingress", "basicAuth"),
     ):

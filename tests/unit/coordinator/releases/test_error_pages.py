@@ -8,7 +8,7 @@ from cloudless.core.keys import Kind
 from cloudless.core.network.error_pages import derive_config_name
 from cloudless.core.secrets import list_secrets
 from cloudless.errors import Conflict, InvalidSpec
-from cloudless.rpc.v1 import secret_pb2
+from cloudless.rpc.v1 import release_pb2, secret_pb2
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.identity.serving import context
 from tests.unit.coordinator.releases.shop import build_manifest, run_shop
@@ -54,6 +54,20 @@ async def test_a_page_is_deleted_with_its_last_release(tmp_path):
             await shop.up(build_web(errorPage=await store(shop, b"<p>%d</p>" % number)), wait_s=5)
         kept = {stored.newest.sealed for stored in list_secrets(shop.view, "shop", Kind.CONFIG)}
         assert kept == {b"<p>named</p>", *(b"<p>%d</p>" % number for number in range(1, RELEASES_MAX))}
+        await shop.remove("web")
+        await shop.releases.DeleteReleases(release_pb2.DeleteReleasesRequest(namespace="shop"), context())
+        assert [stored.record.name for stored in list_secrets(shop.view, "shop", Kind.CONFIG)] == ["named"]
+
+
+@virtually
+async def test_only_a_dry_run_accepts_a_page_before_its_upload(tmp_path):
+    async with run_shop(tmp_path, "0.14") as shop:
+        await shop.up(build_web())
+        manifest = build_web(errorPage=derive_config_name(b"<p>new</p>"))
+        (result,) = (await shop.apply(manifest, dry_run=True)).results
+        assert (result.changed_fields, result.starts_rollout) == (["ingress"], False)
+        with pytest.raises(InvalidSpec, match=r"config error-page-.* does not exist"):
+            await shop.apply(manifest)
 
 
 @virtually

@@ -1,6 +1,7 @@
 """`holdTimeout` and `errorPage` in a Compose file."""
 
 import os
+from dataclasses import replace
 
 import pytest
 
@@ -12,9 +13,11 @@ from cloudless.core.compose.plan.conversion import convert, select_services
 from cloudless.core.compose.project import format_path
 from cloudless.core.keys import Kind
 from cloudless.core.manifest import parse_manifest
+from cloudless.core.model import PreviewRecord
 from cloudless.core.network.error_pages import PAGE_BYTES_MAX
 
 PAGE = "\ufeff<style>p{color:red}</style><p>Grüße: ${PRICE} $$ {env.HOME}</p>".encode()
+PREVIEW = PreviewRecord(namespace="shop--pr-1", project="shop", name="pr-1", host="pr-1.preview.test")
 LABELS = "labels: {traefik.http.routers.a.rule: 'Host(`a.test`) || Host(`b.test`)'}"
 
 
@@ -25,11 +28,11 @@ def folder(tmp_path):
     return tmp_path / "shop"
 
 
-def convert_web(folder, *settings, top="", ignored=()):
+def convert_web(folder, *settings, top="", **options):
     lines = ("image: web", "expose: [80]", *settings)
     (folder / "compose.yaml").write_text("services:\n  web:\n" + "".join(f"    {line}\n" for line in lines) + top)
     project = load_project([str(folder / "compose.yaml")])
-    return select_services(convert(project, collect_file_facts(ProjectOptions(ignored=ignored), project)), ())
+    return select_services(convert(project, collect_file_facts(ProjectOptions(**options), project)), ())
 
 
 def list_options(conversion):
@@ -119,6 +122,8 @@ def test_an_unusable_file_is_rejected_once_and_can_be_ignored(folder, create, pr
     [
         ("holdTimeout: 301, ingress: [a.test, b.test]", "holdTimeout", "must be between 0 and 300 seconds"),
         ("errorPage: [a.html], ingress: [a.test]", "errorPage", "must be the path of an HTML file"),
+        ("ingress: {main: {errorPage: error.html}}", "ingress", "must be a list of routes"),
+        ("ingress: [{host: a.test, redirect: b.test, errorPage: error.html}]", "ingress", "cannot be combined with"),
         ("ingress: [{host: a.test, holdTimeout: -1}]", "ingress", "ingress[0].holdTimeout: must not be negative"),
         ("ingress: [{host: a.test, errorPage: two words}]", "ingress", "must be the name of a config"),
         ("ingress: [{host: a.test, redirect: b.test, holdTimeout: 5}]", "ingress", "cannot be combined with"),
@@ -134,3 +139,10 @@ def test_a_service_without_routes_gets_a_note(folder):
     conversion = convert_web(folder, "x-cloudless: {errorPage: error.html}")
     assert list_options(conversion) == []
     assert any("no route leads to this service" in result.message for result in conversion.results)
+
+
+def test_a_preview_keeps_the_options(folder):
+    convert_web(folder, LABELS, "x-cloudless: {errorPage: error.html, holdTimeout: 5s}")
+    project = load_project([str(folder / "compose.yaml")])
+    facts = replace(collect_file_facts(ProjectOptions(), project), namespace=PREVIEW.namespace, preview=PREVIEW)
+    assert list_options(convert(project, facts)) == [(5, PAGE)] * 2

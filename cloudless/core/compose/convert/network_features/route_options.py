@@ -41,23 +41,23 @@ def omit_route_options(extension: ComposeSetting) -> ComposeSetting:
 
 def convert_route_options(draft: ManifestDraft, facts: DeploymentFacts, prerequisites: Prerequisites) -> None:
     """Call this after the overlay, when the routes are complete."""
-    extension, routes = draft["x-cloudless"], draft.spec.get("ingress")
-    routes = [_expand(route) for route in routes] if isinstance(routes, list) else []
-    forwarded = [route for route in routes if isinstance(route, dict) and route.get("redirect") is None]
-    if not forwarded:
-        for key in SERVICE_ROUTE_OPTIONS:
-            extension[key].mark_different("this setting has no effect, because no route leads to this service")
-        return
-    defaults = {
-        "holdTimeout": _check_hold_timeout(extension["holdTimeout"]),
-        "errorPage": _store_page(extension["errorPage"], facts, prerequisites),
-    }
-    for entry in extension["ingress"]:
+    extension, written = draft["x-cloudless"], draft.spec.get("ingress")
+    routes = [_expand(route) for route in written] if isinstance(written, list) else []
+    for entry in extension["ingress"] if routes else ():
         if isinstance(entry.value, Mapping) and "errorPage" in entry.value:
             routes[int(entry.key)]["errorPage"] = _store_page(entry["errorPage"], facts, prerequisites)
-    for route in forwarded:
-        route |= {key: value for key, value in defaults.items() if value is not None and key not in route}
-    if any(key in route for route in forwarded for key in SERVICE_ROUTE_OPTIONS):
+    forwarding = [route for route in routes if isinstance(route, dict) and route.get("redirect") is None]
+    if forwarding:
+        defaults = {
+            "holdTimeout": _check_hold_timeout(extension["holdTimeout"]),
+            "errorPage": _store_page(extension["errorPage"], facts, prerequisites),
+        }
+        for route in forwarding:
+            route |= {key: value for key, value in defaults.items() if value is not None and key not in route}
+    else:
+        for key in SERVICE_ROUTE_OPTIONS:
+            extension[key].mark_different("this setting has no effect, because no route leads to this service")
+    if any(key in route for route in routes if isinstance(route, dict) for key in SERVICE_ROUTE_OPTIONS):
         draft.spec["ingress"] = routes
 
 
