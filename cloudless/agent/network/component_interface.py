@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Protocol
@@ -61,6 +62,8 @@ class ProxyControl(Protocol):
     def list_conditions(self) -> list[NodeCondition]: ...
 
     def list_routes(self) -> list[ServedRoute]: ...
+
+    def count_held_requests(self) -> Counter[tuple[str, str]]: ...
 
     def is_logging_requests(self) -> bool: ...
 

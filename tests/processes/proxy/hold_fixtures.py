@@ -24,7 +24,7 @@ async def start_gap(node, *routes, others=()):
 
 
 def count_held(node):
-    return node.proxy.holder.count_requests().total()
+    return node.proxy.count_held_requests().total()
 
 
 async def hold(node, *requests):

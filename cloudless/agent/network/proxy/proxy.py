@@ -13,25 +13,24 @@ from __future__ import annotations
 import asyncio
 import os
 import re
+from collections import Counter
 from collections.abc import Callable, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 from itertools import chain
 
 from loguru import logger
 
-from cloudless.adapters.caddy.hold_markers import add_markers
 from cloudless.adapters.caddy.proxy_directory import DIRECTORY_NAME, ProxyDirectory
 from cloudless.adapters.process.dynamic_users import ID_MAP_PATHS, find_dynamic_uid_range
 from cloudless.agent.network.internal_dns.server import NameServer
 from cloudless.agent.network.proxy.listen_address import choose_address
 from cloudless.agent.network.proxy.maintenance_report import MaintenanceReport
+from cloudless.agent.network.proxy.proxy_files import Files, ProxyFiles
 from cloudless.agent.network.proxy.request_holder import RequestHolder
 from cloudless.agent.network.proxy.request_log_switch import RequestLogSwitch
 from cloudless.agent.network.proxy.request_tracker import RequestTracker
 from cloudless.agent.network.proxy.supervisor import STOP_GRACE_S, Supervisor
-from cloudless.agent.state.bounded_writes import CacheWriter
 from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import NodeCondition, NodeNetwork
 from cloudless.core.network.proxy.caddy_config_snippets import CHALLENGES, HOLDING, NODE_UNREADY, TOKEN, UNREADY
@@ -86,7 +85,7 @@ class Proxy:
         self._request_log = RequestLogSwitch(self._home, is_enabled=settings.proxy_request_log)
         self.health = self._supervisor.health
         self.requests = RequestTracker(self._supervisor.list_busy_addresses)
-        self.holder = RequestHolder(self._home, self._update_holds)
+        self._holder = RequestHolder(self._home, self._update_holds)
         self._gaps: dict[str, float] = {}
         self._open_upstreams: dict[str, list[MappedTask]] = {}
         self._upstreams_lock = asyncio.Lock()
@@ -97,13 +96,10 @@ class Proxy:
         self._planned = asyncio.Event()
         self._settled = asyncio.Event()
         self._upstreams: dict[str, list[MappedTask]] = {}
-        self._files: dict[str, dict[str, str]] = {}
-        self._page_files: dict[str, dict[str, str]] = {}
+        self._files: Files = {}
+        self._page_files: Files = {}
         self._closed_upstreams: set[str] = set()
-        self._written_files: dict[str, dict[str, str]] = {}
-        self._writer = CacheWriter(self._sync_files)
-        self._thread = ThreadPoolExecutor(1, "proxy-files")
-        self._write_error = ""
+        self._writer = ProxyFiles(self._home, self._list_wanted_files, self._holder.find_until_ms)
         self._fault = ""
         self._ports = (0, 0)
         self._console_host = ""
@@ -123,8 +119,8 @@ class Proxy:
             drained = is_drained(services, self._node_id)
             async with self._upstreams_lock:
                 self._gaps = list_gaps(services) if plan else {}
-                await self.holder.prepare(has_gaps=bool(self._gaps))
-                self.holder.reject(list_upstreams_in_maintenance(services))
+                await self._holder.prepare(has_gaps=bool(self._gaps))
+                self._holder.reject(list_upstreams_in_maintenance(services))
                 self._record_upstreams(list_upstreams(services), secrets.challenges, drained=drained)
                 await self._publish_upstreams()
         if has_moved and any(self._ports):
@@ -132,7 +128,7 @@ class Proxy:
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
-            group.create_task(self.holder.run(), name="proxy-holds")
+            group.create_task(self._holder.run(), name="proxy-holds")
             await self._run_reconciliation()
 
     async def _run_reconciliation(self) -> None:
@@ -169,6 +165,9 @@ class Proxy:
     def list_routes(self) -> list[ServedRoute]:
         return [item for item in self._plan or () if isinstance(item, ServedRoute)]
 
+    def count_held_requests(self) -> Counter[tuple[str, str]]:
+        return self._holder.count_requests()
+
     def is_logging_requests(self) -> bool:
         return self._supervisor.is_logging_requests
 
@@ -195,8 +194,8 @@ class Proxy:
         await self._supervisor.stop()
 
     def _redirect_held_requests(self, before: tuple[Item, ...], plan: tuple[Item, ...]) -> None:
-        self.holder.reject(list_restricted_upstreams(before, plan))
-        self.holder.rename(map_renamed_upstreams((*self._supervisor.loaded, *before), plan))
+        self._holder.reject(list_restricted_upstreams(before, plan))
+        self._holder.rename(map_renamed_upstreams((*self._supervisor.loaded, *before), plan))
 
     def _record_upstreams(
         self, upstreams: dict[str, list[MappedTask]], challenges: Mapping[str, str], *, drained: bool
@@ -216,9 +215,9 @@ class Proxy:
 
     async def _publish_upstreams(self) -> None:
         """Put the upstreams and their holds into effect. The tasks of a held upstream count as removed."""
-        with self.holder.changing(self._gaps if self._close_limit_s is None else {}):
-            await self._write_files()
-        held, before = self.holder.holds.held, self._open_upstreams
+        with self._holder.changing(self._gaps if self._close_limit_s is None else {}):
+            await self._writer.flush()
+        held, before = self._holder.holds.held, self._open_upstreams
         self._open_upstreams = {name: tasks for name, tasks in self._upstreams.items() if name not in held}
         if has_lost_tasks(before, self._open_upstreams):
             await asyncio.sleep(UPSTREAM_EXPIRY_S)
@@ -241,57 +240,35 @@ class Proxy:
         before = self._supervisor.loaded
         rejections = await self._supervisor.serve(plan, self._names.port, self._should_postpone)
         if self._supervisor.loaded is not before:
-            self.holder.reject(list_restricted_upstreams(before, plan))
-            self.holder.rename(map_renamed_upstreams(self._supervisor.loaded, self._plan or ()))
+            self._holder.reject(list_restricted_upstreams(before, plan))
+            self._holder.rename(map_renamed_upstreams(self._supervisor.loaded, self._plan or ()))
         if not self._supervisor.is_postponing:
-            self.holder.record_reload()
+            self._holder.record_reload()
         self._closed_upstreams = set()
-        return await self._write_files() or self._names.fault or rejections
+        await self._writer.flush()
+        return self._writer.error or self._names.fault or rejections
 
     def _should_postpone(self, plan: tuple[Item, ...]) -> bool:
-        is_harmless = can_postpone(self._supervisor.loaded, plan, self.holder.holds.held)
-        return is_harmless and self.holder.may_postpone_reload()
+        is_harmless = can_postpone(self._supervisor.loaded, plan, self._holder.holds.held)
+        return is_harmless and self._holder.may_postpone_reload()
 
     async def _close_exposed_upstreams(self) -> None:
         """After a failed reload, Caddy would keep serving a route without its new restriction."""
         self._closed_upstreams = list_exposed_upstreams(self._supervisor.loaded, self._plan or ())
         if not self._closed_upstreams:
             return
-        self.holder.reject(self._closed_upstreams)
-        await self._write_files()
-        if not self._closed_upstreams.issubset(self._written_files.get(UNREADY, ())):
+        self._holder.reject(self._closed_upstreams)
+        await self._writer.flush()
+        if not self._closed_upstreams.issubset(self._writer.written.get(UNREADY, ())):
             await self._supervisor.stop()
 
-    async def _write_files(self) -> str:
-        """Write the files that the proxy reads. They are needed for ACME challenges, for the health endpoint and for
-        services that are not ready. Return an error message, or "" on success.
-        """
-        if self._list_wanted_files() != self._written_files:
-            await self._writer.flush()
-        return self._write_error
-
-    def _list_wanted_files(self) -> dict[str, dict[str, str]]:
+    def _list_wanted_files(self) -> Files:
         wanted = self._page_files | self._files
         if self._closed_upstreams:
             wanted[UNREADY] = wanted.get(UNREADY, {}) | dict.fromkeys(self._closed_upstreams, "")
         if self._files:
-            wanted[HOLDING] = self.holder.list_markers(self._closed_upstreams)  # last, see `require_task`
+            wanted[HOLDING] = self._holder.list_markers(self._closed_upstreams)
         return wanted
-
-    async def _sync_files(self) -> None:
-        wanted, self._written_files = self._list_wanted_files(), {}
-        loop, until_ms = asyncio.get_running_loop(), self.holder.find_until_ms()
-        try:
-            if wanted.get(HOLDING):
-                await loop.run_in_executor(self._thread, add_markers, self._home, wanted[HOLDING], until_ms)
-            await loop.run_in_executor(self._thread, self._home.sync_directories, wanted)
-        except OSError as error:
-            self._write_error = (
-                f"the proxy cannot respond to ACME challenges until directory {self._home.path} is writable: "
-                f"{error.strerror}"
-            )
-        else:
-            self._written_files, self._write_error = wanted, ""
 
     def _update_status(self, fault: str) -> None:
         self.health.error = "" if any(self._supervisor.ports) else fault  # a running proxy serves the other routes
@@ -301,7 +278,7 @@ class Proxy:
         if status != (self._fault, self._ports, self._conditions, self._console_host):
             self._fault, self._ports, self._conditions, self._console_host = status
             self._on_changed()
-        if self._maintenance.update(self._supervisor.loaded, self._written_files):
+        if self._maintenance.update(self._supervisor.loaded, self._writer.written):
             self._on_changed()
 
 
