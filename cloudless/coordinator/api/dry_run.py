@@ -16,7 +16,7 @@ from cloudless.core.manifest import WorkloadManifest, diff_fields, diff_values
 from cloudless.core.model import TaskDesired, WorkloadRecord
 from cloudless.core.network.external_access.change_warnings import diff_defaults, list_interruption_warnings
 from cloudless.core.orchestration import SpecChange, predict_actions
-from cloudless.core.orchestration.start_first.interruptions import predict_interruption
+from cloudless.core.orchestration.start_first.interruptions import describe_hold, predict_interruption
 from cloudless.core.scheduling import Diagnosis, FreeCapacity
 from cloudless.core.state import View, Workload
 from cloudless.core.volumes.multi_writer_warnings import find_writer_warnings
@@ -61,7 +61,7 @@ def plan_manifests(
             action=item.action,
             revision=item.existing.mod_revision if item.existing else 0,
             changes_template=_changes_template(item),
-            interruption_reason=interruption,
+            interruption_reason=interruption and interruption + describe_hold(item.change.record),
             interrupted=bool(interruption) and _changes_template(item),
             fields=_to_fields(_diff(item)),
             starts=[_to_planned(task, item.change.record) for task in actions.starts],

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from cloudless.core.model import RolloutStrategy, WorkloadMode, WorkloadRecord
+from cloudless.core.model.service import resolve_hold_timeout_s
 from cloudless.core.orchestration.placement_requests import build_placement_request
 from cloudless.core.orchestration.rollout_limits import effective_rollout, without_surge
 from cloudless.core.orchestration.start_first.update_order import (
@@ -46,6 +47,13 @@ def predict_interruption(view: View, record: WorkloadRecord, capacity: FreeCapac
     if is_global:
         return "it is a global service"
     return "its update order is stop-first" + ("" if spec.service.routes else ", the default without an HTTP route")
+
+
+def describe_hold(record: WorkloadRecord) -> str:
+    """Return a clause to append to the reason for an interruption, or "" unless every route holds requests."""
+    routes = [route for route in record.spec.service.routes if not route.redirect]
+    timeout_s = min((resolve_hold_timeout_s(route.hold_timeout_s) for route in routes), default=0)
+    return f"; requests to its routes wait for up to {timeout_s:g} s" if timeout_s else ""
 
 
 def _lacks_capacity(view: View, record: WorkloadRecord, old: Task, template: Template, capacity: FreeCapacity) -> bool:

@@ -12,13 +12,15 @@ from cloudless.core.orchestration.start_first.update_order import NO_CAPACITY
 from tests.unit.core.orchestration.rollouts import REF
 from tests.unit.core.orchestration.update_order_fixtures import MOST_OF_A_NODE, Site
 
+HELD = f"{NO_CAPACITY}; requests to its routes wait for up to 30 s"
+
 
 @pytest.mark.parametrize(
     ("spec", "version", "expected"),
     [
         ({}, "v2", (False, "")),
-        ({"requests": MOST_OF_A_NODE}, "v2", (True, NO_CAPACITY)),
-        ({"requests": MOST_OF_A_NODE}, "v1", (False, NO_CAPACITY)),
+        ({"requests": MOST_OF_A_NODE}, "v2", (True, HELD)),
+        ({"requests": MOST_OF_A_NODE}, "v1", (False, HELD)),
     ],
 )
 def test_only_a_service_whose_task_stops_first_is_interrupted(monkeypatch, spec, version, expected):
