@@ -35,6 +35,7 @@ from cloudless.core.network.route_health.traffic import (
 
 PROBE_PAUSE_S = 25.0
 """The minimum time between probes while the home page works."""
+_UNAVAILABLE = 503
 
 
 class RouteDetector:
@@ -42,6 +43,8 @@ class RouteDetector:
         self._evidence = Evidence(workload, route, home)
         self._tracker: OutageTracker | None = None
         self._is_probe_requested = False
+        self._held_for_task = 0
+        self._held_for_auth = 0
 
     @property
     def outage(self) -> Outage | None:
@@ -61,13 +64,21 @@ class RouteDetector:
     def request_probe(self) -> None:
         self._is_probe_requested = True
 
+    def record_held_requests(self, for_task: int, for_auth: int) -> None:
+        """Record how many requests now wait for the route's own service, and for its authentication service."""
+        self._held_for_task = for_task
+        self._held_for_auth = for_auth
+
     def update(self, responses: Responses, task_ids: Collection[str], now_s: float, now_ms: int) -> None:
         """Process the responses since the previous call. `task_ids` are the tasks that now receive requests."""
         self._evidence.record_time(now_s, now_ms)
         self._evidence.record_tasks(task_ids, has_outage=self.outage is not None)
         if task_ids:
-            self._record_responses(responses, now_s)
+            if self._held_for_task:  # The tasks await a dependency, and only probes show whether they work.
+                self.request_probe()
+            self._record_responses(self._add_failures(responses, self._held_for_auth), now_s)
         else:
+            responses = self._add_failures(responses, self._held_for_task + self._held_for_auth)
             self._evidence.record_responses_without_tasks(responses, has_outage=self.outage is not None)
         self._advance(now_s)
 
@@ -93,6 +104,11 @@ class RouteDetector:
                 self._tracker.record_failure(now_s)
         elif self._tracker is not None:
             self._tracker.record_passed_probes()
+
+    def _add_failures(self, responses: Responses, held: int) -> Responses:
+        """Count held requests as failures. They raise no fault unless their gap lasts as long as an outage."""
+        key = (min(self._evidence.home), _UNAVAILABLE)
+        return {**responses, key: responses.get(key, 0) + held} if held else responses
 
     def _has_probed_outage(self) -> bool:
         return self.outage is not None and self.outage.is_probed
