@@ -23,6 +23,7 @@ class HeldRequest(asyncio.Protocol):
         self.awaited = ""
         self.upstream = ""
         self.timeout_s = 0.0
+        self.body_bytes = 0
         self._on_arrived = on_arrived
         self._on_left = on_left
         self._head = b""
@@ -52,8 +53,9 @@ class HeldRequest(asyncio.Protocol):
 
     def _parse(self) -> None:
         try:
-            _, self.awaited, self.upstream, timeout_s = self._head.split()[1].decode("ascii").split("/")
+            _, self.awaited, self.upstream, timeout_s, length = self._head.split()[1].decode("ascii").split("/", 4)
             self.timeout_s = float(timeout_s)
+            self.body_bytes = int(length) if length.isdigit() else 0
         except (ValueError, IndexError):
             self.disconnect()
         else:

@@ -15,7 +15,7 @@ from cloudless.adapters.caddy.hold_markers import load_gap_ages_s, name_markers
 from cloudless.adapters.caddy.hold_socket import BACKLOG, HeldRequest, bind_hold_socket, has_hold_socket
 from cloudless.adapters.caddy.proxy_directory import ProxyDirectory
 from cloudless.agent.state.bounded_writes import CacheWriter
-from cloudless.core.network.proxy.holds import HELD_REQUESTS_MAX, POSTPONEMENT_MAX_S, Holds
+from cloudless.core.network.proxy.holds import HELD_BYTES_MAX, POSTPONEMENT_MAX_S, Holds, estimate_memory_bytes
 
 TICK_S = 0.05
 RELEASES_PER_TICK = 25
@@ -32,7 +32,8 @@ class RequestHolder:
         self._setup = CacheWriter(self._set_up)
         self._server: asyncio.Server | None = None
         self._is_restored = False
-        self._waiting: dict[HeldRequest, None] = {}
+        self._waiting: dict[HeldRequest, int] = {}
+        """The estimated memory of each request, in the order of arrival."""
         self._renamed: Mapping[str, str] = {}
         self._ending: Collection[str] = ()
         self._has_work = asyncio.Event()
@@ -124,10 +125,10 @@ class RequestHolder:
 
     def _admit(self, request: HeldRequest) -> None:
         self._follow_rename(request)
-        if self._must_wait(request) and len(self._waiting) >= HELD_REQUESTS_MAX:
+        if self._must_wait(request) and sum(self._waiting.values()) >= HELD_BYTES_MAX:
             self._end_largest_hold()
         if self._must_wait(request):
-            self._waiting[request] = None
+            self._waiting[request] = estimate_memory_bytes(request.body_bytes)
             self._has_work.set()
         else:
             request.release()
@@ -144,9 +145,12 @@ class RequestHolder:
         return is_changing or self.holds.is_holding(request.awaited, request.timeout_s, time.monotonic())
 
     def _end_largest_hold(self) -> None:
-        ((upstream, count),) = Counter(request.awaited for request in self._waiting).most_common(1)
+        memory_bytes: Counter[str] = Counter()
+        for request, size_bytes in self._waiting.items():
+            memory_bytes[request.awaited] += size_bytes
+        ((upstream, _),) = memory_bytes.most_common(1)
         if upstream in self.holds.held:
-            logger.warning("the proxy stops holding requests for {}, because {} are waiting", upstream, count)
+            logger.warning("the proxy stops holding requests for {}, because too many are waiting", upstream)
             self.holds.end_early(upstream)
             self._on_expired.request()
 

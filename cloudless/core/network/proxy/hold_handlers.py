@@ -24,6 +24,7 @@ WAS_HELD: Json = {"vars": {"hold": ["over"]}}
 IS_HTTP1: Json = {"not": [{"protocol": "http/2+"}]}
 
 _HOLD = "hold"
+_QUESTION = "/{http.vars.awaited}/{http.vars.upstream}/{http.vars.hold_timeout_s}/{http.request.header.Content-Length}"
 _IS_WAITING: Json = {"vars": {"hold": ["waiting"]}}
 _END_WAIT: Json = {"handler": "vars", "hold": "over"}
 _RAISE_AGAIN: Json = {"handler": "error", "status_code": "{http.error.status_code}", "error": "{http.error.message}"}
@@ -64,7 +65,7 @@ def hold_after_failure(route: Route, upstream: str, attempt: Json, second_attemp
     is_missed = _REACHED_NO_TASK | has_file(HOLDING, upstream) | {"not": [WAS_HELD]}
     # The prefix keeps an enclosing attempt, such as that of forward authentication, from claiming the error.
     give_up = _RAISE_AGAIN | {"error": "cannot forward the request: {http.error.message}"}
-    return _catch(attempt, when(is_missed, *_wait(upstream), second_attempt), always(give_up))
+    return _catch(attempt, when({"not": [is_missed]}, give_up), always(*_wait(upstream), second_attempt))
 
 
 def build_hold_route() -> Json:
@@ -93,7 +94,7 @@ def _ask_agent(retries: Json) -> Json:
         "load_balancing": retries,
         "transport": {"protocol": "http", "versions": ["1.1"], "compression": False, "keep_alive": {"enabled": False}},
         # GET leaves the body unread, and the question mark drops the client's query.
-        "rewrite": {"method": "GET", "uri": "/{http.vars.awaited}/{http.vars.upstream}/{http.vars.hold_timeout_s}?"},
+        "rewrite": {"method": "GET", "uri": f"{_QUESTION}?"},
         "headers": {"request": {"delete": ["*"], "set": {"Host": ["agent"]}}},
         "handle_response": [
             {"match": {"status_code": [2]}, "routes": [always(_END_WAIT, resume)]},

@@ -17,9 +17,17 @@ from cloudless.core.model.service import resolve_hold_timeout_s
 from cloudless.core.network.proxy.served_routes import list_upstream_uses
 from cloudless.core.network.service_map import ServiceMap
 
-HELD_REQUESTS_MAX = 1000
-"""The limit for all routes of a node. When it is reached, the hold with the most requests ends early."""
+REQUEST_BYTES = 130_000
+"""The memory that Caddy needs for a held HTTPS request without a body."""
+HELD_BYTES_MAX = 1000 * REQUEST_BYTES
+"""The limit for all routes of a node. When it is reached, the hold that uses the most memory ends early."""
 POSTPONEMENT_MAX_S = 30.0
+_HTTP2_WINDOW_BYTES = 1 << 20
+
+
+def estimate_memory_bytes(body_bytes: int) -> int:
+    """Caddy makes several copies of a small body, and buffers a large one only up to the window of HTTP/2."""
+    return REQUEST_BYTES + min(3 * body_bytes, _HTTP2_WINDOW_BYTES)
 
 
 def list_gaps(services: ServiceMap) -> dict[str, float]:

@@ -56,9 +56,9 @@ def list_restricted_upstreams(before: Plan, now: Plan) -> set[str]:
 def can_postpone(loaded: Plan, plan: Plan, held: Collection[str]) -> bool:
     """Return whether a reload can wait until the requests for the upstreams `held` have been delivered.
 
-    It cannot if it restricts access, or if requests would otherwise reach a new task by the rules for the old one.
+    It cannot if it restricts or removes a route, or if it changes the route of a held upstream.
     """
-    if _list_restricted_hosts(loaded, plan) or has_moved_host(loaded, plan):
+    if _list_restricted_hosts(loaded, plan) or has_moved_host(loaded, plan) or _list_urls(loaded) - _list_urls(plan):
         return False
     return list(_list_urgent_items(loaded, held)) == list(_list_urgent_items(plan, held))
 
@@ -85,6 +85,11 @@ def _list_restricted_hosts(before: Plan, now: Plan) -> set[str]:
         for plan in (before, now)
     )
     return {rule[0] for rule in new - old}
+
+
+def _list_urls(plan: Plan) -> set[tuple[str, str]]:
+    routes = [served.route for served in _list_routes(plan)]
+    return {(host, path) for route in routes for host in route.hosts for path in route.paths or ("",)}
 
 
 def _list_routes(plan: Plan) -> list[ServedRoute]:
