@@ -13,6 +13,7 @@ for a limited time.
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 
@@ -128,6 +129,9 @@ class ServiceNetwork(TaskHooks):
 
     def list_routes(self) -> list[ServedRoute]:
         return self._parts.proxy_control.list_routes() if self._parts.proxy_control is not None else []
+
+    def count_held_requests(self) -> Counter[tuple[str, str]]:
+        return self._parts.proxy_control.count_held_requests() if self._parts.proxy_control is not None else Counter()
 
     def is_logging_requests(self) -> bool:
         return self._parts.proxy_control is not None and self._parts.proxy_control.is_logging_requests()

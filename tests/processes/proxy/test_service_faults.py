@@ -7,6 +7,7 @@ import signal
 import socket
 import subprocess
 from contextlib import closing
+from dataclasses import replace
 from functools import partial
 from types import SimpleNamespace
 
@@ -19,12 +20,13 @@ from cloudless.adapters.http.page_probe import PageProbe
 from cloudless.agent.network.service_faults.fault_file import FILE_NAME, load_faults, save_faults
 from cloudless.agent.network.service_faults.route_watcher import RouteWatcher
 from cloudless.agent.network.service_faults.task_watcher import TaskWatcher
-from cloudless.core.model import Desired, ExecutorKind, Port, RouteProtocol, TaskState
+from cloudless.core.model import Desired, ExecutorKind, ForwardAuth, Port, RouteProtocol, TaskState
 from cloudless.core.network.proxy.request_log import hash_page, list_home_pages
 from cloudless.core.network.route_health.evidence import ProbeResult
 from cloudless.core.network.route_health.traffic import ABANDONED
 from cloudless.core.network.service_map import ServiceMap
 from cloudless.core.tasks.state_machine_types import LocalTask
+from tests.processes.proxy.hold_fixtures import hold
 from tests.processes.proxy.rig import HOST, route, service
 from tests.waiting import until
 
@@ -96,6 +98,45 @@ async def test_one_failed_visit_is_confirmed_kept_across_a_restart_and_cleared(n
             assert await watch(second, 1) == [fault]
         status = 200
         assert not await watch(second, 5)
+
+
+@pytest.mark.parametrize(
+    ("gap", "reason", "limit_s"),
+    [("web", "no-ready-task", 65), ("database", "application-error", 40), ("sso", "application-error", 35)],
+)
+async def test_held_requests_reveal_a_long_gap_as_soon_as_failed_ones_and_a_short_gap_is_no_outage(
+    node, gap, reason, limit_s
+):
+    async def respond(request):
+        return web.Response(status=500 if current_gap == "database" else 200)
+
+    async def set_gap(name):
+        nonlocal current_gap
+        current_gap = name
+        private = replace(ROUTE, forward_auth=ForwardAuth(url="http://sso"), hold_timeout_s=300)
+        app = replace(service("web", [port] * (name != "web"), private), awaits_dependency=name == "database")
+        await node.apply(*(replace(s, should_run=True) for s in (app, service("sso", [sso] * (name != "sso")))))
+
+    async def watch(duration_s):
+        for _ in range(duration_s // 5):
+            clock.now_s += 5
+            watcher.add_held_requests(node.proxy.list_routes(), node.proxy.count_held_requests())
+            await watcher.update(node.proxy.list_routes(), node.map, is_logging=True)
+            await asyncio.gather(*watcher.probes.values())
+        return [outage.fault.reason for outage in watcher.map_outages().values()]
+
+    current_gap, clock = "", Clock()
+    port, sso = await node.start_task(handler=respond), await node.start_task()
+    await set_gap("")
+    await node.until_served()
+    with closing(RouteWatcher(clock, partial(list_busy_addresses, node.home))) as watcher:
+        for duration_s, reasons in ((30, []), (limit_s, [reason])):
+            assert not await watch(700)
+            await set_gap(gap)
+            held = await hold(node, *(node.ask("http://app.test/") for _ in range(5)))
+            assert await watch(duration_s) == reasons
+            await set_gap("")
+            assert {answer.status for answer in await held} == {200}
 
 
 async def test_a_probe_names_the_cause(node):

@@ -78,7 +78,9 @@ class ServiceFaultMonitor:
         if not network.local_map.revision or not has_reached(self.feature_level, feature_gates.SERVICE_FAULTS):
             return
         services = network.local_map.assembly.build(network.local_map.revision)
-        await self.routes.update(network.list_routes(), services, is_logging=network.is_logging_requests())
+        routes = network.list_routes()
+        self.routes.add_held_requests(routes, network.count_held_requests())
+        await self.routes.update(routes, services, is_logging=network.is_logging_requests())
         await self._tasks.update(runner.tasks.values(), services, is_backup_freezing=bool(runner.freeze_gate.hold))
         if (faults := self._list_faults()) != self._faults:
             self._faults = faults

@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from cloudless.adapters.http.page_probe import PageProbe
 from cloudless.core.model import Route
+from cloudless.core.network.proxy.hold_handlers import can_hold
 from cloudless.core.network.proxy.in_flight_requests import find_busy_tasks
 from cloudless.core.network.proxy.request_log import get_route_id, get_route_name, list_home_pages
 from cloudless.core.network.proxy.served_routes import ServedRoute, list_upstreams
@@ -41,6 +42,16 @@ class RouteWatcher:
     def add_responses(self, responses: Mapping[str, Responses]) -> None:
         for route_id in responses.keys() & self._detectors.keys():
             self._responses[route_id].update(responses[route_id])
+
+    def add_held_requests(self, routes: Sequence[ServedRoute], held: Counter[tuple[str, str]]) -> None:
+        """Caddy logs a held request only when it ends, which would delay the detection of an outage.
+
+        `held` counts the waiting requests by the upstream of their route and the upstream that they wait for.
+        """
+        for served in routes:
+            if (detector := self._detectors.get(get_route_id(served))) and can_hold(served.route):
+                for_task = held[served.upstream, served.upstream]
+                detector.record_held_requests(for_task, held[served.upstream, served.auth_upstream])
 
     async def update(self, routes: Sequence[ServedRoute], services: ServiceMap, *, is_logging: bool) -> None:
         """Without the request log, every route is probed periodically.
