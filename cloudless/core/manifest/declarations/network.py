@@ -341,7 +341,7 @@ _ROUTE = Record(
             "How long requests wait while the workload has no ready task, at most 5 minutes. If it is 0, they fail "
             "immediately.",
             since=_GAPS_GATE,
-            default_label="30s",
+            default_label="30",
         ),
         Field(
             "errorPage",
