@@ -3,11 +3,13 @@
 import asyncio
 import errno
 import os
+import time
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from aiohttp import web as http
+from aiohttp.web import Response
 
 from cloudless.adapters.caddy.admin_client import read_metadata
 from cloudless.adapters.caddy.update_request import UpdateMethod, UpdateOutcome, has_request, request_update
@@ -130,6 +132,29 @@ async def test_a_site_that_awaits_a_dependency_is_drained_and_then_gets_its_requ
     await until(lambda: not node.proxy.requests.busy_task_ids)
     node.finish_slow.set()
     assert (await slow).status == 200
+
+
+async def test_a_request_that_awaited_a_dependency_is_refused_if_its_own_task_has_left(node):
+    brief, port = replace(APP, hold_timeout_s=4), await node.start_task()
+    await node.apply(web([port], brief))
+    await node.until_served()
+    await node.apply(web([port], brief, awaits_dependency=True))
+    held = await hold(node, node.ask(URL))
+    await node.apply(web([], brief, awaits_dependency=True))
+    assert [(answer.status, answer.text) for answer in await held] == [(503, NO_TASK)]
+
+
+async def test_held_requests_are_delivered_gradually(node):
+    async def record_arrival(request):
+        arrivals_s.append(time.monotonic())
+        return Response()
+
+    arrivals_s = []
+    await start_gap(node)
+    held = await hold(node, *(node.ask(URL) for _ in range(30)))
+    await node.apply(web([await node.start_task(handler=record_arrival)]))
+    assert {answer.status for answer in await held} == {200}
+    assert arrivals_s[-1] - arrivals_s[0] > 0.5
 
 
 async def test_a_reload_and_an_update_wait_for_held_requests_for_a_limited_time(node, monkeypatch):

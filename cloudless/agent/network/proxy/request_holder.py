@@ -7,7 +7,6 @@ import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
-from itertools import islice
 
 from loguru import logger
 
@@ -18,8 +17,9 @@ from cloudless.agent.state.bounded_writes import CacheWriter
 from cloudless.core.network.proxy.holds import HELD_BYTES_MAX, POSTPONEMENT_MAX_S, Holds, estimate_memory_bytes
 
 TICK_S = 0.05
-RELEASES_PER_TICK = 25
-"""Requests continue in the order of their arrival, and not all at once, which could overwhelm a new task."""
+RELEASES_PER_STEP = 20
+"""The requests for an upstream continue in the order of their arrival, at first one per tick. Every time that this many
+have left, one more leaves per tick. A burst would overflow the accept queue of a small server."""
 
 
 class RequestHolder:
@@ -36,6 +36,7 @@ class RequestHolder:
         """The estimated memory of each request, in the order of arrival."""
         self._renamed: Mapping[str, str] = {}
         self._ending: Collection[str] = ()
+        self._released = Counter[str]()
         self._has_work = asyncio.Event()
         self._postponed_since_s: float | None = None
 
@@ -159,6 +160,17 @@ class RequestHolder:
         self.holds.expire(time.monotonic())
         if held != self.holds.held:
             self._on_expired.request()
-        released = (request for request in self._waiting if not self._must_wait(request))
-        for request in list(islice(released, RELEASES_PER_TICK)):
-            request.release()
+        self._release_due_requests()
+
+    def _release_due_requests(self) -> None:
+        due: dict[str, list[HeldRequest]] = {}
+        for request in self._waiting:
+            if not self._must_wait(request):
+                due.setdefault(request.awaited, []).append(request)
+        earlier, self._released = self._released, Counter()
+        for upstream, requests in due.items():
+            batch = requests[: 1 + earlier[upstream] // RELEASES_PER_STEP]
+            for request in batch:
+                request.release()
+            if len(batch) < len(requests):
+                self._released[upstream] = earlier[upstream] + len(batch)

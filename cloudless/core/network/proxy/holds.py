@@ -3,8 +3,9 @@
 An upstream has a gap while its service should run but has no ready task, or awaits a dependency. Each route holds
 requests for its own time from the start of the gap, so a request that arrives late waits only for the remainder.
 
-Used hold time recovers at the rate of one second for each second without a gap. A task that crashes soon after every
-start therefore cannot keep its visitors waiting.
+Gaps that follow each other within `STABLE_S` form a series. From the second gap of a series on, they share one hold
+time, so a task that crashes soon after every start cannot keep its visitors waiting. The first gap is exempt, because
+the restart of an application often directly follows that of its database.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ REQUEST_BYTES = 130_000
 HELD_BYTES_MAX = 1000 * REQUEST_BYTES
 """The limit for all routes of a node. When it is reached, the hold that uses the most memory ends early."""
 POSTPONEMENT_MAX_S = 30.0
+STABLE_S = 5.0
 _HTTP2_WINDOW_BYTES = 1 << 20
 
 
@@ -50,10 +52,17 @@ class _Gap:
     since_s: float
     timeout_s: float
     is_over: bool = False
+    is_repeated: bool = False
 
     @property
     def until_s(self) -> float:
         return self.since_s + self.timeout_s
+
+
+@dataclass(frozen=True, slots=True)
+class _EndedGap:
+    ended_s: float
+    used_s: float
 
 
 @dataclass(slots=True)
@@ -61,7 +70,7 @@ class Holds:
     """The gaps of one proxy. A hold that has ended does not resume within the same gap."""
 
     _gaps: dict[str, _Gap] = field(default_factory=dict)
-    _recovered_at_s: dict[str, float] = field(default_factory=dict)
+    _recent: dict[str, _EndedGap] = field(default_factory=dict)
 
     @property
     def held(self) -> set[str]:
@@ -84,11 +93,12 @@ class Holds:
         """Apply the result of `list_gaps`."""
         for name in sorted(self._gaps.keys() - gaps.keys()):
             gap = self._gaps.pop(name)
-            self._recovered_at_s[name] = now_s + min(now_s - gap.since_s, gap.timeout_s)
-        self._recovered_at_s = {name: at_s for name, at_s in self._recovered_at_s.items() if at_s > now_s}
+            self._recent[name] = _EndedGap(now_s, now_s - gap.since_s if gap.is_repeated else 0.0)
+        self._recent = {name: ended for name, ended in self._recent.items() if now_s - ended.ended_s < STABLE_S}
         for name, timeout_s in gaps.items():
-            used_s = self._recovered_at_s.pop(name, now_s) - now_s
-            gap = self._gaps.setdefault(name, _Gap(now_s - used_s, timeout_s))
+            if previous := self._recent.pop(name, None):
+                self._gaps[name] = _Gap(now_s - previous.used_s, timeout_s, is_repeated=True)
+            gap = self._gaps.setdefault(name, _Gap(now_s, timeout_s))
             gap.timeout_s = timeout_s
         self.expire(now_s)
 

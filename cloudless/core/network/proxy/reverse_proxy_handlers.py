@@ -97,7 +97,9 @@ def require_task(route: Route, upstream: str, refusal: Json) -> list[Json]:
     is created before the one in `UNREADY` and removed after it, so it is checked second.
     """
     is_unready = has_file(UNREADY, upstream)
-    return [when(is_unready, subroute(*hold(route, upstream), when(is_unready, refusal))), *hold(route, upstream)]
+    without_task = when(is_unready, subroute(*hold(route, upstream), when(is_unready, refusal)))
+    lost_task_while_held = when(WAS_HELD, subroute(when(is_unready, refusal)))
+    return [without_task, *hold(route, upstream), lost_task_while_held]
 
 
 def change_headers(headers: Mapping[str, str]) -> Json:

@@ -53,14 +53,17 @@ def test_each_route_holds_for_its_own_time_and_an_ended_hold_does_not_resume():
     assert (holds.held, holds.expired, holds.is_holding("web", 300, 131)) == (set(), {"web"}, False)
 
 
-@pytest.mark.parametrize(("gap_s", "ready_s", "last_hold_s"), [(10, 1, 1), (5, 5, 30), (600, 30, 30), (600, 10, 10)])
-def test_hold_time_recovers_only_while_the_service_is_ready(gap_s, ready_s, last_hold_s):
+@pytest.mark.parametrize(
+    ("count", "gap_s", "ready_s", "last_hold_s"),
+    [(1, 600, 1, 30), (2, 10, 1, 20), (4, 10, 1, 0), (20, 600, 5, 30), (20, 10, 15, 30)],
+)
+def test_only_a_crash_loop_shortens_the_next_hold(count, gap_s, ready_s, last_hold_s):
     holds, period_s = Holds(), gap_s + ready_s
-    for cycle in range(20):
+    for cycle in range(count):
         holds.update(GAP, cycle * period_s)
         holds.update({}, cycle * period_s + gap_s)
-    holds.update(GAP, 20 * period_s)
-    assert holds.until_s - 20 * period_s == last_hold_s
+    holds.update(GAP, count * period_s)
+    assert max(0, holds.until_s - count * period_s) == last_hold_s
 
 
 def test_a_new_agent_continues_the_holds_of_the_previous_one():
