@@ -115,7 +115,8 @@ class RequestHolder:
         except OSError as error:
             logger.warning("the proxy cannot hold requests until {} is writable: {}", self._home.path, error.strerror)
             return
-        self._server = await asyncio.get_running_loop().create_unix_server(
+        # `create_unix_server` would try to inspect the path of the socket, which is no longer valid.
+        self._server = await asyncio.get_running_loop().create_server(
             lambda: HeldRequest(self._admit, self._forget), sock=listener, backlog=BACKLOG
         )
 
