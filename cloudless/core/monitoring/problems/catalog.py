@@ -102,7 +102,7 @@ _CONDITIONS = (
         "Docker's firewall rules are missing, for example after `nft flush ruleset`."),
     ProblemKind(DOCKER_SNAP, WARNING, "Docker is installed as a snap, which cannot mount volumes or folders."),
     ProblemKind(STANDBY_DOWNLOAD_FAILED, WARNING,
-        "The node has a standby, but cannot download an image or folder that it needs after a failover."),
+        "The node cannot download an image or folder that it needs for a failover or a move."),
     ProblemKind("docker-loopback-binding", WARNING,
         "Docker binds container ports to the loopback address, and the node runs in plain mode."),
     ProblemKind(node_condition.PROXY_DOWN, ERROR, "The node's proxy is not running."),
