@@ -22,7 +22,7 @@ def name_markers(held: Iterable[str], expired: Iterable[str]) -> dict[str, str]:
 
 
 def load_gap_ages_s(home: ProxyDirectory) -> dict[str, float]:
-    """Return the age of each gap that began since the host booted. It is infinite if the hold has ended."""
+    """Return the age of each gap that started since the host booted. It is infinite if the hold has ended."""
     ages_s: dict[str, float] = {}
     with suppress(OSError):
         for path in sorted((home.path / HOLDING).iterdir()):

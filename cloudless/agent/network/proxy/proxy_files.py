@@ -44,7 +44,7 @@ class ProxyFiles:
         )
 
     def _write(self, wanted: Files, hold_end_ms: int) -> tuple[Files, str]:
-        """Each directory is written separately, because a full disk has room for markers but not for other files.
+        """Each directory is written separately, because a full disk accepts markers but no other files.
 
         The markers of holds are created first and removed last. See `require_task`.
         """

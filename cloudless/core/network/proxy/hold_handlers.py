@@ -56,7 +56,7 @@ def hold(route: Route, upstream: str) -> list[Json]:
 
 
 def hold_after_failure(route: Route, upstream: str, attempt: Json, second_attempt: Json) -> Json:
-    """Return a handler that runs `attempt`, and holds the request if a gap began before it reached a task.
+    """Return a handler that runs `attempt`, and holds the request if a gap started before it reached a task.
 
     This happens after a crash, which the agent notices later than Caddy.
     """
