@@ -5,6 +5,7 @@
     challenges/TOKEN   unready/NAME     written by the agent, and checked by Caddy on each request
     holding/NAME       maintenance/ID   more markers of that kind
     pages/             the error pages and maintenance messages of routes
+    hold.sock, hold-until               how Caddy asks the agent about held requests (see `hold_handlers`)
     own/               Caddy's admin socket and logs
     output             Caddy's standard output and standard error, such as crash messages
     ports              the automatically chosen ports, if none are configured
