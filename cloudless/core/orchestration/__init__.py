@@ -16,7 +16,7 @@ Terms, in the order in which they appear in the code::
     generation         a version of a workload's template; an outdated task has an older generation
     rollout            the transition to a new template; its progress is stored, so that a new leader can resume it
     RolloutLimits      the steps that a rollout currently permits, and the slots that it holds back
-    SlotReconciler     decides for each slot which tasks stop (`stop_planner`) and which tasks start
+    SlotReconciler     decides for each slot which tasks stop (`stop_planner`) and which start (`start_planner`)
     StartRequest       a task to start, with the reason
     OutgoingTask       a task that must be replaced
     Template           the specification of a new task
