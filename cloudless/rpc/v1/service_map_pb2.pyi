@@ -243,6 +243,7 @@ class MapEntry(_message.Message):
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
     EARLIER_ROUTE_PORTS_FIELD_NUMBER: _builtins.int
     STARTS_GAP_FIELD_NUMBER: _builtins.int
+    IS_FAILING_OVER_FIELD_NUMBER: _builtins.int
     key: _builtins.str
     unsure: _builtins.bool
     silent: _builtins.bool
@@ -254,6 +255,7 @@ class MapEntry(_message.Message):
     prefers_old_tasks: _builtins.bool
     created_at_ms: _builtins.int
     starts_gap: _builtins.bool
+    is_failing_over: _builtins.bool
     @_builtins.property
     def settings(self) -> Global___ServiceMap: ...
     @_builtins.property
@@ -295,10 +297,11 @@ class MapEntry(_message.Message):
         created_at_ms: _builtins.int = ...,
         earlier_route_ports: _abc.Iterable[Global___EarlierRoutePorts] | None = ...,
         starts_gap: _builtins.bool = ...,
+        is_failing_over: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["node", b"node", "service", b"service", "settings", b"settings", "stopping", b"stopping", "task", b"task", "unready_task", b"unready_task"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "declared_ports", b"declared_ports", "earlier_route_ports", b"earlier_route_ports", "generation", b"generation", "key", b"key", "node", b"node", "prefers_old_tasks", b"prefers_old_tasks", "replica", b"replica", "service", b"service", "service_key", b"service_key", "settings", b"settings", "silent", b"silent", "starts_gap", b"starts_gap", "stopping", b"stopping", "task", b"task", "trial_generation", b"trial_generation", "trusted", b"trusted", "unready_task", b"unready_task", "unsure", b"unsure", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "declared_ports", b"declared_ports", "earlier_route_ports", b"earlier_route_ports", "generation", b"generation", "is_failing_over", b"is_failing_over", "key", b"key", "node", b"node", "prefers_old_tasks", b"prefers_old_tasks", "replica", b"replica", "service", b"service", "service_key", b"service_key", "settings", b"settings", "silent", b"silent", "starts_gap", b"starts_gap", "stopping", b"stopping", "task", b"task", "trial_generation", b"trial_generation", "trusted", b"trusted", "unready_task", b"unready_task", "unsure", b"unsure", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -210,6 +210,8 @@ class MapAssembly:
 
     def _list_outgoing(self, key: str) -> list[MapEntry]:
         """Return the entries of a service's tasks that are being stopped on purpose, on responsive nodes."""
+        if (service := self._received.get(key)) is not None and service.is_failing_over:
+            return []
         entries = (entry for entry in self._stopping.values() if entry.starts_gap and entry.service_key == key)
         responsive = (entry for entry in entries if entry.stopping and entry.stopping.node_id not in self._unresponsive)
         return sorted(responsive, key=lambda entry: entry.key)

@@ -44,7 +44,8 @@ class MapEntry(Evolving):
 
     `stopping` is a task that was asked to stop or to restart and may still have connections. Its entry has a separate
     key, because agents wait for the removal of the task's regular entry before they stop the task. `starts_gap` means
-    that the stop is planned and the task has a volume (see `planned_gaps`).
+    that the stop is planned and the task has a volume (see `planned_gaps`). A failover from a reachable node stops
+    tasks in the same way, so their service has `is_failing_over`.
 
     A running task that is not ready is stored in `unready_task` instead of `task`, so that older agents ignore it.
 
@@ -72,6 +73,7 @@ class MapEntry(Evolving):
     created_at_ms: int = 0
     earlier_route_ports: tuple[EarlierRoutePorts, ...] = ()
     starts_gap: bool = False
+    is_failing_over: bool = False
 
     @property
     def gone(self) -> bool:

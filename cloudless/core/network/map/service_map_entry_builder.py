@@ -22,6 +22,7 @@ from cloudless.core.model import (
     RolloutRecord,
     RolloutStrategy,
     ServicePort,
+    SwitchKind,
     TaskDesired,
     TaskState,
     VolumeRecord,
@@ -55,6 +56,8 @@ from cloudless.core.network.service_map import MappedNode, MappedPort, MappedSer
 from cloudless.core.network.settings import encryption_of, is_proxy_node, network_of
 from cloudless.core.tasks.discovered_ports import discovers_ports, list_discovered
 from cloudless.core.versions import has_reached
+from cloudless.core.volumes.standby_state import find_switch
+from cloudless.core.volumes.writers import list_mounting_tasks
 
 if TYPE_CHECKING:
     from cloudless.core.state.cluster_view import Task, View
@@ -262,7 +265,15 @@ def derive_service(view: View, namespace: str, name: str) -> MapEntry:
         declared_ports=record.spec.ports,
         prefers_old_tasks=record.spec.rollout.prefer_start_first,
         earlier_route_ports=tuple(list_earlier_route_ports(view, record)),
+        is_failing_over=_is_failing_over(view, record),
     )
+
+
+def _is_failing_over(view: View, record: WorkloadRecord) -> bool:
+    volumes = (entry.record for ref, entry in view.entries_of(VolumeRecord).items() if ref[0] == record.namespace)
+    leaving = (volume for volume in volumes if (switch := find_switch(volume)) and switch.kind is SwitchKind.FAILOVER)
+    writers = (task for volume in leaving for task in list_mounting_tasks(view, [volume]))
+    return any(task.desired.workload == record.name for task in writers)
 
 
 def _should_run(record: WorkloadRecord) -> bool:

@@ -5,7 +5,20 @@ from dataclasses import replace
 import pytest
 
 from cloudless.core import keys
-from cloudless.core.model import Desired, NodeCondition, Port, PortProtocol, Route, ServiceSpec, TaskState, Volume
+from cloudless.core.model import (
+    Desired,
+    NodeCondition,
+    Port,
+    PortProtocol,
+    Route,
+    ServiceSpec,
+    SwitchKind,
+    SwitchPhase,
+    TaskState,
+    Volume,
+    VolumeRecord,
+    VolumeSwitch,
+)
 from cloudless.core.model.node_condition import SHUTTING_DOWN
 from cloudless.core.model.start_order import StartAfter
 from cloudless.core.network.map.local_task_endpoints import derive_local_stop
@@ -99,13 +112,35 @@ def test_a_shutdown_of_the_host_holds_the_site_once_the_task_is_interrupted():
         pytest.param({"state": TaskState.BACKOFF}, {}, id="crash"),
         pytest.param({"ready": False}, {}, id="failing health check"),
         pytest.param({"ready": False}, {"desired": Desired.STOPPED}, id="already down"),
-        pytest.param({}, {"desired": Desired.STOPPED, "given_up": True}, id="failover"),
+        pytest.param({}, {"desired": Desired.STOPPED, "given_up": True}, id="given up"),
     ],
 )
 def test_a_failure_holds_nothing(status, fields):
     site = Site()
     site.put_db("old", status, **fields)
     assert (site.list_held(), site.list_backends()) == ([], [])
+
+
+@pytest.mark.parametrize(
+    ("kind", "phase", "expected"),
+    [
+        (SwitchKind.FAILOVER, SwitchPhase.STOPPING, ([], [], set())),
+        (SwitchKind.FAILOVER, SwitchPhase.COMPLETED, (["web"], ["old"], {"old"})),
+        (SwitchKind.CONVERT, SwitchPhase.STOPPING, (["web"], ["old"], {"old"})),
+    ],
+)
+def test_a_failover_from_a_reachable_node_does_not_wait_for_the_site(kind, phase, expected):
+    """On a disk that has failed, a database can stay ready while the requests of its site hang."""
+    site = Site()
+    site.put_db("old", volume_ids={"data": "v1"})
+    switch = VolumeSwitch(order="o1", kind=kind, phase=phase, node_id="n2")
+    volume = VolumeRecord(namespace="default", name="db.data.0", id="v1", node_id="n1", switch=switch)
+    site.cluster.put(keys.volume("default", volume.name), volume)
+    site.build()
+    stopped = desired("old", workload="db", spec=STATEFUL, desired=Desired.STOPPED, volume_ids={"data": "v1"})
+    site.cluster.put(keys.task_desired("old"), stopped)
+    site.assembly.apply_local_stop("old", derive_local_stop(local("old", desired=stopped), HOST))
+    assert (site.list_held(), site.list_backends(), site.assembly.list_needed_tasks(["web"], {DB})) == expected
 
 
 def test_a_stop_on_an_unreachable_node_holds_nothing():
