@@ -23,8 +23,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from loguru import logger
-
 from cloudless.adapters.host.durable_files import write_durably
 from cloudless.core.network.proxy.caddy_config_snippets import (
     ADMIN_SOCKET,
@@ -72,15 +70,6 @@ class ProxyDirectory:
         if not (stat.S_ISREG(status.st_mode) and is_writable):
             raise PermissionError(f"{path} is not a file that Caddy can write; delete it")
 
-    def sync_directories(self, directories: Mapping[str, Mapping[str, str]]) -> None:
-        """Raises OSError, except for pages, which have a built-in fallback and must not block the other files."""
-        self.prepare()
-        for directory, files in directories.items():
-            if directory != PAGES:
-                self.sync_files(directory, files)
-        if PAGES in directories:
-            self._sync_pages(directories[PAGES])
-
     def sync_files(self, directory: str, files: Mapping[str, str]) -> None:
         """Replace the files in a subdirectory of Caddy's working directory with `files`. Raises OSError.
 
@@ -95,19 +84,14 @@ class ProxyDirectory:
                 staged.chmod(0o644)
                 staged.replace(path)
 
-    def _sync_pages(self, pages: Mapping[str, str]) -> None:
+    def sync_pages(self, pages: Mapping[str, str]) -> None:
+        """Raises OSError. The outdated pages have been removed in that case, so Caddy serves its built-in ones."""
         try:
             self.sync_files(PAGES, pages)
-        except OSError as error:
-            logger.warning(
-                "the proxy uses built-in error pages, because it cannot write to {}: {}",
-                self.path / PAGES,
-                error.strerror,
-            )
-            with suppress(OSError):  # An outdated page or message must not be shown.
-                self.sync_files(
-                    PAGES, {name: text for name, text in pages.items() if _has_content(self.path / PAGES / name, text)}
-                )
+        except OSError:
+            current = {name: text for name, text in pages.items() if _has_content(self.path / PAGES / name, text)}
+            self.sync_files(PAGES, current)
+            raise
 
     def load_failed_version(self) -> str:
         with suppress(OSError):

@@ -18,6 +18,7 @@ from cloudless.core.network.error_pages import (
     render_error_page,
     render_maintenance_page,
 )
+from cloudless.core.network.proxy.caddy_config_snippets import PAGES as PAGE_DIRECTORY
 from cloudless.core.network.proxy.config import HEALTH_PATH
 from cloudless.core.network.proxy.request_log import REQUEST_LOG
 from cloudless.core.network.service_map import MappedMaintenance
@@ -234,7 +235,7 @@ async def test_pages_and_maintenance_change_without_a_reload(node, monkeypatch):
     assert (reloads, node.told.proxy_fault) == ([], "")
 
 
-async def test_a_full_disk_leads_to_the_built_in_responses(node, monkeypatch):
+async def test_a_full_disk_leads_to_the_built_in_responses_until_it_has_room(node, monkeypatch):
     def write_only_empty_files(path, content, write_bytes=Path.write_bytes):
         if content:
             raise OSError(errno.ENOSPC, "No space left on device")
@@ -250,6 +251,10 @@ async def test_a_full_disk_leads_to_the_built_in_responses(node, monkeypatch):
         (503, render_error_page(reloads=True)),
     ]
     assert node.told.proxy_fault == ""
+    monkeypatch.undo()
+    wanted_names = node.proxy._page_files[PAGE_DIRECTORY].keys()
+    await until(lambda: {path.name for path in (node.home.path / PAGE_DIRECTORY).iterdir()} == wanted_names)
+    assert (await send(node, "GET", "/down/custom")).text == "<p>new</p>"
 
 
 async def test_the_request_log_counts_error_pages_but_not_maintenance(node):

@@ -7,23 +7,29 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
+from loguru import logger
+
 from cloudless.adapters.caddy.hold_markers import add_markers
 from cloudless.adapters.caddy.proxy_directory import ProxyDirectory
 from cloudless.agent.state.bounded_writes import CacheWriter
-from cloudless.core.network.proxy.caddy_config_snippets import HOLDING
+from cloudless.core.network.proxy.caddy_config_snippets import HOLDING, PAGES
 
 Files = dict[str, dict[str, str]]
 """The contents of files, by directory and name."""
 
 
 class ProxyFiles:
-    """`written` contains the directories that are up to date. `error` describes the last failure, or is empty."""
+    """`written` contains the directories that are up to date. `error` describes the last failure, or is empty.
+
+    Pages have a built-in fallback, so they count as written after a failure. Every flush still retries them.
+    """
 
     def __init__(
         self, home: ProxyDirectory, list_wanted: Callable[[], Files], find_hold_end_ms: Callable[[], int]
     ) -> None:
         self.written: Files = {}
         self.error = ""
+        self._lacks_pages = False
         self._home = home
         self._list_wanted = list_wanted
         self._find_hold_end_ms = find_hold_end_ms
@@ -34,7 +40,7 @@ class ProxyFiles:
         self._writer.request()
 
     async def flush(self) -> None:
-        if self._list_wanted() != self.written:
+        if self._lacks_pages or self._list_wanted() != self.written:
             await self._writer.flush()
 
     async def _sync(self) -> None:
@@ -54,7 +60,11 @@ class ProxyFiles:
                 add_markers(self._home, wanted[HOLDING], hold_end_ms)
         for directory in sorted(wanted, key=lambda name: name == HOLDING):
             try:
-                self._home.sync_directories({directory: wanted[directory]})
+                self._home.prepare()
+                if directory == PAGES:
+                    self._write_pages(wanted[directory])
+                else:
+                    self._home.sync_files(directory, wanted[directory])
                 written[directory] = wanted[directory]
             except OSError as error:
                 message = (
@@ -62,3 +72,14 @@ class ProxyFiles:
                     f"{error.strerror}"
                 )
         return written, message
+
+    def _write_pages(self, pages: dict[str, str]) -> None:
+        try:
+            self._home.sync_pages(pages)
+        except OSError as error:
+            if not self._lacks_pages:
+                path = self._home.path / PAGES
+                logger.warning("the proxy uses built-in error pages until {} is writable: {}", path, error.strerror)
+            self._lacks_pages = True
+        else:
+            self._lacks_pages = False
