@@ -16,6 +16,7 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.core import feature_gates
+from cloudless.core.compose.page_sources import restore_page_sources
 from cloudless.core.compose.releases.services import as_started, get_service_name
 from cloudless.core.compose.resolve.interpolation import escape_values
 from cloudless.core.compose_labels import EDITS_ANNOTATION
@@ -55,12 +56,13 @@ def build_compose_fragment(before: WorkloadRecord, after: WorkloadRecord) -> dic
     """Return the settings to put into a Compose file so that it keeps an edit. Removed variables are not included."""
     old, new = before.spec, after.spec
     has_new_routes = old.service.routes != new.service.routes
+    routes = restore_page_sources(to_manifest(after)["spec"].get("ingress", []), after.annotations)
     settings = {
         "image": old.image != new.image and new.image,
         "deploy": old.replicas != new.replicas and {"replicas": new.replicas},
         "environment": {name: value for name, value in new.env.items() if old.env.get(name) != value},
         "expose": [str(port.container_port or port.host_port) for port in new.ports if port not in old.ports],
-        "x-cloudless": has_new_routes and {"ingress": to_manifest(after)["spec"].get("ingress", [])},
+        "x-cloudless": has_new_routes and {"ingress": routes},
     }
     changed = {key: escape_values(value) for key, value in settings.items() if value}
     return {"services": {get_service_name(after): changed}} if changed else {}

@@ -28,6 +28,7 @@ class ManifestDraft:
         self.node_mounts: list[tuple[ComposeSetting, str]] = []
         self.bound_paths: list[str] = []
         self.inferred_hostname = ""
+        self.page_sources: dict[str, str] = {}
         self.replaced: dict[str, object] = {}
 
     def __getitem__(self, key: str) -> ComposeSetting:

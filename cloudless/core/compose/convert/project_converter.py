@@ -53,6 +53,7 @@ from cloudless.core.compose.convert.traefik.routes import RouterConverter
 from cloudless.core.compose.convert.unsupported_keys import report_unsupported_keys
 from cloudless.core.compose.convert.warnings import list_warnings
 from cloudless.core.compose.names import to_object_name
+from cloudless.core.compose.page_sources import annotate_page_sources
 from cloudless.core.compose.project import Project
 from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.manifest.document import parse_manifest
@@ -185,6 +186,7 @@ def _build_manifest(
     draft.overlay(omit_route_options(draft["x-cloudless"]))
     declare_routed_ports(draft)
     convert_route_options(draft, facts, prerequisites)
+    annotations |= annotate_page_sources(draft.page_sources)
     metadata = {"name": draft.name, "namespace": namespace, "labels": {PROJECT_LABEL: namespace}}
     manifest = {
         "apiVersion": "cloudless/v1",

@@ -13,6 +13,7 @@ from typing import Any, Protocol
 
 from cloudless.core.compose.convert.network_features.route_options import SERVICE_ROUTE_OPTIONS
 from cloudless.core.compose.edited_settings import WorkloadEdit
+from cloudless.core.compose.page_sources import restore_page_sources
 from cloudless.core.compose.resolve.dotenv import remove_variable, set_variable
 from cloudless.core.compose.resolve.interpolation import escape_values, list_references
 from cloudless.core.compose.self_contained.inputs_and_outputs import (
@@ -149,9 +150,10 @@ class _ServiceEditor:
     def _list_generated_routes(self) -> list[Any]:
         """Omit the options that the service sets for all of its routes, so that they continue to apply."""
         inherited = [key for key in SERVICE_ROUTE_OPTIONS if self._read("x-cloudless", key) is not None]
+        annotations = self._manifest["metadata"]["annotations"]
         return [
             route if isinstance(route, str) else {key: value for key, value in route.items() if key not in inherited}
-            for route in self._manifest["spec"].get("ingress", [])
+            for route in restore_page_sources(self._manifest["spec"].get("ingress", []), annotations)
         ]
 
     def _expose_routed_ports(self, spec: WorkloadSpec) -> None:

@@ -9,12 +9,14 @@ from cloudless.client.compose.conversion_inputs import collect_file_facts
 from cloudless.client.compose.project_loader import load_project
 from cloudless.client.compose.project_options import ProjectOptions
 from cloudless.client.compose.project_resources import read_values
+from cloudless.core.compose.console_edits import build_compose_fragment
 from cloudless.core.compose.plan.conversion import convert, select_services
 from cloudless.core.compose.project import format_path
 from cloudless.core.keys import Kind
 from cloudless.core.manifest import parse_manifest
 from cloudless.core.model import PreviewRecord
 from cloudless.core.network.error_pages import PAGE_BYTES_MAX
+from tests.harness.builders import build_workload
 
 PAGE = "\ufeff<style>p{color:red}</style><p>Grüße: ${PRICE} $$ {env.HOME}</p>".encode()
 PREVIEW = PreviewRecord(namespace="shop--pr-1", project="shop", name="pr-1", host="pr-1.preview.test")
@@ -63,6 +65,18 @@ def test_the_options_of_a_service_apply_to_routes_that_forward_and_have_no_value
     assert list_options(conversion) == [(60, PAGE), (0, ""), (None, "")]
 
 
+@pytest.mark.parametrize("page", ["./error.html", "../error.html", "file", "shared", "stored"])
+def test_the_compose_text_for_a_console_edit_refers_to_the_page_like_the_file(folder, page):
+    (folder.parent / "error.html").write_bytes(PAGE)
+    top = "configs: {file: {file: error.html}, shared: {external: true, name: company}}"
+    manifest = convert_web(folder, f"x-cloudless: {{errorPage: {page}, ingress: [a.test]}}", top=top).manifests["web"]
+    edited = replace(
+        build_workload(), spec=parse_manifest(manifest).spec, annotations=manifest["metadata"]["annotations"]
+    )
+    (route,) = build_compose_fragment(build_workload(), edited)["services"]["web"]["x-cloudless"]["ingress"]
+    assert route["errorPage"] == page
+
+
 def test_routes_from_traefik_labels_share_one_page(folder):
     conversion = convert_web(folder, LABELS, "x-cloudless: {hold_timeout: '${UNSET:-0}', errorPage: ./error.html}")
     assert list_options(conversion) == [(0, PAGE), (0, PAGE)]
@@ -84,10 +98,11 @@ def test_a_path_is_relative_to_the_file_that_contains_it(folder):
     assert list_options(conversion) == [(None, b"<p>base</p>")] * 2
 
 
-def test_only_the_content_of_a_page_changes_the_manifest(folder):
+def test_only_the_content_of_a_page_changes_the_spec(folder):
     first = convert_web(folder, LABELS, "x-cloudless: {errorPage: error.html}")
     (folder / "error.html").rename(folder / "renamed.html")
-    assert convert_web(folder, LABELS, "x-cloudless: {errorPage: renamed.html}").manifests == first.manifests
+    renamed = convert_web(folder, LABELS, "x-cloudless: {errorPage: renamed.html}")
+    assert renamed.manifests["web"]["spec"] == first.manifests["web"]["spec"]
     (folder / "renamed.html").write_bytes(b"<p>".ljust(PAGE_BYTES_MAX))
     changed = convert_web(folder, LABELS, "x-cloudless: {errorPage: renamed.html}")
     assert not changed.rejected

@@ -7,6 +7,7 @@ its content (see `core.network.error_pages`).
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from posixpath import relpath
 from typing import Any
 
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
@@ -45,12 +46,12 @@ def convert_route_options(draft: ManifestDraft, facts: DeploymentFacts, prerequi
     routes = [_expand(route) for route in written] if isinstance(written, list) else []
     for entry in extension["ingress"] if routes else ():
         if isinstance(entry.value, Mapping) and "errorPage" in entry.value:
-            routes[int(entry.key)]["errorPage"] = _store_page(entry["errorPage"], facts, prerequisites)
+            routes[int(entry.key)]["errorPage"] = _convert_page(draft, entry["errorPage"], facts, prerequisites)
     forwarding = [route for route in routes if isinstance(route, dict) and route.get("redirect") is None]
     if forwarding:
         defaults = {
             "holdTimeout": _check_hold_timeout(extension["holdTimeout"]),
-            "errorPage": _store_page(extension["errorPage"], facts, prerequisites),
+            "errorPage": _convert_page(draft, extension["errorPage"], facts, prerequisites),
         }
         for route in forwarding:
             route |= {key: value for key, value in defaults.items() if value is not None and key not in route}
@@ -80,6 +81,23 @@ def _check_hold_timeout(setting: ComposeSetting) -> object:
     for problem in problems.found():
         setting.reject(problem.message)
     return None if problems.found() else setting.value
+
+
+def _convert_page(
+    draft: ManifestDraft, setting: ComposeSetting, facts: DeploymentFacts, prerequisites: Prerequisites
+) -> str | None:
+    name = _store_page(setting, facts, prerequisites)
+    if name is not None and name != setting.value:
+        draft.page_sources[name] = _format_source(setting.value, setting.report.project)
+    return name
+
+
+def _format_source(page: str, project: Project) -> str:
+    """A relative path is the same in every checkout."""
+    if not _is_path(page):
+        return page
+    path = relpath(page, project.directory)
+    return path if path.startswith("../") else f"./{path}"
 
 
 def _store_page(setting: ComposeSetting, facts: DeploymentFacts, prerequisites: Prerequisites) -> str | None:
