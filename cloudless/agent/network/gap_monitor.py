@@ -1,7 +1,7 @@
 """End each planned gap (`core.network.map.planned_gaps`) when its service accepts connections again.
 
 A task without a readiness probe is ready as soon as it starts, so readiness alone would release the held requests
-before a database listens.
+before a database listens. It is enough only for a service whose old task did not listen either, such as a worker.
 """
 
 from __future__ import annotations
@@ -60,7 +60,8 @@ class GapMonitor:
 
     async def _watch(self, key: str) -> None:
         started_s = self._clock.monotonic_s()
-        while key in self._assembly.gaps and not await self._is_serving(key):
+        was_listening = await self._was_listening(key)
+        while key in self._assembly.gaps and not await self._is_back(key, was_listening=was_listening):
             age_s = self._clock.monotonic_s() - started_s
             if age_s >= GAP_MAX_S:
                 break
@@ -74,7 +75,17 @@ class GapMonitor:
         self._drained.discard(key)
         self._applier.record_change()
 
-    async def _is_serving(self, key: str) -> bool:
+    async def _is_back(self, key: str, *, was_listening: bool) -> bool:
+        service = self._assembly.get_built_service(key)
+        if service is None or all(task.doubtful for task in service.tasks):
+            return False
+        return not was_listening or await self._is_listening(list_tcp_endpoints(service), CLOSE_WAIT_S)
+
+    async def _was_listening(self, key: str) -> bool:
+        """The old task runs until this node has applied the gap. If it has already exited, assume that it listened."""
         service = self._assembly.get_built_service(key)
         endpoints = list_tcp_endpoints(service) if service is not None else []
-        return any(await asyncio.gather(*(self._connect(host, port, CLOSE_WAIT_S) for host, port in endpoints)))
+        return not endpoints or await self._is_listening(endpoints, 0.0)
+
+    async def _is_listening(self, endpoints: Iterable[tuple[str, int]], close_wait_s: float) -> bool:
+        return any(await asyncio.gather(*(self._connect(host, port, close_wait_s) for host, port in endpoints)))

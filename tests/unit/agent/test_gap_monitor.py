@@ -37,7 +37,7 @@ def is_held(network):
 
 
 @asynccontextmanager
-async def open_gap(listening=()):
+async def open_gap(listening=((HOST, 20000),)):
     """Yield a network whose database has been asked to stop, and in which only the `listening` ports are open."""
 
     async def connect(host, port, close_wait_s):
@@ -81,7 +81,7 @@ async def test_the_stop_signal_of_a_failover_does_not_wait():
 
 @virtually
 async def test_the_hold_lasts_until_a_ready_task_listens_and_the_other_nodes_know_it():
-    listening = set()
+    listening = {(HOST, 20000)}
     async with open_gap(listening) as network:
         network.after_step(replace(OLD, state=TaskState.STOPPED))
         network.after_step(NEW)
@@ -91,6 +91,17 @@ async def test_the_hold_lasts_until_a_ready_task_listens_and_the_other_nodes_kno
         await asyncio.sleep(SETTLE_S - 0.1)
         assert is_held(network)
         await asyncio.sleep(0.4)
+        assert not is_held(network)
+
+
+@virtually
+async def test_the_hold_for_a_service_that_never_listened_ends_when_it_is_ready():
+    async with open_gap(listening=()) as network:
+        network.after_step(replace(OLD, state=TaskState.STOPPED))
+        await asyncio.sleep(5)
+        assert is_held(network)
+        network.after_step(NEW)
+        await asyncio.sleep(1)
         assert not is_held(network)
 
 

@@ -30,9 +30,9 @@ def is_stateful_server(desired: TaskDesired, ports: Mapping[str, int]) -> bool:
 
 
 def list_tcp_endpoints(service: MappedService) -> list[tuple[str, int]]:
-    """Return the host and the port number of each TCP port of the service's ready tasks on responsive nodes."""
+    """Return the host and the port number of each TCP port of the service's backends on responsive nodes."""
     names = [port.name for port in service.ports if port.protocol is PortProtocol.TCP]
-    tasks = (task for task in service.tasks if not task.doubtful)
+    tasks = (task for task in service.backends if not task.doubtful)
     return [(task.host, task.ports[name]) for task in tasks for name in names if name in task.ports]
 
 
