@@ -17,6 +17,8 @@ from cloudless.client.operations.nodes import get_node
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.operations.workloads.queries import list_workloads
+from cloudless.client.operations.workloads.rollouts import get_rollout
+from cloudless.client.operations.workloads.wait_causes import WaitCauses
 from cloudless.client.transport.pagination import pages
 from cloudless.client.transport.rpc_catalog import LIST_NODES, UPDATE_NODE
 from cloudless.client.transport.sync_client import Client
@@ -26,7 +28,7 @@ from cloudless.core.monitoring.loss_report import MOVES, LossReport
 from cloudless.core.orchestration.condition_evictions import stays_for_reboot
 from cloudless.core.state.cluster_view import Task
 from cloudless.core.text.qualified_names import qualified
-from cloudless.errors import Conflict
+from cloudless.errors import Conflict, NotFound
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest, Node, UpdateNodeRequest
 from cloudless.rpc.v1.what_if_pb2 import VolumeOutcome
 
@@ -90,9 +92,11 @@ def evacuate_node(client: Client, node_id: str, baseline: Baseline, timeout_s: f
     candidates = {(volume.namespace, volume.name): [volume.to_node_id] for volume in volumes}
     move_volumes_away(client, node_id, candidates, timeout_s)
     leaving = {task.id for task in predict_effects(client, node_id).moving if task.observed and task.observed.ready}
+    causes = WaitCauses(timeout_s, outlook=f"node {node_id} has not been rebooted")
 
     def poll() -> tuple[bool, None, Mapping[str, str]]:
-        pending = _list_pending_work(client, node_id, leaving) or select_new(list_workload_defects(client), baseline)
+        pending = _list_pending_work(client, node_id, leaving, causes)
+        pending = pending or select_new(list_workload_defects(client), baseline)
         return not pending, None, pending
 
     wait_for(poll, timeout_s, f"ready for the reboot: node {node_id}")
@@ -141,13 +145,24 @@ def _mark_node(client: Client, node_id: str) -> None:
         client.call(UPDATE_NODE, UpdateNodeRequest(node_id=node_id, cordoned=True, set_labels=labels))
 
 
-def _list_pending_work(client: Client, node_id: str, leaving: set[str]) -> dict[str, str]:
-    pending = {
-        f"task {task.id}": "its run has not finished" if task.desired.run else f"it has not left node {node_id} yet"
-        for task in list_live_tasks(client, node_id)
-        if task.desired.run or task.id in leaving
-    }
+def _list_pending_work(client: Client, node_id: str, leaving: set[str], causes: WaitCauses) -> dict[str, str]:
+    pending = {}
+    for task in list_live_tasks(client, node_id):
+        if task.desired.run:
+            pending[f"task {task.id}"] = "its run has not finished"
+        elif task.id in leaving:
+            pending[f"task {task.id}"] = _explain_delay(client, task, causes)
     for volume in list_volumes(client):
         if volume.state in ("MOVING", "RESTORING") and node_id in (volume.node_id, volume.move.node_id):
             pending[f"volume {qualified(volume.namespace, volume.name)}"] = f"its state is {volume.state}"
     return pending
+
+
+def _explain_delay(client: Client, task: Task, causes: WaitCauses) -> str:
+    """Raises WaitTimeout if the task cannot leave its node unless a user acts."""
+    progress = f"it has not left node {task.desired.node_id} yet"
+    try:
+        rollout = get_rollout(client, task.desired.namespace, task.desired.workload)
+    except NotFound:  # The workload was deleted.
+        return progress
+    return causes.check(rollout, progress)
