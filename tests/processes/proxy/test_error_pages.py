@@ -11,6 +11,7 @@ import pytest
 import pytest_asyncio
 from aiohttp import web
 
+from cloudless.agent.network.proxy.maintenance_report import PENDING
 from cloudless.core.model import ForwardAuth
 from cloudless.core.network.error_pages import (
     PAGE_BYTES_MAX,
@@ -251,7 +252,9 @@ async def test_a_full_disk_leads_to_the_built_in_responses_until_it_has_room(nod
         (503, render_error_page(reloads=True)),
     ]
     assert node.told.proxy_fault == ""
+    await until(lambda: node.told.maintenance_digest == PENDING)
     monkeypatch.undo()
+    await until(lambda: node.told.maintenance_digest != PENDING)
     wanted_names = node.proxy._page_files[PAGE_DIRECTORY].keys()
     await until(lambda: {path.name for path in (node.home.path / PAGE_DIRECTORY).iterdir()} == wanted_names)
     assert (await send(node, "GET", "/down/custom")).text == "<p>new</p>"

@@ -21,21 +21,24 @@ class MaintenanceReport:
         self.digest = ""
         self._wanted_digest = ""
         self._wanted_files: Files = {}
+        self._has_message = False
         self._wanted_ranges: set[tuple[str, tuple[str, ...]]] = set()
 
     def expect(self, services: ServiceMap, plan: tuple[Item, ...], files: Files) -> None:
         closed = {f"{service.namespace}/{service.name}" for service in services.services if service.maintenance}
         self._wanted_digest = digest_services(services.services) if plan else ""
         self._wanted_files = files
+        self._has_message = any(service.maintenance and service.maintenance.message for service in services.services)
         self._wanted_ranges = {entry for entry in _list_ranges(plan) if entry[0] in closed}
 
-    def update(self, loaded: tuple[Item, ...], written: Files) -> bool:
+    def update(self, loaded: tuple[Item, ...], written: Files, *, lacks_pages: bool) -> bool:
         """Return whether the digest has changed."""
         if self.digest == self._wanted_digest:
             return False
         has_files = all(written.get(name, {}) == self._wanted_files.get(name, {}) for name in (MAINTENANCE, PAGES))
-        previous = self.digest
-        self.digest = self._wanted_digest if has_files and self._wanted_ranges <= _list_ranges(loaded) else PENDING
+        lacks_message = lacks_pages and self._has_message
+        is_applied = has_files and not lacks_message and self._wanted_ranges <= _list_ranges(loaded)
+        previous, self.digest = self.digest, self._wanted_digest if is_applied else PENDING
         return self.digest != previous
 
 

@@ -278,7 +278,9 @@ class Proxy:
         if status != (self._fault, self._ports, self._conditions, self._console_host):
             self._fault, self._ports, self._conditions, self._console_host = status
             self._on_changed()
-        if self._maintenance.update(self._supervisor.loaded, self._writer.written):
+        if self._maintenance.update(
+            self._supervisor.loaded, self._writer.written, lacks_pages=self._writer.lacks_pages
+        ):
             self._on_changed()
 
 

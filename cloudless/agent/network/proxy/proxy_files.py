@@ -21,7 +21,8 @@ Files = dict[str, dict[str, str]]
 class ProxyFiles:
     """`written` contains the directories that are up to date. `error` describes the last failure, or is empty.
 
-    Pages have a built-in fallback, so they count as written after a failure. Every flush still retries them.
+    Pages have a built-in fallback, so they count as written after a failure. `lacks_pages` is then true, and every
+    flush retries them.
     """
 
     def __init__(
@@ -29,7 +30,7 @@ class ProxyFiles:
     ) -> None:
         self.written: Files = {}
         self.error = ""
-        self._lacks_pages = False
+        self.lacks_pages = False
         self._home = home
         self._list_wanted = list_wanted
         self._find_hold_end_ms = find_hold_end_ms
@@ -40,7 +41,7 @@ class ProxyFiles:
         self._writer.request()
 
     async def flush(self) -> None:
-        if self._lacks_pages or self._list_wanted() != self.written:
+        if self.lacks_pages or self._list_wanted() != self.written:
             await self._writer.flush()
 
     async def _sync(self) -> None:
@@ -77,9 +78,9 @@ class ProxyFiles:
         try:
             self._home.sync_pages(pages)
         except OSError as error:
-            if not self._lacks_pages:
+            if not self.lacks_pages:
                 path = self._home.path / PAGES
                 logger.warning("the proxy uses built-in error pages until {} is writable: {}", path, error.strerror)
-            self._lacks_pages = True
+            self.lacks_pages = True
         else:
-            self._lacks_pages = False
+            self.lacks_pages = False
