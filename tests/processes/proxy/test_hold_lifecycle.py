@@ -201,7 +201,10 @@ async def test_a_restriction_reloads_at_once_and_no_held_request_skips_it(node, 
     assert not node.bodies["unchecked"]
 
 
-async def test_a_release_that_changes_the_route_and_its_port_in_a_gap_fails_no_request(node):
+async def test_a_release_that_changes_the_route_and_its_port_in_a_gap_fails_no_request(node, monkeypatch):
+    async def prepare_slowly(*, has_gaps):
+        await asyncio.sleep(0.2)
+
     def release(ports):
         changed = web(ports, replace(APP, port="next", request_headers={"Release": "2"}))
         tasks = tuple(replace(task, ports={"next": task.ports["http"]}) for task in changed.tasks)
@@ -209,12 +212,14 @@ async def test_a_release_that_changes_the_route_and_its_port_in_a_gap_fails_no_r
 
     new = await start_gap(node)
     before = await hold(node, node.ask(URL, "before"))
+    monkeypatch.setattr(node.proxy._holder, "prepare", prepare_slowly)
     applying = asyncio.create_task(node.apply(release([])))
     during = []
     while not applying.done():
         during.append(asyncio.create_task(node.ask(URL, "during")))
         await asyncio.sleep(0.05)
-    await until(lambda: count_held(node) == 1 + len(during))
+    await until(lambda: count_held(node) == 1 + len(during) or any(request.done() for request in during))
+    assert [request.result() for request in during if request.done()] == []
     after = await hold(node, node.ask(URL, "after"))
     await node.apply(release([new]))
     assert {answer.seen["port"] for answer in (*await before, *await asyncio.gather(*during))} == {new}

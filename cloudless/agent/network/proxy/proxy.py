@@ -109,9 +109,9 @@ class Proxy:
         plan = plan_proxy(services, secrets, self._node_id)
         self._page_files = list_page_files(plan, services, secrets.error_pages)
         self._maintenance.expect(services, plan, self._page_files)
-        has_moved = has_moved_host(self._plan or (), plan)
+        before = self._plan or ()
         if plan != self._plan:
-            self._redirect_held_requests(self._plan or (), plan)
+            self._holder.reject(list_restricted_upstreams(before, plan))
             self._plan = plan
             self._settled.clear()
             self._planned.set()
@@ -121,9 +121,11 @@ class Proxy:
                 self._gaps = list_gaps(services) if plan else {}
                 await self._holder.prepare(has_gaps=bool(self._gaps))
                 self._holder.reject(list_upstreams_in_maintenance(services))
+                if plan != before:  # A request would not wait for a new name whose hold has not started yet.
+                    self._holder.rename(map_renamed_upstreams((*self._supervisor.loaded, *before), plan))
                 self._record_upstreams(list_upstreams(services), secrets.challenges, drained=drained)
                 await self._publish_upstreams()
-        if has_moved and any(self._ports):
+        if has_moved_host(before, plan) and any(self._ports):
             await _wait(self._settled, _MOVE_WAIT_S)
 
     async def run(self) -> None:
@@ -192,10 +194,6 @@ class Proxy:
 
     async def tear_down(self) -> None:
         await self._supervisor.stop()
-
-    def _redirect_held_requests(self, before: tuple[Item, ...], plan: tuple[Item, ...]) -> None:
-        self._holder.reject(list_restricted_upstreams(before, plan))
-        self._holder.rename(map_renamed_upstreams((*self._supervisor.loaded, *before), plan))
 
     def _record_upstreams(
         self, upstreams: dict[str, list[MappedTask]], challenges: Mapping[str, str], *, drained: bool
