@@ -217,6 +217,16 @@ async def test_allowed_clients_bypass_maintenance_but_not_the_access_checks(node
         assert (answer.status, "private" in answer.text) == (status, status == 503), (path, source, forwarded)
 
 
+async def test_an_allowed_address_never_sees_the_page_of_a_new_switch(node):
+    switching = asyncio.create_task(apply(node, MappedMaintenance(allow_from=(f"{OTHER}/32",))))
+    statuses = set()
+    while not switching.done():
+        statuses.add((await browse(node, "/", OTHER)).status)
+        await asyncio.sleep(0.05)
+    assert statuses == {200}
+    assert (await browse(node, "/", OFFICE)).status == 503
+
+
 async def test_a_removed_address_loses_its_access_before_the_reload(node, monkeypatch):
     await apply(node, MappedMaintenance(allow_from=(f"{OTHER}/32",)))
     monkeypatch.setattr("cloudless.adapters.caddy.server.Caddy.reload", lambda *_: asyncio.sleep(0))

@@ -144,6 +144,16 @@ async def test_a_request_that_awaited_a_dependency_is_refused_if_its_own_task_ha
     assert [(answer.status, answer.text) for answer in await held] == [(503, NO_TASK)]
 
 
+async def test_the_requests_of_an_allowed_address_are_held_during_maintenance(node):
+    switch = MappedMaintenance(allow_from=("127.0.0.0/8",))
+    await node.apply(web([await node.start_task()], maintenance=switch))
+    await node.until_served()
+    await node.apply(web([], maintenance=switch))
+    held = await hold(node, node.ask(URL))
+    await node.apply(web([await node.start_task()], maintenance=replace(switch, message="soon")))
+    assert [answer.status for answer in await held] == [200]
+
+
 async def test_held_requests_are_delivered_gradually(node):
     async def record_arrival(request):
         arrivals_s.append(time.monotonic())

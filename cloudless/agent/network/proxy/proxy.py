@@ -5,7 +5,8 @@ downloading, starting or reloading Caddy. `run` does that in the background so t
 combines all changes that arrive in the meantime into one reload.
 
 `apply` waits for the reload only when a host name moves to another workload, because the old tasks are needed until
-then. While requests are held, most reloads are postponed, because Caddy does not retry an earlier request after one.
+then, and when a maintenance switch allows addresses. While requests are held, most reloads are postponed, because Caddy
+does not retry an earlier request after one.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import NodeCondition, NodeNetwork
 from cloudless.core.network.proxy.caddy_config_snippets import CHALLENGES, HOLDING, NODE_UNREADY, TOKEN, UNREADY
 from cloudless.core.network.proxy.error_responses import list_page_files
-from cloudless.core.network.proxy.holds import list_gaps, list_upstreams_in_maintenance
+from cloudless.core.network.proxy.holds import list_gaps, map_maintenance_ranges
 from cloudless.core.network.proxy.plan_changes import (
     can_postpone,
     has_moved_host,
@@ -104,29 +105,22 @@ class Proxy:
         self._ports = (0, 0)
         self._console_host = ""
         self._maintenance = MaintenanceReport()
+        self._maintenance_ranges: dict[str, tuple[str, ...]] = {}
 
     async def apply(self, services: ServiceMap, secrets: ProxySecrets) -> None:
-        plan = plan_proxy(services, secrets, self._node_id)
-        self._page_files = list_page_files(plan, services, secrets.error_pages)
-        self._maintenance.expect(services, plan, self._page_files)
-        before = self._plan or ()
-        if plan != self._plan:
-            self._holder.reject(list_restricted_upstreams(before, plan))
-            self._plan = plan
-            self._settled.clear()
-            self._planned.set()
-        if plan or self._files:
-            drained = is_drained(services, self._node_id)
-            async with self._upstreams_lock:
-                self._gaps = list_gaps(services) if plan else {}
-                await self._holder.prepare(has_gaps=bool(self._gaps))
-                self._holder.reject(list_upstreams_in_maintenance(services))
-                if plan != before:  # A request would not wait for a new name whose hold has not started yet.
-                    self._holder.rename(map_renamed_upstreams((*self._supervisor.loaded, *before), plan))
-                self._record_upstreams(list_upstreams(services), secrets.challenges, drained=drained)
-                await self._publish_upstreams()
-        if has_moved_host(before, plan) and any(self._ports):
+        before, plan = self._plan or (), plan_proxy(services, secrets, self._node_id)
+        page_files, ranges = list_page_files(plan, services, secrets.error_pages), map_maintenance_ranges(services)
+        self._maintenance.expect(services, plan, page_files)
+        # The allowed addresses of a new switch need a reload, and must not see the page in the meantime.
+        served = {item.upstream for item in before if isinstance(item, ServedRoute)} - self._maintenance_ranges.keys()
+        awaits_ranges = any(ranges.get(upstream) for upstream in served)
+        if not awaits_ranges:
+            await self._apply_pages(page_files, ranges)
+        await self._apply_plan(plan, services, secrets)
+        if (awaits_ranges or has_moved_host(before, plan)) and any(self._ports):
             await _wait(self._settled, _MOVE_WAIT_S)
+        if awaits_ranges:
+            await self._apply_pages(page_files, ranges)
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
@@ -194,6 +188,32 @@ class Proxy:
 
     async def tear_down(self) -> None:
         await self._supervisor.stop()
+
+    async def _apply_pages(self, files: Files, ranges: dict[str, tuple[str, ...]]) -> None:
+        """The requests that are held when a maintenance switch changes may come from a client that it excludes."""
+        changed = {upstream for upstream, _ in ranges.items() - self._maintenance_ranges.items()}
+        self._page_files, self._maintenance_ranges = files, ranges
+        if changed and self._files:
+            await self._writer.flush()
+            self._holder.reject(changed)
+
+    async def _apply_plan(self, plan: tuple[Item, ...], services: ServiceMap, secrets: ProxySecrets) -> None:
+        before = self._plan or ()
+        if plan != self._plan:
+            self._holder.reject(list_restricted_upstreams(before, plan))
+            self._plan = plan
+            self._settled.clear()
+            self._planned.set()
+        if not plan and not self._files:
+            return
+        async with self._upstreams_lock:
+            self._gaps = list_gaps(services) if plan else {}
+            await self._holder.prepare(has_gaps=bool(self._gaps))
+            if plan != before:  # A request would not wait for a new name whose hold has not started yet.
+                self._holder.rename(map_renamed_upstreams((*self._supervisor.loaded, *before), plan))
+            drained = is_drained(services, self._node_id)
+            self._record_upstreams(list_upstreams(services), secrets.challenges, drained=drained)
+            await self._publish_upstreams()
 
     def _record_upstreams(
         self, upstreams: dict[str, list[MappedTask]], challenges: Mapping[str, str], *, drained: bool

@@ -38,13 +38,16 @@ def list_gaps(services: ServiceMap) -> dict[str, float]:
     for use in list_upstream_uses(services):
         timeout_s = resolve_hold_timeout_s(use.route.hold_timeout_s)
         has_gap = use.target.should_run and (use.target.awaits_dependency or not use.tasks)
-        if has_gap and timeout_s and use.owner.maintenance is None:
+        has_visitors = use.owner.maintenance is None or use.owner.maintenance.allow_from
+        if has_gap and timeout_s and has_visitors:
             gaps[use.name] = max(timeout_s, gaps.get(use.name, 0.0))
     return gaps
 
 
-def list_upstreams_in_maintenance(services: ServiceMap) -> set[str]:
-    return {use.name for use in list_upstream_uses(services) if use.target is use.owner and use.owner.maintenance}
+def map_maintenance_ranges(services: ServiceMap) -> dict[str, tuple[str, ...]]:
+    """Return the upstreams that are in maintenance, each with the address ranges that still reach it."""
+    own_uses = (use for use in list_upstream_uses(services) if use.target is use.owner)
+    return {use.name: use.owner.maintenance.allow_from for use in own_uses if use.owner.maintenance}
 
 
 @dataclass(slots=True)
