@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 
+from cloudless.client.compose.deployed_project import read_deployed_project
 from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.rpc_catalog import DELETE_RELEASES, LIST_RELEASES
 from cloudless.client.transport.sync_client import Client
@@ -87,8 +88,22 @@ def suggest_rollback(client: Client, namespace: str) -> Iterator[None]:
             if newest is not None and newest.status != RELEASE_STATUS_HEALTHY and not newest.restored_number:
                 command = f"cloudless compose rollback {format_selection(response.project, namespace)}"
                 hint = f"run `{command}` to undo release {newest.number} for all services"
-                error.hint = "; ".join(filter(None, (error.hint, hint)))
+                error.hint = "; ".join(filter(None, (*describe_outages(client, namespace), hint, error.hint)))
         raise
+
+
+def describe_outages(client: Client, namespace: str) -> list[str]:
+    """Return a clause for each service that should have a ready task and has none."""
+    try:
+        services = read_deployed_project(client, namespace).services
+    except CloudlessError:  # The caller is already reporting another error.
+        return []
+    summaries = {name: workload.summary for name, workload in services.items()}
+    return [
+        f"{name} is down"
+        for name, summary in summaries.items()
+        if summary.desired > summary.completed and not summary.ready and summary.state != "SCHEDULED"
+    ]
 
 
 def format_selection(project: str, namespace: str) -> str:

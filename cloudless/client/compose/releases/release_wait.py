@@ -10,7 +10,7 @@ import time
 from contextlib import suppress
 
 from cloudless.client.compose.observation import read_observed_project
-from cloudless.client.compose.releases.history import format_selection
+from cloudless.client.compose.releases.history import describe_outages, format_selection
 from cloudless.client.compose.service_startup import run_services
 from cloudless.client.operations.polling import wait_for, wait_for_network
 from cloudless.client.operations.tasks.failed_task_logs import report_last_output
@@ -67,11 +67,7 @@ class ReleaseWait:
                 is_running = self._release.auto_rollback.state != pb.AUTO_ROLLBACK_STATE_WAITING
             wait_for(self._poll_decision, self._remaining_s, "running")
         except WaitTimeout as error:
-            rollback = (
-                f"the cluster rolls back release {self._number} unless it becomes ready; run `cloudless compose "
-                f"history {self._selection}` to see the result"
-            )
-            error.hint = f"{error.hint}; {rollback}" if error.needs_user else f"{rollback}, or increase --wait-timeout"
+            error.hint = self._build_timeout_hint(error)
             if self._release.status == pb.RELEASE_STATUS_FAILED:
                 raise self._build_error(error.hint) from error
             raise
@@ -106,6 +102,16 @@ class ReleaseWait:
         if rollback.state == pb.AUTO_ROLLBACK_STATE_WAITING:
             reason += f"; if no data is being migrated, run `cloudless compose rollback {self._selection}`"
         return is_decided, None, to_compose_terms(reason) or f"release {self._number} is being monitored"
+
+    def _build_timeout_hint(self, error: WaitTimeout) -> str:
+        history = f"run `cloudless compose history {self._selection}` to see the result"
+        automatic = f"the cluster rolls back release {self._number} unless it becomes ready; {history}"
+        advice = f"{error.hint}; {automatic}" if error.needs_user else f"{automatic}, or increase --wait-timeout"
+        rollback = self._release.auto_rollback
+        if not rollback.target_number or rollback.state not in _UNDECIDED or self._newest.number != self._number:
+            return advice
+        undo = f"run `cloudless compose rollback {self._selection}` to roll back now, if no data is being migrated"
+        return "; ".join((*describe_outages(self._client, self._namespace), undo, f"otherwise, {advice}"))
 
     def _report_failure(self) -> str:
         """Show the output of the failed task, wait for the restored services, and return a hint with the result."""

@@ -1,13 +1,16 @@
 """`up` selects a project's defaults, and reports what the cluster has decided about its release."""
 
+from types import SimpleNamespace
+
 import pytest
 import yaml
 
-from cloudless.client.compose.releases import release_wait
+from cloudless.client.compose.releases import history, release_wait
 from cloudless.client.compose.releases.history import list_reverted_images
 from cloudless.client.transport import rpc_catalog
 from cloudless.errors import RolloutFailed
 from cloudless.rpc.v1.release_pb2 import ListReleasesResponse
+from cloudless.rpc.v1.workload_pb2 import Workload
 from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import asked
 from tests.unit.cli.compose.releases_fixtures import answer_apply, answer_rollback, list_committed
@@ -97,9 +100,9 @@ def test_the_rollback_flag_never_downgrades_a_protected_service(coordinator, sta
 
 def test_a_reverted_image_is_built_again_until_it_has_been_deployed():
     image, variable = ({"changes": [{"service": "web", "fields": [field]}]} for field in ("image (pushed)", "env"))
-    history = [variable, {**image, "restored_number": 1, "auto_rollback": {"target_number": 1}}, image]
-    assert list_reverted_images(ListReleasesResponse(releases=history)) == {"web"}
-    assert list_reverted_images(ListReleasesResponse(releases=[image, *history])) == set()
+    releases = [variable, {**image, "restored_number": 1, "auto_rollback": {"target_number": 1}}, image]
+    assert list_reverted_images(ListReleasesResponse(releases=releases)) == {"web"}
+    assert list_reverted_images(ListReleasesResponse(releases=[image, *releases])) == set()
 
 
 def test_up_follows_a_release_that_replaces_its_undecided_release(coordinator):
@@ -115,3 +118,13 @@ def test_a_misspelled_setting_is_rejected(compose, folder):
     assert "did you mean safeReleases?" in compose("convert", code=2).stderr
     (folder / "compose.yaml").write_text(FILE + "x-cloudless:\n  safeReleases:true")
     assert "must be a mapping" in compose("convert", code=2).stderr
+
+
+@pytest.mark.parametrize("state", ["WAITING", "MONITORING"])
+@pytest.mark.parametrize(("ready", "outage"), [(0, "web is down; "), (1, "")])
+def test_the_hint_for_a_pending_release_starts_with_the_rollback(coordinator, monkeypatch, state, ready, outage):
+    deployed = SimpleNamespace(services={"web": Workload(summary={"desired": 1, "ready": ready})})
+    monkeypatch.setattr(history, "read_deployed_project", lambda *_: deployed)
+    answer_decision(coordinator, state)
+    done = run(coordinator, "compose", "up", "-d", "--wait-timeout", "0.1")
+    assert f"hint: {outage}run `cloudless compose rollback -p shop` to roll back now, if no data" in done.stderr
