@@ -26,6 +26,7 @@ const ACTIONS = new Map(Object.entries({
   "compose-rollback": dialog("Roll back", "POST /v1/releases/{namespace}/restore", "releases/rollback.js#openRollback"),
   "compose-start": dialog("Start", `POST ${WORKLOAD_PATH}/edit`, "edit/lifecycle.js#openStart"),
   "compose-logs": logs,
+  "compose-history": projectTab("View releases", "releases"),
   "ingress-list": projectTab("View routes", "routes"),
   "ingress-explain": projectTab("View routes", "routes"),
   "ingress-maintenance-off":

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterator, Sequence
 
 from cloudless.core.compose_labels import SERVICE_ANNOTATION
@@ -20,6 +21,7 @@ from cloudless.core.monitoring.problem_actions import ProblemAction, build_actio
 from cloudless.core.monitoring.problems.catalog import build_problem
 from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.rollout import UNDONE_BY_USER
+from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import (
     find_project,
@@ -63,7 +65,8 @@ def _find_release_problem(view: View, project: ComposeProjectRecord) -> ClusterP
     if not (affected := _list_affected(view, namespace, failed)):
         return None
     outcome, reason = _describe_outcome(view, project, failed, affected)
-    fix, actions = _suggest_fix(project, affected[0], may_roll_back=failed is newest and reason == FAILED)
+    diagnosis = _suggest_diagnosis(view, project, failed, affected, is_restored=reason == ROLLED_BACK)
+    fix, actions = _suggest_fix(project, affected[0], diagnosis, may_roll_back=failed is newest and reason == FAILED)
     return build_problem(
         "release-failed",
         f"{namespace}/{failed.number}",
@@ -93,7 +96,10 @@ def _describe_outcome(
 ) -> tuple[str, str]:
     """Return the rest of the problem's message, and its reason code."""
     newest = project.releases[-1]
-    cause = "; ".join((failed.reason, *(failed.auto_rollback or AutoRollback()).notes))
+    rollback = failed.auto_rollback or AutoRollback()
+    is_overridden = failed is not newest and rollback.state is not AutoRollbackState.DONE
+    notes = () if is_overridden else rollback.notes  # They explain why the cluster had not rolled back.
+    cause = "; ".join((failed.reason, *notes))
     if failed is not newest:
         outcome = f" and was rolled back to release {newest.restored_number}: {cause}"
         if newest.status is ReleaseStatus.FAILED:
@@ -120,18 +126,43 @@ def _find_release_number(view: View, project: ComposeProjectRecord, record: Work
     return 0
 
 
+def _suggest_diagnosis(
+    view: View,
+    project: ComposeProjectRecord,
+    failed: ReleaseSummary,
+    affected: Sequence[WorkloadRecord],
+    *,
+    is_restored: bool,
+) -> ProblemAction:
+    """A task that never started has no logs. After a rollback, the release history keeps its error."""
+    namespace = project.namespace
+    if not all(_has_never_started(view, project, failed, record) for record in affected):
+        return build_action("compose logs", namespace, arguments=f"-p {namespace} --since 24h")
+    if is_restored:
+        return build_action("compose history", namespace, arguments=f"-p {namespace} -o wide")
+    return build_action("workload explain", namespace, affected[0].name)
+
+
+def _has_never_started(
+    view: View, project: ComposeProjectRecord, failed: ReleaseSummary, record: WorkloadRecord
+) -> bool:
+    end_ms = next((later.created_at_ms for later in project.releases if later.number > failed.number), math.inf)
+    tasks = tasks_of(view, record.namespace, record.name)
+    released = (task for task in tasks if failed.created_at_ms <= task.desired.created_at_ms < end_ms)
+    return not any(task.observed and task.observed.started_at_ms for task in released)
+
+
 def _suggest_fix(
-    project: ComposeProjectRecord, service: WorkloadRecord, *, may_roll_back: bool
+    project: ComposeProjectRecord, service: WorkloadRecord, diagnosis: ProblemAction, *, may_roll_back: bool
 ) -> tuple[str, list[ProblemAction]]:
-    logs = build_action("compose logs", project.namespace, arguments=f"-p {project.namespace} --since 24h")
-    fix, undo = f"Run {logs} to find the cause. Then deploy a corrected version", build_rollback_action(service)
+    fix, undo = f"Run {diagnosis} to find the cause. Then deploy a corrected version", build_rollback_action(service)
     rollback = project.releases[-1].auto_rollback or AutoRollback(state=AutoRollbackState.SKIPPED)
     if may_roll_back and rollback.state is AutoRollbackState.WAITING:
-        return f"{fix}. If no data is being migrated, run {undo} to stop waiting.", [logs, undo]
+        return f"{fix}. If no data is being migrated, run {undo} to stop waiting.", [diagnosis, undo]
     is_safe = rollback.state is AutoRollbackState.SKIPPED and not rollback.is_partial
     if may_roll_back and is_safe and len(project.releases) > 1:
-        return f"{fix}, or run {undo}.", [logs, undo]
-    return f"{fix}.", [logs]
+        return f"{fix}, or run {undo}.", [diagnosis, undo]
+    return f"{fix}.", [diagnosis]
 
 
 def _has_failed(rollout: RolloutRecord) -> bool:

@@ -1,12 +1,15 @@
 """Failed deployments are problems even without automatic release rollbacks."""
 
+from dataclasses import replace
+
+from cloudless.core import keys
 from cloudless.core.model import TaskState
 from cloudless.core.monitoring.problems.problem_list import find_suspects, find_workload_problems
 from cloudless.core.monitoring.problems.release_problems import find_release_problems
 from cloudless.core.monitoring.problems.workloads.causes import link_workload_causes
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.leading import CLOCK
-from tests.unit.coordinator.releases.auto_rollback_fixtures import report, service
+from tests.unit.coordinator.releases.auto_rollback_fixtures import UPLOADS, report, service
 from tests.unit.coordinator.releases.shop import run_shop
 
 
@@ -79,3 +82,27 @@ async def test_the_failed_rollouts_of_a_plain_workload(tmp_path):
         await CLOCK.sleep(700)
         rollout, crash = list_problems(shop)
         assert (rollout.severity, rollout.causes) == ("error", (crash.id,))
+
+
+@virtually
+async def test_a_requested_rollback_removes_the_note_about_the_wait(tmp_path):
+    async with run_shop(tmp_path, "0.12") as shop:
+        await shop.up(service("web", 1, **UPLOADS))
+        await shop.up(service("web", 2, "unhealthy", **UPLOADS))
+        assert "the rollback waits" in list_problems(shop)[0].message
+        await shop.roll_back()
+        (restored,) = list_problems(shop)
+        assert restored.message.endswith("was rolled back to release 1: web is not ready: curl exited with code 7")
+
+
+@virtually
+async def test_the_fix_suggests_no_logs_for_a_task_that_never_started(tmp_path):
+    async with run_shop(tmp_path, "0.12") as shop:
+        await shop.up(web(1))
+        await shop.up(web(2, "crash"))
+        await report(shop, "web", state=TaskState.BACKOFF, retries=3, started_at_ms=0)
+        assert list_problems(shop)[0].actions[0].command == "cloudless workload explain shop/web"
+        (task,) = (task for task in shop.view.tasks.values() if task.active)
+        await shop.roll_back()
+        await shop.put(keys.task_observed(task.id), replace(shop.view.tasks[task.id].observed, started_at_ms=0))
+        assert list_problems(shop)[0].actions[0].command == "cloudless compose history -p shop -o wide"
