@@ -61,7 +61,7 @@ def plan_manifests(
             action=item.action,
             revision=item.existing.mod_revision if item.existing else 0,
             changes_template=_changes_template(item),
-            interruption_reason=interruption and interruption + describe_hold(item.change.record),
+            interruption_reason=interruption and interruption + describe_hold(view, item.change.record),
             interrupted=bool(interruption) and _changes_template(item),
             fields=_to_fields(_diff(item)),
             starts=[_to_planned(task, item.change.record) for task in actions.starts],

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from cloudless.core.model import RolloutStrategy, WorkloadMode, WorkloadRecord
 from cloudless.core.model.service import resolve_hold_timeout_s
+from cloudless.core.network.map.planned_gaps import is_stateful_server
 from cloudless.core.orchestration.placement_requests import build_placement_request
 from cloudless.core.orchestration.rollout_limits import effective_rollout, without_surge
 from cloudless.core.orchestration.start_first.update_order import (
@@ -49,11 +50,35 @@ def predict_interruption(view: View, record: WorkloadRecord, capacity: FreeCapac
     return "its update order is stop-first" + ("" if spec.service.routes else ", the default without an HTTP route")
 
 
-def describe_hold(record: WorkloadRecord) -> str:
-    """Return a clause to append to the reason for an interruption, or "" unless every route holds requests."""
+def describe_hold(view: View, record: WorkloadRecord) -> str:
+    """Return clauses to append to the reason for an interruption, which say whose requests the proxies hold."""
+    sites = {"its routes": record} | {site.name: site for site in _list_dependents(view, record)}
+    timeouts_s = {name: _find_hold_timeout_s(site) for name, site in sites.items()}
+    clauses = []
+    for timeout_s in dict.fromkeys(filter(None, timeouts_s.values())):
+        names = " and ".join(name for name in sites if timeouts_s[name] == timeout_s)
+        clauses.append(f"; requests to {names} wait for up to {timeout_s:g} s")
+    return "".join(clauses)
+
+
+def _find_hold_timeout_s(record: WorkloadRecord) -> float:
+    """Return 0 unless every route holds requests."""
     routes = [route for route in record.spec.service.routes if not route.redirect]
-    timeout_s = min((resolve_hold_timeout_s(route.hold_timeout_s) for route in routes), default=0)
-    return f"; requests to its routes wait for up to {timeout_s:g} s" if timeout_s else ""
+    return min((resolve_hold_timeout_s(route.hold_timeout_s) for route in routes), default=0)
+
+
+def _list_dependents(view: View, record: WorkloadRecord) -> list[WorkloadRecord]:
+    """Return the running workloads that depend on a database, directly or indirectly. Other services have none."""
+    tasks = (task for task in tasks_of(view, record.namespace, record.name) if task.active)
+    if not any(is_stateful_server(task.desired, task.observed.ports) for task in tasks if task.observed):
+        return []
+    neighbors = [view.workloads[ref].record for ref in sorted(view.workloads) if ref[0] == record.namespace]
+    awaited = {other.name: {dependency.workload for dependency in other.spec.after} for other in neighbors}
+    affected = {record.name}
+    while added := {name for name in awaited.keys() - affected if awaited[name] & affected}:
+        affected |= added
+    affected.remove(record.name)
+    return [other for other in neighbors if other.name in affected and other.spec.replicas and not other.deleted_at_ms]
 
 
 def _lacks_capacity(view: View, record: WorkloadRecord, old: Task, template: Template, capacity: FreeCapacity) -> bool:

@@ -5,12 +5,16 @@ from dataclasses import replace
 import pytest
 
 from cloudless.coordinator.api.dry_run import ManifestChange, plan_manifests
+from cloudless.core import keys
 from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.manifest import WorkloadManifest
+from cloudless.core.model import ServiceSpec, StartAfter, Volume
 from cloudless.core.orchestration.revisions import change_spec
+from cloudless.core.orchestration.start_first.interruptions import describe_hold
 from cloudless.core.orchestration.start_first.update_order import NO_CAPACITY
+from tests.harness.builders import build_workload
 from tests.unit.core.orchestration.rollouts import REF
-from tests.unit.core.orchestration.update_order_fixtures import MOST_OF_A_NODE, Site
+from tests.unit.core.orchestration.update_order_fixtures import MOST_OF_A_NODE, PORTS, Site, route_to
 
 HELD = f"{NO_CAPACITY}; requests to its routes wait for up to 30 s"
 
@@ -32,3 +36,33 @@ def test_only_a_service_whose_task_stops_first_is_interrupted(monkeypatch, spec,
     change = ManifestChange(manifest, view.workloads[REF], change_spec(view, site.record, updated, 0), "changed")
     (planned,) = plan_manifests(view, [change], site.now_ms)
     assert (planned.interrupted, planned.interruption_reason) == expected
+
+
+@pytest.mark.parametrize(
+    ("volumes", "expected"),
+    [
+        (
+            (Volume(name="data", mount_path="/data", host_path="/srv/data"),),
+            "; requests to blog and shop wait for up to 30 s",
+        ),
+        ((), ""),
+    ],
+)
+def test_the_sites_that_depend_on_a_database_are_named(volumes, expected):
+    database = Site(service=ServiceSpec())
+    (task,) = database.tasks()
+    database.cluster.put(
+        keys.task_desired(task.id), replace(task.desired, spec=replace(task.desired.spec, volumes=volumes))
+    )
+    routed = route_to("a")
+    unheld = ServiceSpec(routes=(replace(routed.routes[0], hold_timeout_s=0),))
+    for name, dependency, service in [
+        ("api", "web", ServiceSpec()),
+        ("blog", "web", routed),
+        ("shop", "api", routed),
+        ("live", "web", unheld),
+        ("docs", "other", routed),
+    ]:
+        after = (StartAfter(workload=dependency),)
+        database.cluster.add_workload(build_workload(name=name, replicas=1, ports=PORTS, service=service, after=after))
+    assert describe_hold(database.cluster.machine, database.record) == expected
