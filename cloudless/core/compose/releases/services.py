@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from cloudless.core.compose.names import SERVICE_ANNOTATION, STOPPED_ANNOTATION
-from cloudless.core.compose_labels import EDITS_ANNOTATION, PENDING_START_ANNOTATION
+from cloudless.core.compose_labels import EDITS_ANNOTATION, ERROR_PAGES_ANNOTATION, PENDING_START_ANNOTATION
 from cloudless.core.manifest import diff_fields
 from cloudless.core.model import SpreadTopology, StartCondition, WorkloadMode, WorkloadRecord
 from cloudless.core.state.cluster_view import View
@@ -80,5 +80,9 @@ def diff_services(before: WorkloadRecord, after: WorkloadRecord) -> tuple[str, .
     """Return the names of the fields that differ. Stopping or starting a service is not a difference."""
     before, after = as_started(before), as_started(after)
     annotations = {key for key, _ in before.annotations.items() ^ after.annotations.items()} - {EDITS_ANNOTATION}
+    fields = tuple(diff_fields(before.spec, after.spec))
+    if ERROR_PAGES_ANNOTATION in annotations:  # The user has set `errorPage` of a route, not an annotation.
+        annotations.remove(ERROR_PAGES_ANNOTATION)
+        fields = tuple(dict.fromkeys((*fields, "ingress")))
     metadata = {"labels": before.labels != after.labels, "annotations": bool(annotations)}
-    return (*diff_fields(before.spec, after.spec), *(name for name, differs in metadata.items() if differs))
+    return (*fields, *(name for name, differs in metadata.items() if differs))

@@ -27,5 +27,11 @@ def _normalize(options: Node, context: ValidationContext) -> Node:
             options = options.put(key, options[alias]).without(alias)
     page = options["errorPage"]
     if isinstance(page.value, str) and ("/" in page.value or page.value.lower().endswith((".html", ".htm"))):
-        return options.put("errorPage", context.read(local_path, page, "errorPage"))
+        return options.put("errorPage", context.read(_read_page_path, page, "errorPage"))
     return options
+
+
+def _read_page_path(node: Node, context: ValidationContext) -> Node:
+    if "://" in node.value:
+        raise ValueError("must be a local file such as ./error.html, not a URL; download the page into the project")
+    return local_path(node, context)

@@ -1,9 +1,13 @@
 """A route's error page belongs to the release, and reaches the proxies without restarting a task."""
 
+from dataclasses import replace
+
 import pytest
 
 from cloudless.coordinator.agents.proxy_secrets import ProxySecretsBuilder
 from cloudless.core.artifacts.kept_releases import RELEASES_MAX
+from cloudless.core.compose.page_sources import annotate_page_sources
+from cloudless.core.compose.releases.services import diff_services
 from cloudless.core.keys import Kind
 from cloudless.core.network.error_pages import derive_config_name
 from cloudless.core.secrets import list_secrets
@@ -101,3 +105,15 @@ async def test_the_options_need_their_feature_level(tmp_path, options):
         await shop.up(build_web(holdTimeout="30s"))
         with pytest.raises(InvalidSpec, match=rf"ingress\[0\].{next(iter(options))}.*0\.14"):
             await shop.up(build_web(**options))
+
+
+@virtually
+async def test_the_source_of_a_page_is_listed_as_a_change_of_the_routes(tmp_path):
+    async with run_shop(tmp_path, "0.14") as shop:
+        await shop.up(build_web())
+        before = shop.get_record("web")
+        name = await store(shop, b"<p>first</p>")
+        await shop.up(build_web(errorPage=name))
+        plain = shop.get_record("web")
+        annotated = replace(plain, annotations={**plain.annotations, **annotate_page_sources({name: "./error.html"})})
+        assert diff_services(before, annotated) == diff_services(plain, annotated) == ("ingress",)

@@ -16,6 +16,7 @@ from cloudless.core.keys import Kind
 from cloudless.core.manifest import parse_manifest
 from cloudless.core.model import PreviewRecord
 from cloudless.core.network.error_pages import PAGE_BYTES_MAX
+from cloudless.errors import InvalidSpec
 from tests.harness.builders import build_workload
 
 PAGE = "\ufeff<style>p{color:red}</style><p>Grüße: ${PRICE} $$ {env.HOME}</p>".encode()
@@ -161,3 +162,10 @@ def test_a_preview_keeps_the_options(folder):
     project = load_project([str(folder / "compose.yaml")])
     facts = replace(collect_file_facts(ProjectOptions(), project), namespace=PREVIEW.namespace, preview=PREVIEW)
     assert list_options(convert(project, facts)) == [(5, PAGE)] * 2
+
+
+@pytest.mark.parametrize("options", ["errorPage: URL, ingress: [a.test]", "ingress: [{host: a.test, errorPage: URL}]"])
+def test_a_url_is_not_read_as_a_path(folder, options):
+    settings = options.replace("URL", '"https://status.test/x.html"')
+    with pytest.raises(InvalidSpec, match="must be a local file"):
+        convert_web(folder, f"x-cloudless: {{{settings}}}")
