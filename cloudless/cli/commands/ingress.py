@@ -10,6 +10,7 @@ from cloudless.cli.options.unsupported_options import no_names
 from cloudless.cli.options.write_options import request_id_option
 
 EXIT_PROBLEM_FOUND = 1
+_FLAGS = {"allow_from": "--allow-from", "message": "--message"}
 
 _target_argument = click.argument("target", metavar="[PROJECT|NAMESPACE/WORKLOAD]", required=False)
 _wait_timeout_option = click.option(
@@ -100,21 +101,30 @@ def switch_on(
 
     Exits with 3 if a reachable proxy has not applied the change in time.
     """
+    from dataclasses import replace
+
     from cloudless.cli.output.network_views import show_maintenance
     from cloudless.client.operations.network.maintenance import start_maintenance
+    from cloudless.errors import InvalidSpec
 
     namespace, workload = _select_target(target)
     options = current()
-    with options.client() as client:
-        site = start_maintenance(
-            client,
-            namespace,
-            workload,
-            message=message,
-            allow_from=allow_from,
-            timeout_s=wait_timeout,
-            request_id=request_id,
-        )
+    try:
+        with options.client() as client:
+            site = start_maintenance(
+                client,
+                namespace,
+                workload,
+                message=message,
+                allow_from=allow_from,
+                timeout_s=wait_timeout,
+                request_id=request_id,
+            )
+    except InvalidSpec as error:
+        problems = [replace(problem, field=_FLAGS.get(problem.field, problem.field)) for problem in error.problems]
+        if not problems:
+            raise
+        raise InvalidSpec(problems, hint=error.hint) from error
     show_maintenance(options, namespace, workload, site)
 
 

@@ -67,7 +67,8 @@ function describePorts(ports) {
 /** @param {Status} status */
 function describePending({ pendingProxies }) {
   const names = Object.entries(pendingProxies).sort().map(([node, error]) => (error ? `${node} (${error})` : node));
-  return names.length > 0 && notice("busy", `The proxy on ${names.join(", ")} has not applied the change yet.`);
+  const [noun, verb] = names.length > 1 ? ["proxies", "have"] : ["proxy", "has"];
+  return names.length > 0 && notice("busy", `The ${noun} on ${names.join(", ")} ${verb} not applied the change yet.`);
 }
 
 /** @param {Target} target */

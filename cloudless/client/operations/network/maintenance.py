@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from ipaddress import ip_network
 
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.progress import warn
@@ -39,7 +40,10 @@ def start_maintenance(
         request.MergeFrom(SetMaintenanceRequest(enabled=True, message=message, allow_from=allow_from))
     except UnicodeError as error:
         raise InvalidSpec([FieldViolation("", "the message and the addresses must be valid UTF-8")]) from error
-    response = _switch(client, request, timeout_s)
+    earlier = _list_sites(client, namespace)
+    switched = _switch(client, request)
+    _warn_about_dropped_addresses(earlier, switched.sites, workload)
+    response = _wait_for_proxies(client, request, switched.header.revision, timeout_s)
     site = next((site for site in response.sites if site.settings.workload in ("", workload)), None)
     if site is None:
         raise Conflict(
@@ -55,7 +59,9 @@ def end_maintenance(
     client: Client, namespace: str, workload: str = "", *, timeout_s: float = APPLY_TIMEOUT_S, request_id: str = ""
 ) -> None:
     """Raises WaitTimeout with the proxies that are still pending."""
-    response = _switch(client, _build_request(namespace, workload, request_id), timeout_s)
+    request = _build_request(namespace, workload, request_id)
+    revision = _switch(client, request).header.revision
+    response = _wait_for_proxies(client, request, revision, timeout_s)
     if any(not workload or site.settings.workload in ("", workload) for site in response.sites):
         raise Conflict(
             f"the maintenance of {describe_target(namespace, workload)} was started again in the meantime",
@@ -65,11 +71,7 @@ def end_maintenance(
 
 def warn_about_maintenance(client: Client, namespace: str) -> None:
     """Warn after a successful change that visitors do not see its result."""
-    try:
-        sites = client.call(GET_MAINTENANCE, GetMaintenanceRequest(namespace=namespace)).sites
-    except CloudlessError:  # The coordinators may be older, and the change has succeeded regardless.
-        return
-    for site in sites:
+    for site in _list_sites(client, namespace):
         target = describe_target(namespace, site.settings.workload)
         command = format_off_command(namespace, site.settings.workload)
         if site.urls:
@@ -79,18 +81,51 @@ def warn_about_maintenance(client: Client, namespace: str) -> None:
         warn(f"{target} is in maintenance, so {effect}; to end that, run `{command}`")
 
 
+def _list_sites(client: Client, namespace: str) -> Sequence[MaintenanceSite]:
+    try:
+        return list(client.call(GET_MAINTENANCE, GetMaintenanceRequest(namespace=namespace)).sites)
+    except CloudlessError:  # The coordinators may be older, and the result is needed only for warnings.
+        return ()
+
+
+def _warn_about_dropped_addresses(
+    earlier: Sequence[MaintenanceSite], current: Sequence[MaintenanceSite], workload: str
+) -> None:
+    kept = _list_allowed(current, workload)
+    dropped = [cidr for cidr in _list_allowed(earlier, workload) if not any(_contains(other, cidr) for other in kept)]
+    if dropped:
+        options = " ".join(f"--allow-from {cidr}" for cidr in dropped)
+        advice = f"to restore access, repeat the command with `{options}`"
+        warn(f"the site is no longer open to {', '.join(dropped)}; {advice}")
+
+
+def _list_allowed(sites: Sequence[MaintenanceSite], workload: str) -> list[str]:
+    selected = (site.settings for site in sites if workload in ("", site.settings.workload))
+    return list(dict.fromkeys(cidr for settings in selected for cidr in settings.allow_from))
+
+
+def _contains(outer: str, inner: str) -> bool:
+    network, subnet = ip_network(outer), ip_network(inner)
+    return subnet.network_address in network and subnet.broadcast_address in network
+
+
 def _build_request(namespace: str, workload: str, request_id: str) -> SetMaintenanceRequest:
     return SetMaintenanceRequest(options=WriteOptions(request_id=request_id), namespace=namespace, workload=workload)
 
 
-def _switch(client: Client, request: SetMaintenanceRequest, timeout_s: float) -> MaintenanceResponse:
+def _switch(client: Client, request: SetMaintenanceRequest) -> MaintenanceResponse:
     try:
-        revision = client.call(SET_MAINTENANCE, request).header.revision
+        return client.call(SET_MAINTENANCE, request)
     except MethodNotAllowed as error:
         raise Conflict(
             "cannot switch the maintenance page, because the cluster is older than version 0.14",
             hint="run `cloudless upgrade`",
         ) from error
+
+
+def _wait_for_proxies(
+    client: Client, request: SetMaintenanceRequest, revision: int, timeout_s: float
+) -> MaintenanceResponse:
     query = GetMaintenanceRequest(read=ReadOptions(min_revision=revision), namespace=request.namespace)
 
     def poll() -> tuple[bool, MaintenanceResponse, str]:
@@ -99,7 +134,10 @@ def _switch(client: Client, request: SetMaintenanceRequest, timeout_s: float) ->
 
     subject = f"the maintenance page of {describe_target(request.namespace, request.workload)}"
     response = wait_for(poll, timeout_s, f"switched {'on' if request.enabled else 'off'}: {subject}")
-    if names := ", ".join(response.unavailable_proxies):
+    names = ", ".join(response.unavailable_proxies)
+    if len(response.unavailable_proxies) > 1:
+        warn(f"the proxies on {names} are offline or not running, and apply the change when they return")
+    elif names:
         warn(f"the proxy on {names} is offline or not running, and applies the change when it returns")
     return response
 
@@ -107,4 +145,5 @@ def _switch(client: Client, request: SetMaintenanceRequest, timeout_s: float) ->
 def _describe_pending(response: MaintenanceResponse) -> str:
     pending = sorted(response.pending_proxies.items())
     names = (f"{node_id} ({escape_controls(error)})" if error else node_id for node_id, error in pending)
-    return f"the proxy on {', '.join(names)} has not applied the change yet"
+    subject, verb = ("proxies", "have") if len(pending) > 1 else ("proxy", "has")
+    return f"the {subject} on {', '.join(names)} {verb} not applied the change yet"

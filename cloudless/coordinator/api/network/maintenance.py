@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, serialize_request, with_puts
-from cloudless.coordinator.identity.caller import allowed_namespaces, current_actor
+from cloudless.coordinator.identity.caller import allowed_namespaces, current_actor, may_see
 from cloudless.core.model import MaintenanceSwitch
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.network.external_access.maintenance_status import (
@@ -16,11 +16,11 @@ from cloudless.core.network.external_access.maintenance_status import (
     list_unavailable_proxies,
 )
 from cloudless.core.network.external_access.node_network_status import NetworkNode, list_nodes
-from cloudless.core.network.maintenance.lookup import list_covered, list_switches
+from cloudless.core.network.maintenance.lookup import has_site, list_covered, list_switches
 from cloudless.core.network.maintenance.switching import parse_switch, plan_switch_off, plan_switch_on
 from cloudless.core.plan import PutRecord
 from cloudless.core.state import View
-from cloudless.errors import FieldViolation, InvalidSpec
+from cloudless.errors import FieldViolation, InvalidSpec, NotFound
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import network_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
@@ -37,10 +37,15 @@ class MaintenanceHandlers:
         switch = replace(switch, since_ms=self._access.clock.wall_ms(), started_by=current_actor())
 
         def decide(view: View) -> WriteDecision:
-            if request.enabled:
-                change = plan_switch_on(view, namespace, switch)
-            else:
-                change = plan_switch_off(view, namespace, switch.workload)
+            try:
+                if request.enabled:
+                    change = plan_switch_on(view, namespace, switch)
+                else:
+                    change = plan_switch_off(view, namespace, switch.workload)
+            except NotFound as error:
+                if not switch.workload and (targets := _list_sites_named(view, namespace)):
+                    error.hint = f"{namespace} is a service, so specify {' or '.join(targets)}"
+                raise
             return WriteDecision(
                 change and with_puts(change, self._build_event(namespace, switch, request.enabled)), {}
             )
@@ -71,6 +76,11 @@ class MaintenanceHandlers:
             pending_proxies={node.id: node.network.proxy_fault for node in list_pending_proxies(view, nodes)},
             unavailable_proxies=[node.id for node in list_unavailable_proxies(nodes)],
         )
+
+
+def _list_sites_named(view: View, name: str) -> list[str]:
+    refs = sorted(ref for ref in view.workloads if ref[1] == name and may_see(ref[0]))
+    return ["/".join(ref) for ref in refs if has_site(view.workloads[ref].record)]
 
 
 def _check_request(namespace: str, request: pb.SetMaintenanceRequest) -> None:

@@ -6,6 +6,7 @@ import pytest
 
 import cloudless
 from cloudless.client.transport import rpc_catalog
+from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import network_pb2 as pb
 from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import write
@@ -35,7 +36,7 @@ def list_switches(coordinator):
 
 def test_on_waits_for_the_proxies_and_names_what_it_does_not_cover(maintenance, coordinator):
     applied = {"sites": [SITE | {"direct_ports": ["8080/tcp (web)"]}], "unavailable_proxies": ["n3"]}
-    statuses = [applied | {"pending_proxies": {"n2": ""}}, applied]
+    statuses = [{}, applied | {"pending_proxies": {"n2": ""}}, applied]
     result = maintenance("on", "shop", "--message", "Back", "--allow-from", "192.0.2.7", statuses=statuses)
     assert list_switches(coordinator) == [("shop", "", True, "Back", ["192.0.2.7"])]
     assert [request.read.min_revision for request in coordinator.requests[-2:]] == [7, 7]
@@ -54,7 +55,7 @@ def test_on_waits_for_the_proxies_and_names_what_it_does_not_cover(maintenance, 
 def test_a_pending_proxy_is_not_a_success(maintenance, position):
     status = {"pending_proxies": {"n2": "cannot reload", "n1": ""}}
     result = maintenance(position, "shop", "--wait-timeout", "0", statuses=[status], code=3)
-    assert "the proxy on n1, n2 (cannot reload) has not applied the change yet" in result.stderr
+    assert "the proxies on n1, n2 (cannot reload) have not applied the change yet" in result.stderr
     assert not result.stdout
 
 
@@ -113,3 +114,22 @@ def test_the_python_methods_send_the_switch(coordinator):
         coordinator.answer(rpc_catalog.GET_MAINTENANCE, pb.MaintenanceResponse())
         cluster.routes.end_maintenance(namespace="blog", workload="web")
     assert list_switches(coordinator) == [("shop", "", True, "Back", ["192.0.2.7"]), ("blog", "web", False, "", [])]
+
+
+@pytest.mark.parametrize(("allowed", "warns"), [([], True), (["2001:db8::/64"], True), (["192.0.2.0/24"], False)])
+def test_a_repeated_command_names_the_addresses_that_it_drops(coordinator, allowed, warns):
+    coordinator.answer(rpc_catalog.GET_MAINTENANCE, pb.MaintenanceResponse(sites=[SITE]))
+    coordinator.answer(
+        rpc_catalog.SET_MAINTENANCE, pb.MaintenanceResponse(sites=[{"settings": {"allow_from": allowed}}])
+    )
+    stderr = run(coordinator, "ingress", "maintenance", "on", "shop", "--message", "Later").stderr
+    assert ("repeat the command with `--allow-from 192.0.2.7/32`" in stderr) is warns
+
+
+def test_an_error_names_the_flag(coordinator, monkeypatch):
+    def reject(*_, **__):
+        raise InvalidSpec([FieldViolation("allow_from", "must be an IP address")])
+
+    monkeypatch.setattr("cloudless.client.operations.network.maintenance.start_maintenance", reject)
+    result = run(coordinator, "ingress", "maintenance", "on", "shop", "--allow-from", "office")
+    assert (result.exit_code, "--allow-from: must be an IP address" in result.stderr) == (2, True)

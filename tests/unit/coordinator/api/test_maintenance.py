@@ -204,3 +204,12 @@ async def test_a_switch_outlives_its_services_for_a_day():
             await eventually(lambda: not list(plan_switch_reap(shop.view, 2**50)), within_s=10)
         await shop.delete("next", "db")
         assert not (await shop.switch(False)).sites
+
+
+@pytest.mark.parametrize("enabled", [True, False])
+@virtually
+async def test_the_name_of_a_service_is_answered_with_its_qualified_names(enabled):
+    async with open_shop() as shop:
+        with pytest.raises(NotFound) as raised:
+            await shop.switch(enabled, namespace="web")
+        assert raised.value.hint == "web is a service, so specify blog/web or shop/web"

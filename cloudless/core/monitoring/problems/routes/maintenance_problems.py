@@ -27,7 +27,8 @@ def find_maintenance_problems(facts: RouteFacts, may_see: Callable[[str], bool])
         if switch.allow_from:
             message += f", except for {join_names(switch.allow_from)}"
         if pending:
-            message += f"; the proxy on {join_names(pending)} has not applied the latest change yet"
+            subject, verb = ("proxies", "have") if len(pending) > 1 else ("proxy", "has")
+            message += f"; the {subject} on {join_names(pending)} {verb} not applied the latest change yet"
         arguments = format_target(namespace, switch.workload)
         end = build_action("ingress maintenance off", namespace, switch.workload, arguments=arguments)
         yield build_problem(
