@@ -52,7 +52,7 @@ def show_maintenance(options: Options, namespace: str, workload: str, site: Main
             ("page at", "\n".join(site.urls)),
             ("message", escape_controls(site.settings.message)),
             ("open to", ", ".join(site.settings.allow_from) or "nobody"),
-            ("to end it", format_off_command(namespace, workload)),
+            ("to reopen", format_off_command(namespace, workload)),
         )
         show_fields(options, fields)
 

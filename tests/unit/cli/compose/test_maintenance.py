@@ -45,7 +45,7 @@ def test_on_waits_for_the_proxies_and_names_what_it_does_not_cover(maintenance, 
         "page at    https://shop.test",
         "message    Back\\u001b[2J",
         "open to    192.0.2.7/32",
-        "to end it  cloudless ingress maintenance off shop",
+        "to reopen  cloudless ingress maintenance off shop",
     ]
     assert "the proxy on n3 is offline" in result.stderr
     assert "these ports bypass the proxy and stay open: 8080/tcp (web)" in result.stderr
