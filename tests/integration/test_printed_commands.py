@@ -53,6 +53,7 @@ NOT_RUN = {
     r"secret set": "prompts the user: tests/unit/coordinator/api/test_secrets.py",
     r"certificate (set|delete)|--acme-roots|logins\.txt": "needs the user's files and a cluster with TLS: test_tls",
     r"certificate (renew|root)|ingress explain|example:ingress": "needs a route and its proxy: test_examples",
+    r"ingress maintenance": "needs a route and its proxy: test_maintenance",
     r"cloudless (compose|up|plan|ps|logs|exec|rollback|down)\b": "needs a project and Docker: test_compose_commands",
     r"(image|folder) push|volume import": "needs the user's files or images: test_pushed_images, test_claims",
     r"--acme-directory": "uses a public certificate authority, which tests must not contact",
