@@ -61,7 +61,7 @@ class GapMonitor:
     async def _watch(self, key: str) -> None:
         started_s = self._clock.monotonic_s()
         was_listening = await self._was_listening(key)
-        while key in self._assembly.gaps and not await self._is_back(key, was_listening=was_listening):
+        while key in self._assembly.gaps and not await self._stays_back(key, was_listening=was_listening):
             age_s = self._clock.monotonic_s() - started_s
             if age_s >= GAP_MAX_S:
                 break
@@ -69,11 +69,19 @@ class GapMonitor:
                 self._drained.add(key)
                 self._changes.notify()
             await self._clock.sleep(POLL_S)
-        await self._clock.sleep(SETTLE_S)
         self._assembly.end_gap(key)
         self._watched.remove(key)
         self._drained.discard(key)
         self._applier.record_change()
+
+    async def _stays_back(self, key: str, *, was_listening: bool) -> bool:
+        """Check twice, because the new task can be stopped in turn, and because Docker's userland proxy can be slow to
+        close the first connection to a container that does not listen.
+        """
+        if not await self._is_back(key, was_listening=was_listening):
+            return False
+        await self._clock.sleep(SETTLE_S)
+        return await self._is_back(key, was_listening=was_listening)
 
     async def _is_back(self, key: str, *, was_listening: bool) -> bool:
         service = self._assembly.get_built_service(key)

@@ -95,6 +95,17 @@ async def test_the_hold_lasts_until_a_ready_task_listens_and_the_other_nodes_kno
 
 
 @virtually
+async def test_the_hold_continues_if_the_new_task_is_stopped_right_after_its_start():
+    async with open_gap({(HOST, 20000), (HOST, 20001)}) as network:
+        network.after_step(replace(OLD, state=TaskState.STOPPED))
+        network.after_step(NEW)
+        await asyncio.sleep(SETTLE_S / 2)
+        network.after_step(replace(NEW, state=TaskState.STOPPED))
+        await asyncio.sleep(5)
+        assert is_held(network)
+
+
+@virtually
 async def test_the_hold_for_a_service_that_never_listened_ends_when_it_is_ready():
     async with open_gap(listening=()) as network:
         network.after_step(replace(OLD, state=TaskState.STOPPED))
