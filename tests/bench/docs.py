@@ -37,12 +37,12 @@ returns. Every request gets its 503, and a second route keeps responding. To rep
 
 | Requests | Peak memory of Caddy | Longest wait | Slowest response of the second route |
 |---|---:|---:|---:|
-| GET, 50 per second | 164 MB | 20 s | 0.05 s |
-| POST of 64 kB, 50 per second | 173 MB | 8 s | 0.05 s |
-| GET, in one burst | 209 MB | 9 s | 0.6 s |
-| POST of 64 kB, in one burst | 289 MB | 16 s | 1.6 s |
+| GET, 50 per second | 170 MB | 20 s | 0.02 s |
+| POST of 64 kB, 50 per second | 186 MB | 8 s | 0.01 s |
+| GET, in one burst | 208 MB | 5 s | 0.4 s |
+| POST of 64 kB, in one burst | 285 MB | 5 s | 0.4 s |
 
-These figures are from a single run on a busy machine with two cores.
+These figures are from a single run on a machine with two cores.
 """
 _REPORT_INTRODUCTION = """\
 # Benchmark report

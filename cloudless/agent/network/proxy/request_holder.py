@@ -170,7 +170,8 @@ class RequestHolder:
                 due.setdefault(request.awaited, []).append(request)
         earlier, self._released = self._released, Counter()
         for upstream, requests in due.items():
-            batch = requests[: 1 + earlier[upstream] // RELEASES_PER_STEP]
+            has_expired = upstream in self.holds.expired  # These requests will fail, and only occupy memory.
+            batch = requests if has_expired else requests[: 1 + earlier[upstream] // RELEASES_PER_STEP]
             for request in batch:
                 request.release()
             if len(batch) < len(requests):
