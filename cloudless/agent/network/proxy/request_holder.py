@@ -170,7 +170,7 @@ class RequestHolder:
                 due.setdefault(request.awaited, []).append(request)
         earlier, self._released = self._released, Counter()
         for upstream, requests in due.items():
-            has_expired = upstream in self.holds.expired  # These requests will fail, and only occupy memory.
+            has_expired = upstream in self.holds.expired  # Further waiting would only occupy memory.
             batch = requests if has_expired else requests[: 1 + earlier[upstream] // RELEASES_PER_STEP]
             for request in batch:
                 request.release()
