@@ -51,7 +51,7 @@ regardless of the availability, because the update could never continue otherwis
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core.model import RestartCondition, RolloutStrategy
@@ -143,7 +143,7 @@ class SlotReconciler(StartPlanner):
         if recreate:
             outdated = [OutgoingTask(slot, o) for slot in kept for o in self._remaining_tasks(slot) if o.outdated]
             replaceable = [outgoing.occupant for outgoing in outdated if self._can_replace_in_place(outgoing)]
-            waiting = self._request_images(replaceable)
+            waiting = self._request_images(replaceable) or self._request_moves(replaceable)
             if not waiting:
                 self._stop_all(replaceable, "outdated")
             elif not self._hold_running_generation((*kept, *unfilled), waiting):
@@ -380,7 +380,7 @@ class SlotReconciler(StartPlanner):
         not_started = [outgoing for number, outgoing in outdated.items() if number not in started]
         if not self.limits.side_by_side:
             replaceable = [outgoing.occupant for outgoing in not_started if self._can_replace_in_place(outgoing)]
-            self._stop_before_replacement(kept, replaceable, rollout.available_least(replicas))
+            self._stop_after_downloads(kept, replaceable, rollout.available_least(replicas))
 
     def _update_in_chosen_order(self, kept: Sequence[Slot], outdated: Sequence[OutgoingTask], budget: int) -> None:
         """Start up to `budget` replacements next to their old tasks, and stop the old tasks that must stop first."""
@@ -399,7 +399,27 @@ class SlotReconciler(StartPlanner):
             elif not is_replacing:
                 reasons[outgoing.occupant.task.id] = NO_CAPACITY
         stop_first = [o.occupant for o in outdated if reasons[o.occupant.task.id] and self._can_replace_in_place(o)]
-        self._stop_before_replacement(kept, stop_first, record.spec.rollout.available_least(record.spec.replicas))
+        self._stop_after_downloads(kept, stop_first, record.spec.rollout.available_least(record.spec.replicas))
+
+    def _stop_after_downloads(self, kept: Sequence[Slot], outdated: Sequence[Occupant], min_available: int) -> None:
+        moving = self._request_moves(outdated)
+        self._request_images(moving)  # A failure on the task's own node ends the rollout.
+        self._stop_before_replacement(kept, [o for o in outdated if o not in moving], min_available)
+
+    def _request_moves(self, outdated: Iterable[Occupant]) -> list[Occupant]:
+        """Return the outdated tasks whose replacements start on another node, which is still downloading for them.
+
+        A task with volumes waits for the move of its volumes instead.
+        """
+        leaving = [o for o in outdated if self._prefetch.is_leaving(o) and not o.task.desired.volume_ids]
+        requests = [self._build_request(StartRequest(self.inventory.slot(o.task.desired.slot), "")) for o in leaving]
+        outcomes = place(requests, self.view, self.capacity) if requests else ()
+        waiting: list[Occupant] = []
+        for occupant, outcome in zip(leaving, outcomes, strict=True):
+            if isinstance(outcome, Placed) and (wait := self._prefetch.request_move(occupant, outcome.node_id)):
+                self.waiting.append(wait)
+                waiting.append(occupant)
+        return waiting
 
     def _needs_capacity_of(self, outgoing: OutgoingTask) -> bool:
         """Return whether a replacement can be placed only after the old task has terminated."""

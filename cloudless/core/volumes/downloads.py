@@ -50,7 +50,7 @@ def list_standby_downloads(view: View, node_id: str) -> tuple[StandbyDownload, .
     downloads = list(_list_volume_downloads(view, map_takeovers(view).get(node_id, ())))
     arriving_ids = sorted(task.id for task in view.tasks.values() if task.desired.next_node_id == node_id)
     for task in (view.tasks[task_id] for task_id in arriving_ids):
-        downloads += _list_task_downloads(task) if task.active else ()
+        downloads += _list_replacement_downloads(view, task) if task.active else ()
     return tuple(dict.fromkeys(downloads))
 
 
@@ -66,9 +66,11 @@ def find_volume_download_wait(view: View, volumes: Sequence[VolumeRecord], node_
     return _find_wait(view, node_id, downloads)
 
 
-def find_task_download_wait(view: View, task: Task, node_id: str) -> Wait:
-    """Return why a task must keep running before it is replaced on a node, or ""."""
-    return _find_wait(view, node_id, _list_task_downloads(task)) if _is_up(view, task) else NO_WAIT
+def find_task_download_wait(view: View, task: Task, node_id: str, generation: int) -> Wait:
+    """Return why a task must keep running before a task of `generation` replaces it on a node, or ""."""
+    if not _is_up(view, task):
+        return NO_WAIT
+    return _find_wait(view, node_id, _list_replacement_downloads(view, task, generation))
 
 
 def is_standby_downloading(view: View, node_id: str) -> bool:
@@ -128,6 +130,18 @@ def _list_workload_downloads(record: WorkloadRecord, tasks: Iterable[Task]) -> I
     yield from _list_downloads(record.namespace, record.spec, record.task_generation)
     for task in tasks:
         yield from _list_task_downloads(task)
+
+
+def _list_replacement_downloads(view: View, task: Task, generation: int | None = None) -> Iterator[StandbyDownload]:
+    """Yield the downloads for a task's replacement and its sidecars. Without a generation, cover both templates."""
+    namespace, name = task.desired.namespace, task.desired.workload
+    if generation in (None, task.desired.task_generation):
+        yield from _list_task_downloads(task)
+    records = (workload.record for _, workload in sorted(view.workloads.items()) if not workload.record.deleted_at_ms)
+    for record in (record for record in records if record.namespace == namespace):
+        is_template = record.name == name and generation in (None, record.task_generation)
+        if is_template or record.spec.container.sidecar_of.workload == name:
+            yield from _list_downloads(namespace, record.spec, record.task_generation)
 
 
 def _list_task_downloads(task: Task) -> Iterator[StandbyDownload]:

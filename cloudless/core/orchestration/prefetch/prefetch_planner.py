@@ -78,11 +78,16 @@ class PrefetchPlanner:
     def request(self, occupants: Iterable[Occupant]) -> None:
         self._requested.update(occupant.task.id for occupant in occupants)
 
+    def is_leaving(self, occupant: Occupant) -> bool:
+        """Return whether a task is evicted, or is outdated on a node that does not accept its replacement."""
+        node = self.view.nodes.get(occupant.task.desired.node_id)
+        return occupant.draining or (occupant.outdated and node is not None and node.spec.cordoned)
+
     def request_move(self, occupant: Occupant, node_id: str) -> Wait:
-        """Let a node download what an evicted task needs. Return why the task must keep running until then, or ""."""
-        if occupant.outdated or not occupant.running:
+        """Let a node download what a task's replacement needs. Return why the task must keep running, or ""."""
+        if not occupant.running:
             return NO_WAIT
-        if wait := find_task_download_wait(self.view, occupant.task, node_id):
+        if wait := find_task_download_wait(self.view, occupant.task, node_id, occupant.target):
             self._next_node_ids[occupant.task.id] = node_id
         return wait.with_prefix(f"task {occupant.task.id} keeps running, because ")
 
@@ -90,7 +95,8 @@ class PrefetchPlanner:
         """Yield the changes that add, renew or cancel the prefetch requests of the tasks that keep running."""
         for occupant in remaining:
             task = occupant.task
-            next_node_id = self._next_node_ids.get(task.id, task.desired.next_node_id if occupant.draining else "")
+            kept_node_id = task.desired.next_node_id if task.desired.next_node_id and self.is_leaving(occupant) else ""
+            next_node_id = self._next_node_ids.get(task.id, kept_node_id)
             if next_node_id != task.desired.next_node_id:
                 yield _write_next_node(task, next_node_id, stamp)
                 continue

@@ -5,14 +5,15 @@ from dataclasses import replace
 import pytest
 
 from cloudless.core import keys
-from cloudless.core.model import HeldVolume, TaskState
+from cloudless.core.model import ContainerSettings, ExecutorKind, HeldVolume, SidecarOf, TaskState
 from cloudless.core.monitoring.loss_report import MOVES
 from cloudless.core.monitoring.what_if.drain import predict_drain
 from cloudless.core.orchestration.volumes.move_requests import plan_volume_move
 from cloudless.core.volumes.downloads import list_standby_downloads
 from cloudless.core.volumes.moves import plan_moves
 from cloudless.core.waits import WaitReason
-from tests.unit.core.orchestration.prefetch_fixtures import ERROR, RECREATE, Update, build_download_report
+from tests.unit.core.orchestration.placement_groups_fixtures import STOP_FIRST
+from tests.unit.core.orchestration.prefetch_fixtures import ERROR, NEW_IMAGE, RECREATE, Update, build_download_report
 from tests.unit.core.orchestration.volumes_fixtures import DATA
 
 NAME = "web.data.0"
@@ -125,3 +126,27 @@ def test_a_download_delays_neither_a_drain_deadline_nor_a_task_that_is_down(caus
 def test_a_prediction_assumes_that_the_download_succeeds():
     move = Move(rollout=RECREATE)
     assert [task.outcome for task in predict_drain(move.view, move.source, move.now_ms).tasks] == [MOVES]
+
+
+@pytest.mark.parametrize("rollout", [RECREATE, STOP_FIRST])
+@pytest.mark.parametrize("draining", [True, False])
+def test_an_outdated_task_that_changes_its_node_waits_for_the_new_image_there(rollout, draining):
+    move = Move(rollout=rollout)
+    move.begin()
+    move.set_node(move.source, cordoned=True, draining=draining)
+    move.go_on()
+    move.answer(done=True)
+    move.go_on()
+    (target,) = (node_id for node_id, image in move.list_downloads() if image == NEW_IMAGE)
+    assert move.task_ids() == move.old_ids
+    move.report("completed")
+    move.go_on()
+    assert move.images() == {0: (target, NEW_IMAGE)}
+
+
+def test_the_next_node_downloads_the_images_of_sidecars_too():
+    move = Move(rollout=RECREATE)
+    sidecar = ContainerSettings(sidecar_of=SidecarOf(workload="web", network=True))
+    move.add("vpn", group="", executor=ExecutorKind.DOCKER, image="vpn:1", container=sidecar)
+    move.drain()
+    assert {image for _, image in move.list_downloads()} == {"vpn:1", "web:1"}
