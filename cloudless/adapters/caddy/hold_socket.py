@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import socket
 from collections.abc import Callable
 from contextlib import suppress
@@ -24,6 +25,8 @@ class HeldRequest(asyncio.Protocol):
         self.upstream = ""
         self.timeout_s = 0.0
         self.body_bytes = 0
+        self.ports: tuple[int, int] | None = None
+        """The local and the remote port of the client's connection, if Caddy would not notice its end."""
         self._on_arrived = on_arrived
         self._on_left = on_left
         self._head = b""
@@ -53,9 +56,12 @@ class HeldRequest(asyncio.Protocol):
 
     def _parse(self) -> None:
         try:
-            _, self.awaited, self.upstream, timeout_s, length = self._head.split()[1].decode("ascii").split("/", 4)
+            path = self._head.split()[1].decode("ascii")
+            _, self.awaited, self.upstream, timeout_s, length, *optional = path.split("/")
             self.timeout_s = float(timeout_s)
             self.body_bytes = int(length) if length.isdigit() else 0
+            if ports := re.fullmatch(r"(\d+)-(\d+)", "".join(optional)):
+                self.ports = int(ports[1]), int(ports[2])
         except (ValueError, IndexError):
             self.disconnect()
         else:

@@ -17,6 +17,7 @@ from cloudless.core.tasks.resource_usage import Usage
 
 _PROC = Path("/proc")
 _CGROUPS = Path("/sys/fs/cgroup")
+_ESTABLISHED = "01"
 _LISTEN = "0A"
 _SCANS_MAX = 20
 _READS_MAX = 100
@@ -116,6 +117,18 @@ def has_clients(pid: int, ports: tuple[int, ...]) -> bool:
     return not inodes.isdisjoint(_open_files(_PROC / str(pid)))
 
 
+def map_tcp_connections() -> dict[tuple[int, int], bool]:
+    """Return whether a TCP connection is established, for each pair of a local and a remote port that is in use.
+
+    The kernel can skip a socket if others close while it is listing them.
+    """
+    connections: dict[tuple[int, int], bool] = {}
+    for fields in _list_tcp_sockets():
+        ports = _parse_port(fields[1]), _parse_port(fields[2])
+        connections[ports] = connections.get(ports, False) or fields[3] == _ESTABLISHED
+    return connections
+
+
 def kill_by_environment(prefix: str, *, since_ticks: int = 0) -> None:
     """Kill every process whose environment contains a variable starting with `prefix`. Processes that started before
     `since_ticks` are skipped.
@@ -196,15 +209,22 @@ def _namespaces(pid: str) -> tuple[str, str] | None:
 
 
 def _list_tcp_inodes(ports: tuple[int, ...], *, listening: bool) -> Iterator[str]:
+    for fields in _list_tcp_sockets():
+        if (fields[3] == _LISTEN) == listening and _parse_port(fields[1]) in ports:
+            yield fields[9]
+
+
+def _list_tcp_sockets() -> Iterator[list[str]]:
     for table in ("net/tcp", "net/tcp6"):
         try:
             lines = (_PROC / table).read_text(encoding="ascii").splitlines()[1:]
         except OSError:
             continue
-        for line in lines:
-            fields = line.split()
-            if (fields[3] == _LISTEN) == listening and int(fields[1].rpartition(":")[2], 16) in ports:
-                yield fields[9]
+        yield from (line.split() for line in lines)
+
+
+def _parse_port(address: str) -> int:
+    return int(address.rpartition(":")[2], 16)
 
 
 def _open_files(process: Path) -> Iterator[str]:

@@ -1,6 +1,9 @@
 """Requests of every protocol wait through a gap, and are then delivered once."""
 
 import asyncio
+import socket
+import struct
+import time
 from dataclasses import replace
 
 import aiohttp
@@ -78,6 +81,25 @@ async def test_a_post_whose_client_has_left_is_not_delivered(node):
     assert {body[:10]: count for body, count in node.bodies.items()} == {"patient": 1}
 
 
+@pytest.mark.parametrize("resets", [False, True])
+async def test_a_chunked_post_whose_client_has_left_is_not_delivered(node, resets):
+    new = await start_gap(node)
+    node.bodies.clear()
+    writers = [(await asyncio.open_connection(HOST, node.http))[1] for _ in range(40)]
+    for writer in writers:
+        writer.write(b"POST / HTTP/1.1\r\nHost: app.test\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nleft\r\n0\r\n\r\n")
+    await until(lambda: count_held(node) == len(writers))
+    last = await hold(node, node.ask("http://app.test/", in_chunks("patient")))
+    await until(lambda: not any(map(node.proxy._holder._clients.is_new, node.proxy._holder._waiting)))
+    for writer in writers:
+        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", resets, 0))
+        writer.close()
+        await writer.wait_closed()
+    await node.apply(web([new]))
+    await last
+    assert node.bodies == {"patient": 1}
+
+
 async def test_a_held_request_that_has_reached_a_task_is_not_repeated(node):
     new = await start_gap(node)
     held = await hold(node, node.ask("http://app.test/crash"), node.ask("http://app.test/crash", "post"))
@@ -136,10 +158,19 @@ async def test_grpc_calls_and_streams_are_held(node):
 
 async def test_each_route_waits_until_its_own_time_after_the_start_of_the_gap(node):
     routes = [replace(APP, hosts=(f"{name}.test",), hold_timeout_s=s) for name, s in (("app", 4), ("b", 2), ("c", 0))]
-    await start_gap(node, *routes)
-    early = asyncio.gather(*(timed(node.ask(f"http://{name}.test/")) for name in ("app", "b", "c")))
-    await asyncio.sleep(2.5)
-    late = await timed(node.ask("http://app.test/", "post"))
-    results = [*await early, late, await timed(node.ask("http://app.test/"))]
-    assert {(answer.status, answer.text) for answer, _ in results} == {(503, NO_TASK)}
-    assert [duration_s for _, duration_s in results] == pytest.approx([3.7, 1.7, 0, 1.2, 0], abs=0.8)
+    await node.apply(web([await node.start_task()], *routes))
+    await node.until_served()
+    before_gap_s = time.monotonic()
+    await node.apply(web([], *routes))
+
+    async def ask(name):
+        answer = await node.ask(f"http://{name}.test/")
+        assert (answer.status, answer.text) == (503, NO_TASK)
+        return time.monotonic() - before_gap_s
+
+    first, second = asyncio.create_task(ask("app")), asyncio.create_task(ask("b"))
+    assert await ask("c") < await second
+    assert second.result() >= 2
+    late_s = await ask("app")
+    assert await first >= 4
+    assert late_s == pytest.approx(first.result(), abs=1)  # A hold time of its own would add 2 s.

@@ -233,7 +233,8 @@ class Proxy:
 
     async def _publish_upstreams(self) -> None:
         """Put the upstreams and their holds into effect. The tasks of a held upstream count as removed."""
-        with self._holder.changing(self._gaps if self._close_limit_s is None else {}):
+        gaps = self._gaps if self._close_limit_s is None else {}
+        with self._holder.changing(gaps, unready=self._files.get(UNREADY, {}).keys()):
             await self._writer.flush()
         held, before = self._holder.holds.held, self._open_upstreams
         self._open_upstreams = {name: tasks for name, tasks in self._upstreams.items() if name not in held}

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 
 from loguru import logger
 
+from cloudless.adapters.caddy.held_clients import HeldClients
 from cloudless.adapters.caddy.hold_markers import load_gap_ages_s, name_markers
 from cloudless.adapters.caddy.hold_socket import BACKLOG, HeldRequest, bind_hold_socket, has_hold_socket
 from cloudless.adapters.caddy.proxy_directory import ProxyDirectory
@@ -34,8 +35,10 @@ class RequestHolder:
         self._is_restored = False
         self._waiting: dict[HeldRequest, int] = {}
         """The estimated memory of each request, in the order of arrival."""
+        self._clients = HeldClients()
         self._renamed: Mapping[str, str] = {}
         self._ending: Collection[str] = ()
+        self._unready: Collection[str] = ()
         self._released = Counter[str]()
         self._has_work = asyncio.Event()
         self._postponed_since_s: float | None = None
@@ -46,10 +49,11 @@ class RequestHolder:
             await self._setup.flush()
 
     @contextmanager
-    def changing(self, gaps: Mapping[str, float]) -> Iterator[None]:
+    def changing(self, gaps: Mapping[str, float], unready: Collection[str]) -> Iterator[None]:
         """Apply the current gaps. The requests of an ended gap keep waiting while the caller updates the markers."""
         gaps = gaps if self._server else {}
         self._ending = self.holds.held - gaps.keys()
+        self._unready = unready
         self.holds.update(gaps, time.monotonic())
         self._is_restored = True
         try:
@@ -94,6 +98,7 @@ class RequestHolder:
         try:
             while True:
                 await self._has_work.wait()
+                await self._reject_abandoned_requests()
                 self._advance()
                 if not self._waiting and not self.holds.held:
                     self._has_work.clear()
@@ -156,6 +161,15 @@ class RequestHolder:
             self.holds.end_early(upstream)
             self._on_expired.request()
 
+    async def _reject_abandoned_requests(self) -> None:
+        """Check the connections that Caddy does not watch, after their arrival and before their release."""
+        unwatched = [request for request in self._waiting if request.ports]
+        if not any(self._clients.is_new(request) or not self._must_wait(request) for request in unwatched):
+            return
+        for request in await asyncio.to_thread(self._clients.list_abandoned, unwatched):
+            if request in self._waiting:
+                request.reject()
+
     def _advance(self) -> None:
         held = self.holds.held
         self.holds.expire(time.monotonic())
@@ -170,8 +184,8 @@ class RequestHolder:
                 due.setdefault(request.awaited, []).append(request)
         earlier, self._released = self._released, Counter()
         for upstream, requests in due.items():
-            has_expired = upstream in self.holds.expired  # Further waiting would only occupy memory.
-            batch = requests if has_expired else requests[: 1 + earlier[upstream] // RELEASES_PER_STEP]
+            reaches_no_task = upstream in self._unready  # Further waiting would only occupy memory.
+            batch = requests if reaches_no_task else requests[: 1 + earlier[upstream] // RELEASES_PER_STEP]
             for request in batch:
                 request.release()
             if len(batch) < len(requests):

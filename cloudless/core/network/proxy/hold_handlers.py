@@ -21,22 +21,30 @@ HOLD_UNTIL = "hold-until"
 UPSTREAM_HEADER = "Cloudless-Upstream"
 """The response header with the current name of the route's upstream, which a release can change."""
 WAS_HELD: Json = {"vars": {"hold": ["over"]}}
-IS_HTTP1: Json = {"not": [{"protocol": "http/2+"}]}
 
 _HOLD = "hold"
-_QUESTION = "/{http.vars.awaited}/{http.vars.upstream}/{http.vars.hold_timeout_s}/{http.request.header.Content-Length}"
+_QUESTION = (
+    "/{http.vars.awaited}/{http.vars.upstream}/{http.vars.hold_timeout_s}/{http.request.header.Content-Length}"
+    "/{http.vars.ports}"
+)
+_IS_HTTP1: Json = {"not": [{"protocol": "http/2+"}]}
 _IS_WAITING: Json = {"vars": {"hold": ["waiting"]}}
 _END_WAIT: Json = {"handler": "vars", "hold": "over"}
 _RAISE_AGAIN: Json = {"handler": "error", "status_code": "{http.error.status_code}", "error": "{http.error.message}"}
 _REACHED_NO_TASK = {"vars_regexp": {"{http.error.message}": {"pattern": "^(dial |no upstreams available$)"}}}
 _READ_SMALL_BODY = when(
-    IS_HTTP1 | {"header_regexp": {"Content-Length": {"pattern": "^[1-9][0-9]{0,4}$"}}},
+    _IS_HTTP1 | {"header_regexp": {"Content-Length": {"pattern": "^[1-9][0-9]{0,4}$"}}},
     {"handler": "vars", "body": "{http.request.body}"},
     {"handler": "request_body", "set": "{http.vars.body}"},
-    {"handler": "vars", "body": ""},
+    {"handler": "vars", "body": "", "ports": ""},
 )
 """With HTTP/1, Caddy notices that a client has left only after it has read the whole body. An incomplete body cancels
 the request."""
+_IDENTIFY_CONNECTION = when(
+    {"not": [{"protocol": "http/2+"}, {"method": ["GET", "HEAD"]}]},
+    {"handler": "vars", "ports": "{http.request.local.port}-{http.request.remote.port}"},
+)
+"""A large or chunked body is not read during the hold, so the agent checks whether its connection is still open."""
 _AGENT_RESTART: Json = {"try_duration": "10s", "try_interval": "250ms"}
 
 
@@ -75,7 +83,8 @@ def build_hold_route() -> Json:
     is_marker_current = {"expression": f"string({{time.now.unix_ms}}) < string({{file.{HOLD_UNTIL}}})"}
     ask_next_agent = _catch(_ask_agent(_AGENT_RESTART), raise_later_errors)
     ask = _catch(_ask_agent({}), raise_later_errors, when(is_marker_current, ask_next_agent), always(_END_WAIT))
-    return {_HOLD: always(subroute(_READ_SMALL_BODY), {"handler": "vars", "hold": "waiting"}, ask)}
+    watch_client = subroute(_IDENTIFY_CONNECTION, _READ_SMALL_BODY)
+    return {_HOLD: always(watch_client, {"handler": "vars", "hold": "waiting"}, ask)}
 
 
 def _wait(upstream: str) -> list[Json]:

@@ -29,7 +29,6 @@ from cloudless.core.network.proxy.caddy_config_snippets import (
 from cloudless.core.network.proxy.error_responses import respond_unavailable
 from cloudless.core.network.proxy.forwarding_headers import CLIENT_ADDRESS
 from cloudless.core.network.proxy.hold_handlers import (
-    IS_HTTP1,
     WAS_HELD,
     build_hold_route,
     can_hold,
@@ -53,10 +52,6 @@ STREAMS: list[Json] = [
     # The headers of a gRPC call do not show whether it is a stream, but a call with a deadline is certain to end.
     {"header": {"Content-Type": ["application/grpc*"], "Grpc-Timeout": None}},
 ]
-_IS_HELD_AND_CHUNKED = WAS_HELD | IS_HTTP1 | {"header": {"Content-Length": None}}
-_READ_AHEAD = {"request_buffers": 100_000}
-"""A body of unknown length cannot be read during the hold. Reading it before the connection is opened usually reveals
-in time that its client has left."""
 _NEVER: Json = {"not": [{}]}
 _RETRIES = {"try_duration": "10s", "try_interval": "25ms"}
 _KEEP_ALIVE = {"idle_timeout": "1s", "probe_interval": "15s", "max_idle_conns_per_host": 32}
@@ -123,12 +118,10 @@ def _forwarder_name(served: ServedRoute) -> str:
 
 def _forwarder(served: ServedRoute, names_port: int) -> Json:
     stream_upstream = _UPSTREAM if served.route.sticky else stream_upstream_name(_UPSTREAM)
-    send_once = _reverse_proxy(served, names_port, _UPSTREAM, _NO_KEEP_ALIVE)
     send = subroute(
         {"match": STREAMS} | always(_reverse_proxy(served, names_port, stream_upstream, _NO_KEEP_ALIVE)),
         when(_REPEATABLE, _reverse_proxy(served, names_port, _UPSTREAM, _KEEP_ALIVE)),
-        when(_IS_HELD_AND_CHUNKED, send_once | _READ_AHEAD),
-        always(send_once),
+        always(_reverse_proxy(served, names_port, _UPSTREAM, _NO_KEEP_ALIVE)),
     )
     return subroute(
         *require_task(served.route, _UPSTREAM, respond_unavailable("no task is ready")),
