@@ -1,0 +1,1 @@
+"""The requests that the proxies have logged, and the queries for them."""
