@@ -33,6 +33,7 @@ COORDINATOR_SERVICES = (
     "RegistryService",
     "ReleaseService",
     "RepositoryStepService",
+    "RequestLogService",
     "RunService",
     "SecretService",
     "SignInService",

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from cloudless.rpc.v1 import project_protection_pb2
     from cloudless.rpc.v1 import recovery_pb2
     from cloudless.rpc.v1 import release_pb2
+    from cloudless.rpc.v1 import request_log_pb2
     from cloudless.rpc.v1 import run_pb2
     from cloudless.rpc.v1 import secret_pb2
     from cloudless.rpc.v1 import sign_in_pb2
@@ -158,6 +159,7 @@ RESUME_AUTOMATION: Method[recovery_pb2.ResumeAutomationRequest, recovery_pb2.Res
 LIST_RELEASES: Method[release_pb2.ListReleasesRequest, release_pb2.ListReleasesResponse] = Method("ReleaseService/ListReleases", "release")
 RESTORE_RELEASE: Method[release_pb2.RestoreReleaseRequest, release_pb2.RestoreReleaseResponse] = Method("ReleaseService/RestoreRelease", "release", attempt_s=10.0)
 DELETE_RELEASES: Method[release_pb2.DeleteReleasesRequest, release_pb2.DeleteReleasesResponse] = Method("ReleaseService/DeleteReleases", "release")
+LIST_REQUESTS: Method[request_log_pb2.ListRequestsRequest, request_log_pb2.ListRequestsResponse] = Method("RequestLogService/ListRequests", "request_log", attempt_s=30.0)
 START_RUN: Method[run_pb2.StartRunRequest, run_pb2.StartRunResponse] = Method("RunService/StartRun", "run")
 LIST_RUNS: Method[run_pb2.ListRunsRequest, run_pb2.ListRunsResponse] = Method("RunService/ListRuns", "run")
 SET_SECRET: Method[secret_pb2.SetSecretRequest, secret_pb2.SetSecretResponse] = Method("SecretService/SetSecret", "secret", attempt_s=10.0)

@@ -32,6 +32,7 @@ from cloudless.rpc.v1 import project_protection_pb2
 from cloudless.rpc.v1 import recovery_pb2
 from cloudless.rpc.v1 import release_pb2
 from cloudless.rpc.v1 import repository_step_pb2
+from cloudless.rpc.v1 import request_log_pb2
 from cloudless.rpc.v1 import run_pb2
 from cloudless.rpc.v1 import secret_pb2
 from cloudless.rpc.v1 import sign_in_pb2
@@ -69,6 +70,7 @@ SERVICES: dict[str, ServiceDescriptor] = {
     "recovery": recovery_pb2.DESCRIPTOR.services_by_name["RecoveryService"],
     "releases": release_pb2.DESCRIPTOR.services_by_name["ReleaseService"],
     "repository_steps": repository_step_pb2.DESCRIPTOR.services_by_name["RepositoryStepService"],
+    "request_log": request_log_pb2.DESCRIPTOR.services_by_name["RequestLogService"],
     "runs": run_pb2.DESCRIPTOR.services_by_name["RunService"],
     "secrets": secret_pb2.DESCRIPTOR.services_by_name["SecretService"],
     "configs": secret_pb2.DESCRIPTOR.services_by_name["ConfigService"],

@@ -97,6 +97,7 @@ TABLE: tuple[Path, ...] = (
     Path("GET", "/releases/{namespace}", "ReleaseService/ListReleases"),
     Path("POST", "/releases/{namespace}/restore", "ReleaseService/RestoreRelease"),
     Path("DELETE", "/releases/{namespace}", "ReleaseService/DeleteReleases"),
+    Path("GET", "/requests", "RequestLogService/ListRequests"),
     Path("POST", "/workloads/{namespace}/{name}/runs", "RunService/StartRun"),
     Path("GET", "/workloads/{namespace}/{name}/runs", "RunService/ListRuns"),
     Path("PUT", "/secrets/{namespace}/{name}", "SecretService/SetSecret"),

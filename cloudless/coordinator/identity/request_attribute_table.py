@@ -57,6 +57,7 @@ ATTRIBUTE_SOURCES: dict[str, str] = {
     "cloudless.rpc.v1.ReleaseService/ListReleases": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.ReleaseService/RestoreRelease": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.ReleaseService/DeleteReleases": "FIELD_OR_DEFAULT",
+    "cloudless.rpc.v1.RequestLogService/ListRequests": "REQUEST_LOG",
     "cloudless.rpc.v1.RunService/StartRun": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.RunService/ListRuns": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.SecretService/SetSecret": "FIELD_OR_DEFAULT",

@@ -75,6 +75,11 @@ def _logs(request: Any) -> RequestFacts:
     return NO_FACTS if request.task_id else _single_namespace(request)
 
 
+def _request_log(request: Any) -> RequestFacts:
+    """The handler limits a search of all namespaces to those of the caller."""
+    return NO_FACTS if request.all_namespaces else _single_namespace(request)
+
+
 _EXTRACTORS: dict[str, Callable[[Any], RequestFacts]] = {
     "FIELD_OR_DEFAULT": _single_namespace,
     "FIELD_OR_ALL": _optional_namespace,
@@ -84,6 +89,7 @@ _EXTRACTORS: dict[str, Callable[[Any], RequestFacts]] = {
     "VOLUME_IMPORT": _import,
     "TASK_LOGS": _logs,
     "TASK_USAGE": _usage,
+    "REQUEST_LOG": _request_log,
     "NODE_ID": _node,
     "COORDINATOR_ID": _member,
     "AGENT_SESSION": _session,
