@@ -6,6 +6,7 @@ import asyncio
 import functools
 from collections.abc import AsyncGenerator, Iterable, Iterator
 from contextlib import aclosing, contextmanager
+from dataclasses import replace
 from typing import Any
 
 from cloudless.adapters.clock_and_ids import SystemClock
@@ -19,12 +20,13 @@ from cloudless.agent.api.port_probe import SERVICE as PORT_SERVICE
 from cloudless.agent.api.port_probe import AgentPorts
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.logs.archive_format import Owner
+from cloudless.agent.logs.chunk_ranges import Chunks, drop_after, follow_until, has_passed, read_tail
 from cloudless.agent.logs.history import read_history
 from cloudless.agent.logs.retention import LogRetention
 from cloudless.agent.logs.task_history import HistoryQuery
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.errors import AgentUnreachable, NotFound, Unavailable
-from cloudless.ports import CredentialSource, LogQuery
+from cloudless.ports import CredentialSource, Executor, LogQuery
 from cloudless.rpc.v1 import agent_pb2
 
 SERVICE = agent_pb2.DESCRIPTOR.services_by_name["AgentLogService"]
@@ -56,12 +58,12 @@ class AgentLogs:
             tail_lines=max(-1, request.tail_lines),
             follow=request.follow,
             since_ms=request.since_ms or self._to_since_ms(request.since_s),
-            timestamps=request.timestamps,
+            timestamps=request.timestamps or request.until_ms > 0,
             previous=request.previous,
             attempt=request.attempt,
         )
         with self._count_stream():
-            async with translate_engine_errors(), aclosing(executor.read_logs(request.task_id, query)) as log:
+            async with translate_engine_errors(), aclosing(_read_log(executor, request, query)) as log:
                 async for chunk in log:
                     yield agent_pb2.ReadTaskLogsResponse(
                         stream=chunk.stream, data=chunk.data, attempt=chunk.attempt, at_ms=chunk.at_ms
@@ -75,7 +77,8 @@ class AgentLogs:
             owner=Owner(request.owner.namespace, request.owner.workload, request.owner.workload_uid),
             task_id=request.task_id,
             attempt=request.attempt,
-            since_ms=self._to_since_ms(request.since_s),
+            since_ms=request.since_ms or self._to_since_ms(request.since_s),
+            until_ms=request.until_ms,
             tail_lines=max(-1, request.tail_lines),
         )
         with self._count_stream():
@@ -109,6 +112,17 @@ class AgentLogs:
             yield
         finally:
             self._active_streams -= 1
+
+
+def _read_log(executor: Executor, request: agent_pb2.ReadTaskLogsRequest, query: LogQuery) -> Chunks:
+    read, until_ms = functools.partial(executor.read_logs, request.task_id), request.until_ms
+    if not until_ms:
+        return read(query)
+    if query.follow:
+        return follow_until(read(query), until_ms)
+    if has_passed(until_ms):
+        return read_tail(lambda: drop_after(read(replace(query, tail_lines=-1)), until_ms), query.tail_lines)
+    return drop_after(read(query), until_ms)
 
 
 async def start_server(

@@ -116,6 +116,8 @@ def _is_requested(gap: Gap, query: HistoryQuery, history: TaskHistory | None) ->
     since_ms = history.needed_since_ms if history else query.since_ms
     if gap.last_ms < since_ms + (_CONTIGUOUS_MS if gap.reason == ROTATED and since_ms else 0):
         return False
+    if 0 < query.until_ms <= gap.first_ms:
+        return False
     if not gap.task_id:
         # The archive removes the oldest output first, so a task that still has its start has lost nothing.
         return history is None or (query.attempt or 1) not in history.whole_attempts

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
+from functools import partial
 
 from cloudless.agent.logs.archive import LogArchive
 from cloudless.agent.logs.archive_format import Gap, Owner, Segment, UnreadableSegmentError, decode_segment
 from cloudless.agent.logs.attempt_reader import AttemptReader
+from cloudless.agent.logs.chunk_ranges import count_lines, drop_after, has_passed, read_tail
 from cloudless.agent.logs.retention import has_finished_attempt
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.errors import ExecutorError, NotFound
@@ -25,13 +27,14 @@ _Part = Segment | int
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HistoryQuery:
     """The output to read. An empty `task_id` selects all tasks of the workload, and `attempt` 0 selects all attempts.
-    `tail_lines` applies to each task, and -1 selects all lines.
+    `tail_lines` applies to each task, and -1 selects all lines. `until_ms` 0 means no end.
     """
 
     owner: Owner
     task_id: str = ""
     attempt: int = 0
     since_ms: int = 0
+    until_ms: int = 0
     tail_lines: int = -1
 
 
@@ -68,6 +71,7 @@ class TaskHistory:
         self.whole_attempts = {segment.attempt for segment in self._segments if segment.number == 0}
         self.executor_attempts: set[int] = set()
         self.needed_since_ms = query.since_ms
+        self._has_ended = has_passed(query.until_ms)
         self._parts = self._list_parts()
 
     @property
@@ -99,6 +103,7 @@ class TaskHistory:
         recent = range(max(1, latest - EXECUTOR_ATTEMPTS_MAX + 1), latest + 1)
         live = [number for number in recent if number not in complete and self._query.attempt in (0, number)]
         archived = [s for s in self._segments if s.attempt not in live and s.last_ms >= self._query.since_ms]
+        archived = [segment for segment in archived if not 0 < self._query.until_ms <= segment.first_ms]
         parts: list[_Part] = [*archived, *live]
         return sorted(parts, key=lambda part: part if isinstance(part, int) else part.attempt)
 
@@ -108,16 +113,18 @@ class TaskHistory:
         """
         remaining = self._query.tail_lines
         for index in reversed(range(len(self._parts))) if remaining >= 0 else ():
-            count = await _count_lines(self._read_part(self._parts[index], remaining))
+            count = await count_lines(self._read_part(self._parts[index], -1 if self._has_ended else remaining))
             if count >= remaining:
                 return self._parts[index:], remaining
             remaining -= count
         return self._parts, -1
 
     def _read_part(self, part: _Part, tail_lines: int) -> AsyncGenerator[LogChunk, None]:
-        return (
-            self._read_attempt(part, tail_lines) if isinstance(part, int) else self._read_segments([part], tail_lines)
-        )
+        if not isinstance(part, int):
+            return read_tail(partial(self._read_segments, [part]), tail_lines)
+        if self._has_ended:
+            return read_tail(partial(self._read_attempt, part, -1), tail_lines)
+        return self._read_attempt(part, tail_lines)
 
     async def _read_attempt(self, attempt: int, tail_lines: int) -> AsyncGenerator[LogChunk, None]:
         task = self._task
@@ -128,11 +135,14 @@ class TaskHistory:
         finished = attempt < task.attempt or has_finished_attempt(task)
         reader = AttemptReader(self._executor, task.desired, attempt, finished=finished)
         try:
-            async with aclosing(reader.read(since_ms=self._query.since_ms, tail_lines=tail_lines)) as chunks:
+            # The output after the end is read too, because its amount shows whether the log was rotated.
+            output = reader.read(since_ms=self._query.since_ms, tail_lines=tail_lines)
+            async with aclosing(drop_after(output, self._query.until_ms)) as chunks:
                 async for chunk in chunks:
                     yield chunk
         except NotFound:
-            async for chunk in self._read_segments(await self._list_segments(attempt), tail_lines):
+            segments = await self._list_segments(attempt)
+            async for chunk in read_tail(partial(self._read_segments, segments), tail_lines):
                 yield chunk
         except (ExecutorError, OSError) as error:
             self.error = str(error)
@@ -149,34 +159,17 @@ class TaskHistory:
             return [s for s in segments if (s.task_id, s.attempt) == (self._task.id, attempt)]
         return []
 
-    async def _read_segments(self, segments: Sequence[Segment], tail_lines: int) -> AsyncGenerator[LogChunk, None]:
-        skipped_lines = 0
-        if tail_lines >= 0:
-            skipped_lines = max(0, await _count_lines(self._read_segments(segments, -1)) - tail_lines)
+    async def _read_segments(self, segments: Sequence[Segment]) -> AsyncGenerator[LogChunk, None]:
         for segment in segments:
             try:
                 content = await asyncio.to_thread(self._archive.get_path(self._query.owner, segment).read_bytes)
                 for slot, chunk in decode_segment(content, segment.attempt):
                     self.slot = slot
-                    if 0 < chunk.at_ms < self._query.since_ms:
-                        continue
-                    *skipped, rest = chunk.data.split(b"\n", skipped_lines)
-                    skipped_lines -= len(skipped)
-                    if rest and not skipped_lines:
-                        yield replace(chunk, data=rest) if skipped else chunk
+                    if not (0 < chunk.at_ms < self._query.since_ms or 0 < self._query.until_ms <= chunk.at_ms):
+                        yield chunk
             except UnreadableSegmentError as error:
                 self.unreadable[segment] = str(error)
             except FileNotFoundError:
                 self.unreadable[segment] = "was removed while the logs were being read"
             except OSError as error:
                 self.unreadable[segment] = f"cannot be read: {error.strerror or error}"
-
-
-async def _count_lines(chunks: AsyncGenerator[LogChunk, None]) -> int:
-    """Count the lines of the output, including the incomplete last line of each stream."""
-    count, is_line_open = 0, {}
-    async with aclosing(chunks):
-        async for chunk in chunks:
-            count += chunk.data.count(b"\n")
-            is_line_open[chunk.stream] = not chunk.data.endswith(b"\n")
-    return count + sum(is_line_open.values())

@@ -907,6 +907,7 @@ class ReadTaskLogsRequest(_message.Message):
     PREVIOUS_FIELD_NUMBER: _builtins.int
     SINCE_MS_FIELD_NUMBER: _builtins.int
     ATTEMPT_FIELD_NUMBER: _builtins.int
+    UNTIL_MS_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     tail_lines: _builtins.int
     """The number of most recent lines to return, or -1 for all retained lines."""
@@ -921,6 +922,8 @@ class ReadTaskLogsRequest(_message.Message):
     """Resume at this time on the node's clock. If set, it replaces `since_s`."""
     attempt: _builtins.int
     """Start with this attempt instead of the latest attempt."""
+    until_ms: _builtins.int
+    """Return only output before this time. `tail_lines` counts back from it, and `follow` ends at it."""
     def __init__(
         self,
         *,
@@ -932,10 +935,11 @@ class ReadTaskLogsRequest(_message.Message):
         previous: _builtins.bool = ...,
         since_ms: _builtins.int = ...,
         attempt: _builtins.int = ...,
+        until_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "follow", b"follow", "previous", b"previous", "since_ms", b"since_ms", "since_s", b"since_s", "tail_lines", b"tail_lines", "task_id", b"task_id", "timestamps", b"timestamps"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "follow", b"follow", "previous", b"previous", "since_ms", b"since_ms", "since_s", b"since_s", "tail_lines", b"tail_lines", "task_id", b"task_id", "timestamps", b"timestamps", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1025,6 +1029,8 @@ class ReadLogHistoryRequest(_message.Message):
     ATTEMPT_FIELD_NUMBER: _builtins.int
     TAIL_LINES_FIELD_NUMBER: _builtins.int
     SINCE_S_FIELD_NUMBER: _builtins.int
+    SINCE_MS_FIELD_NUMBER: _builtins.int
+    UNTIL_MS_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     """If set, only this task of the workload is read."""
     attempt: _builtins.int
@@ -1033,6 +1039,10 @@ class ReadLogHistoryRequest(_message.Message):
     """The number of most recent lines per task, or -1 for all lines."""
     since_s: _builtins.float
     """Return only output from the last N seconds, according to the node's clock. 0 means no limit."""
+    since_ms: _builtins.int
+    """If set, it replaces `since_s`."""
+    until_ms: _builtins.int
+    """Return only output before this time. `tail_lines` counts back from it."""
     @_builtins.property
     def owner(self) -> Global___LogOwner: ...
     def __init__(
@@ -1043,10 +1053,12 @@ class ReadLogHistoryRequest(_message.Message):
         attempt: _builtins.int = ...,
         tail_lines: _builtins.int = ...,
         since_s: _builtins.float = ...,
+        since_ms: _builtins.int = ...,
+        until_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["owner", b"owner"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "owner", b"owner", "since_s", b"since_s", "tail_lines", b"tail_lines", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "owner", b"owner", "since_ms", b"since_ms", "since_s", b"since_s", "tail_lines", b"tail_lines", "task_id", b"task_id", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1860,13 +1860,15 @@ class ReadLogsRequest(_message.Message):
     ATTEMPT_FIELD_NUMBER: _builtins.int
     BATCHED_FIELD_NUMBER: _builtins.int
     ALL_WORKLOADS_FIELD_NUMBER: _builtins.int
+    SINCE_MS_FIELD_NUMBER: _builtins.int
+    UNTIL_MS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     workload: _builtins.str
     """The name of the workload. Leave it empty if `task_id` is set."""
     task_id: _builtins.str
     tail_lines: _builtins.int
     """The number of most recent lines per task, or -1 for all retained lines. 0 selects the default of 100, or all lines
-    if `since_s` is set.
+    if `since_s` or `since_ms` is set.
     """
     follow: _builtins.bool
     """Stream new output. For a workload, this includes tasks that start later, until the workload is deleted or finished."""
@@ -1888,6 +1890,12 @@ class ReadLogsRequest(_message.Message):
     """Send the history in batches (see `ReadLogsResponse.batch`), which is much faster for long logs."""
     all_workloads: _builtins.bool
     """Read all workloads of the namespace. Requires `history`, and cannot be combined with `workload` or `task_id`."""
+    since_ms: _builtins.int
+    """Return only output from this Unix time on. If set, it replaces `since_s`. Coordinators older than 0.14 ignore it."""
+    until_ms: _builtins.int
+    """Return only output before this Unix time. `tail_lines` counts back from it, and `follow` ends at it.
+    0 means no limit. See `ReadLogsResponse.until_ms`.
+    """
     def __init__(
         self,
         *,
@@ -1903,10 +1911,12 @@ class ReadLogsRequest(_message.Message):
         attempt: _builtins.int = ...,
         batched: _builtins.bool = ...,
         all_workloads: _builtins.bool = ...,
+        since_ms: _builtins.int = ...,
+        until_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["all_workloads", b"all_workloads", "attempt", b"attempt", "batched", b"batched", "follow", b"follow", "history", b"history", "namespace", b"namespace", "previous", b"previous", "since_s", b"since_s", "tail_lines", b"tail_lines", "task_id", b"task_id", "timestamps", b"timestamps", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["all_workloads", b"all_workloads", "attempt", b"attempt", "batched", b"batched", "follow", b"follow", "history", b"history", "namespace", b"namespace", "previous", b"previous", "since_ms", b"since_ms", "since_s", b"since_s", "tail_lines", b"tail_lines", "task_id", b"task_id", "timestamps", b"timestamps", "until_ms", b"until_ms", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1926,6 +1936,7 @@ class ReadLogsResponse(_message.Message):
     NOTICE_FIELD_NUMBER: _builtins.int
     HISTORY_COMPLETE_FIELD_NUMBER: _builtins.int
     BATCH_FIELD_NUMBER: _builtins.int
+    UNTIL_MS_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     stream: _builtins.str
     """"stdout" or "stderr". The value "error" marks a message about a task whose logs are unavailable."""
@@ -1948,6 +1959,10 @@ class ReadLogsResponse(_message.Message):
     """Marks the phases of a request with `history`, in messages without data. It is false in the first message, and true
     after the existing output has been sent. Coordinators older than 0.5 ignore `history` and never set this field.
     """
+    until_ms: _builtins.int
+    """Confirms the request's `until_ms` in the first message, which has no data. Coordinators older than 0.14 ignore the
+    limit and never set this field.
+    """
     @_builtins.property
     def batch(self) -> Global___ReadLogsBatch:
         """Several responses in one message, if the request has `batched`. The other fields are then unset."""
@@ -1965,10 +1980,11 @@ class ReadLogsResponse(_message.Message):
         notice: _builtins.str | None = ...,
         history_complete: _builtins.bool | None = ...,
         batch: Global___ReadLogsBatch | None = ...,
+        until_ms: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_attempt", b"_attempt", "_batch", b"_batch", "_history_complete", b"_history_complete", "_notice", b"_notice", "_slot", b"_slot", "_tasks_left_out", b"_tasks_left_out", "attempt", b"attempt", "batch", b"batch", "history_complete", b"history_complete", "notice", b"notice", "slot", b"slot", "tasks_left_out", b"tasks_left_out"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_attempt", b"_attempt", "_batch", b"_batch", "_history_complete", b"_history_complete", "_notice", b"_notice", "_slot", b"_slot", "_tasks_left_out", b"_tasks_left_out", "_until_ms", b"_until_ms", "attempt", b"attempt", "batch", b"batch", "history_complete", b"history_complete", "notice", b"notice", "slot", b"slot", "tasks_left_out", b"tasks_left_out", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_attempt", b"_attempt", "_batch", b"_batch", "_history_complete", b"_history_complete", "_notice", b"_notice", "_slot", b"_slot", "_tasks_left_out", b"_tasks_left_out", "at_ms", b"at_ms", "attempt", b"attempt", "batch", b"batch", "data", b"data", "history_complete", b"history_complete", "notice", b"notice", "slot", b"slot", "stream", b"stream", "task_id", b"task_id", "tasks_left_out", b"tasks_left_out"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_attempt", b"_attempt", "_batch", b"_batch", "_history_complete", b"_history_complete", "_notice", b"_notice", "_slot", b"_slot", "_tasks_left_out", b"_tasks_left_out", "_until_ms", b"_until_ms", "at_ms", b"at_ms", "attempt", b"attempt", "batch", b"batch", "data", b"data", "history_complete", b"history_complete", "notice", b"notice", "slot", b"slot", "stream", b"stream", "task_id", b"task_id", "tasks_left_out", b"tasks_left_out", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__attempt: _TypeAlias = _typing.Literal["attempt"]  # noqa: Y015
     _WhichOneofArgType__attempt: _TypeAlias = _typing.Literal["_attempt", b"_attempt"]  # noqa: Y015
@@ -1982,6 +1998,8 @@ class ReadLogsResponse(_message.Message):
     _WhichOneofArgType__slot: _TypeAlias = _typing.Literal["_slot", b"_slot"]  # noqa: Y015
     _WhichOneofReturnType__tasks_left_out: _TypeAlias = _typing.Literal["tasks_left_out"]  # noqa: Y015
     _WhichOneofArgType__tasks_left_out: _TypeAlias = _typing.Literal["_tasks_left_out", b"_tasks_left_out"]  # noqa: Y015
+    _WhichOneofReturnType__until_ms: _TypeAlias = _typing.Literal["until_ms"]  # noqa: Y015
+    _WhichOneofArgType__until_ms: _TypeAlias = _typing.Literal["_until_ms", b"_until_ms"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__attempt) -> _WhichOneofReturnType__attempt | None: ...
     @_typing.overload
@@ -1994,6 +2012,8 @@ class ReadLogsResponse(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__slot) -> _WhichOneofReturnType__slot | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__tasks_left_out) -> _WhichOneofReturnType__tasks_left_out | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__until_ms) -> _WhichOneofReturnType__until_ms | None: ...
 
 Global___ReadLogsResponse: _TypeAlias = ReadLogsResponse  # noqa: Y015
 

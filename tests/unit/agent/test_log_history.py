@@ -549,3 +549,66 @@ async def test_a_task_id_cannot_be_combined_with_all_workloads(world):
     """The authorizer does not check the namespace of a request that has a task ID."""
     with pytest.raises(InvalidSpec):
         await world.read(namespace="default", task_id="web-a", all_workloads=True)
+
+
+def add_current_agents(world):
+    for node in (world.n1, world.n2):
+        world.cluster.add_node(node.id, address=f"127.0.0.1:{node.port}", version="0.14.0")
+
+
+async def find_time_ms(world, text):
+    """Return the time of the chunk with `text`, once that time has passed."""
+    await world.read()
+    at_ms = next(part.at_ms for part in world.parts if text in part.data.decode())
+    await until(lambda: SystemClock().wall_ms() > at_ms)
+    return at_ms
+
+
+@pytest.mark.parametrize(
+    ("last", "tail_lines", "expected"),
+    [
+        ("start 2", -1, "start 1\ncrash 1\nstart 2\n"),
+        ("start 2", 2, "crash 1\nstart 2\n"),
+        ("start 4", 1, "start 4\n"),
+        ("start 4", 2, "crash 3\nstart 4\n"),
+    ],
+)
+async def test_the_tail_counts_back_from_the_end_of_the_range(world, last, tail_lines, expected):
+    add_current_agents(world)
+    await crash_three_times(world.n1, "web-a")
+    world.n1.write("web-a", "later\nmuch later\n")
+    assert await world.read(until_ms=await find_time_ms(world, last) + 1, tail_lines=tail_lines) == expected
+    assert (world.notices, world.errors) == ([], {})
+
+
+@pytest.mark.parametrize("history", [True, False])
+async def test_a_past_range_excludes_its_end_and_is_not_followed(world, history):
+    add_current_agents(world)
+    await world.n1.run("web-a")
+    for number in range(5):
+        world.n1.write("web-a", f"{number}\n")
+    since_ms, until_ms = await find_time_ms(world, "1"), await find_time_ms(world, "4")
+    for tail_lines, expected in {0: b"1\n2\n3\n", 2: b"2\n3\n"}.items():
+        request = pb.ReadLogsRequest(task_id="web-a", history=history, follow=True, tail_lines=tail_lines)
+        request.since_ms, request.until_ms = since_ms, until_ms
+        parts = [part async for part in world.handlers.ReadLogs(request, Context())]
+        assert (parts[0].until_ms, b"".join(part.data for part in parts)) == (until_ms, expected)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("target", [{}, {"workload": "", "all_workloads": True}])
+async def test_following_ends_with_the_range_although_the_task_is_silent(world, target):
+    add_current_agents(world)
+    await world.n1.run("web-a")
+    world.n1.write("web-a", "old\n")
+    stream = world.open(follow=True, until_ms=world.clock.wall_ms() + 1500, **target)
+    world.n1.write("web-a", "new\n")
+    async with asyncio.timeout(DEADLINE_S):
+        assert b"".join([part.data async for part in stream]) == b"old\nnew\n"
+
+
+async def test_an_agent_that_would_ignore_the_end_is_reported(world):
+    await world.n1.run("web-a")
+    world.n1.write("web-a", "later\n")
+    assert await world.read(until_ms=1000) == ""
+    assert "version 0.5.0, which does not support an end time" in world.errors["web-a"]

@@ -15,8 +15,9 @@ task's log then continues exactly where its history ended.
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -38,6 +39,7 @@ from cloudless.coordinator.api.logs.source_selection import (
     list_target_tasks,
     select_log_sources,
 )
+from cloudless.coordinator.api.logs.time_range import is_following, require_until_support, resolve_range
 from cloudless.coordinator.api.state_access import StateAccess, deadline_s
 from cloudless.coordinator.api.tasks import find_task
 from cloudless.coordinator.api.workloads import find_workload
@@ -75,7 +77,10 @@ class LogHandlers:
         if problems:
             raise InvalidSpec(problems)
         await self._access.replica.linearize(timeout_s=deadline_s(context))
+        resolve_range(request)
         stream, omitted = await self._open_stream(request)
+        if request.until_ms:
+            yield pb.ReadLogsResponse(until_ms=request.until_ms)
         if request.history:
             yield pb.ReadLogsResponse(history_complete=False)
         if (request.follow or not request.history) and omitted:
@@ -99,7 +104,8 @@ class LogHandlers:
         """Return the stream for a request, and the number of tasks that exceed the stream's limit."""
         open_target = partial(_LogStream, self._access, self._dialler, request)
         if request.all_workloads:
-            return NamespaceLogStream(self._access, request.namespace or DEFAULT_NAMESPACE, open_target), 0
+            namespace = request.namespace or DEFAULT_NAMESPACE
+            return NamespaceLogStream(self._access, namespace, open_target, partial(is_following, request)), 0
         target = await self._resolve_target(request)
         return open_target(target), count_omitted_tasks(self._access.view, target)
 
@@ -173,25 +179,26 @@ class _LogStream:
 
     async def run(self) -> AsyncGenerator[pb.ReadLogsResponse, None]:
         """Yield log chunks until all logs have been read. In follow mode, continue until the tasks can produce no more
-        output.
+        output, or until the requested range has ended.
         """
         watcher = asyncio.create_task(self._trigger_reselection()) if self._request.follow else None
         try:
             self._start_readers()
-            while self._readers or (
-                self._request.follow and not is_log_complete(self._access.view, self._target, self._read_attempts)
-            ):
+            while self._readers or self._expects_output():
                 part = await self._queue.get()
                 if isinstance(part, pb.ReadLogsResponse):
                     yield part
                     continue
                 if part is not None:
                     del self._readers[part.task_id]
-                if self._request.follow:
+                if is_following(self._request):
                     self._start_readers()
         finally:
             if watcher is not None:
                 watcher.cancel()
+
+    def _expects_output(self) -> bool:
+        return is_following(self._request) and not is_log_complete(self._access.view, self._target, self._read_attempts)
 
     async def close(self) -> None:
         readers = list(self._readers.values())
@@ -226,9 +233,11 @@ class _LogStream:
         await self._queue.put(part)
 
     async def _trigger_reselection(self) -> None:
-        """Select the tasks for the log request again whenever the cluster state changes."""
+        """Select the tasks again whenever the cluster state changes, and at the end of the range."""
+        until_s = self._request.until_ms / 1000
         while True:
-            await self._changed.wait()
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._changed.wait(), until_s - time.time() if until_s else None)
             self._changed.clear()
             await self._queue.put(None)
             await asyncio.sleep(RESELECT_INTERVAL_S)
@@ -264,11 +273,12 @@ class _LogStream:
         """
         reported = False
         self._last_received_s.pop(source.task.id, None)
+        require_until_support(self._request, self._access.view.nodes.get(source.task.desired.node_id))
         while True:
             try:
                 return await (self._continue_history if self._request.history else self._stream_from_agent)(source)
             except Unavailable as error:  # includes an agent that is still starting
-                if not self._request.follow or is_log_complete(self._access.view, self._target, self._read_attempts):
+                if not self._expects_output():
                     raise
                 if not reported:
                     await self._send_error(source.task.id, str(error))
@@ -290,6 +300,8 @@ class _LogStream:
                     tail_lines=-1 if from_start else get_tail_lines(request),
                     follow=request.follow,
                     since_s=since_s,
+                    since_ms=request.since_ms if last_received_s is None else 0,
+                    until_ms=request.until_ms,
                     timestamps=request.timestamps,
                     previous=request.previous,
                 )
@@ -313,7 +325,8 @@ class _LogStream:
                     tail_lines=get_tail_lines(request) if task.id in self._unread_task_ids and not cursor else -1,
                     follow=True,
                     since_s=request.since_s + elapsed_s if request.since_s else 0,
-                    since_ms=since_ms,
+                    since_ms=max(since_ms, request.since_ms),
+                    until_ms=request.until_ms,
                     attempt=attempt,
                     timestamps=True,
                 )
@@ -377,4 +390,8 @@ def _find_problems(request: pb.ReadLogsRequest) -> list[FieldViolation]:
         )
     if not 0 <= request.since_s <= SINCE_MAX_S:
         problems.append(FieldViolation("since_s", f"must be between 0 and {SINCE_MAX_S:g} seconds"))
+    if request.since_ms < 0:
+        problems.append(FieldViolation("since_ms", "must not be negative"))
+    if request.until_ms and request.until_ms < max(0, request.since_ms):
+        problems.append(FieldViolation("until_ms", "must not be negative or before `since_ms`"))
     return problems

@@ -24,6 +24,7 @@ from cloudless.coordinator.api.logs.source_selection import (
     list_target_tasks,
     select_initial_tasks,
 )
+from cloudless.coordinator.api.logs.time_range import require_until_support
 from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
 from cloudless.core import feature_gates
 from cloudless.core.state import Node, Task, View
@@ -186,6 +187,7 @@ class HistoryReader:
 
         async def pump() -> None:
             try:
+                require_until_support(self._request, node)
                 await read(node, tasks, queue.put)
             except Exception as error:  # the other nodes must still be read
                 await self._report_failure(node, tasks, str(error) or repr(error), queue.put)
@@ -219,6 +221,8 @@ class HistoryReader:
             attempt=self._request.attempt,
             tail_lines=get_tail_lines(self._request),
             since_s=self._request.since_s,
+            since_ms=self._request.since_ms,
+            until_ms=self._request.until_ms,
         )
         async with connect_to_node_agent(self._view, node.id, self._dialler) as channel:
             call = AgentLogServiceStub(channel).ReadLogHistory(request)

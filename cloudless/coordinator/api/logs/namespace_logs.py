@@ -37,7 +37,14 @@ class LogStream(Protocol):
 class NamespaceLogStream:
     """A LogStream that combines the streams of a namespace's workloads."""
 
-    def __init__(self, access: StateAccess, namespace: str, open_stream: Callable[[LogTarget], LogStream]) -> None:
+    def __init__(
+        self,
+        access: StateAccess,
+        namespace: str,
+        open_stream: Callable[[LogTarget], LogStream],
+        is_following: Callable[[], bool],
+    ) -> None:
+        self._is_following = is_following
         self._access = access
         self._namespace = namespace
         self._open_stream = open_stream
@@ -63,8 +70,8 @@ class NamespaceLogStream:
         for target in self._streams:
             self._pump(self._follow(target, is_new=False), self._queue)
         self._pump(self._discover_workloads(), self._queue)
-        while True:
-            yield await _take(self._queue)
+        while not (response := await _take(self._queue)).history_complete:
+            yield response
 
     async def close(self) -> None:
         for task in self._tasks:
@@ -87,13 +94,17 @@ class NamespaceLogStream:
         return added, [ReadLogsResponse(notice=notice)]
 
     async def _discover_workloads(self) -> Responses:
-        while True:
+        """Follow new workloads. After the requested range has ended, wait for all others and mark the end."""
+        while self._is_following():
             targets, notices = self._add_workloads()
             for target in targets:
                 self._pump(self._follow(target, is_new=True), self._queue)
             for notice in notices:
                 yield notice
             await asyncio.sleep(RESELECT_INTERVAL_S)
+        if others := self._tasks - {asyncio.current_task()}:
+            await asyncio.wait(others)
+        yield ReadLogsResponse(history_complete=True)
 
     async def _follow(self, target: LogTarget, *, is_new: bool) -> Responses:
         stream = self._streams[target]
@@ -105,6 +116,8 @@ class NamespaceLogStream:
             async with aclosing(stream.read_history() if is_new else stream.run()) as responses:
                 async for response in responses:
                     yield response
+            if not is_new and not self._is_following():
+                break
             is_new = False
             await asyncio.sleep(RESELECT_INTERVAL_S)
         await self._streams.pop(target).close()
