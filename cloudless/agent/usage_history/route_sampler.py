@@ -7,12 +7,14 @@ about as much CPU time. The log is a rotated file instead of a socket, so the pr
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from cloudless.adapters.caddy.request_log import RequestLog
 from cloudless.core.monitoring.usage_history.series import ERRORS, REQUESTS, SeriesKey
 from cloudless.core.network.proxy.request_log import get_route_id, get_route_name
 from cloudless.core.network.proxy.served_routes import ServedRoute
+from cloudless.core.network.requests.request_batch import LogPosition, RequestBatch
+from cloudless.core.network.requests.route_counts import RouteCounts
 from cloudless.core.network.route_health.traffic import Responses
 from cloudless.core.tasks.resource_usage import UNKNOWN
 
@@ -22,6 +24,9 @@ class RouteSampler:
         self, log: RequestLog, list_routes: Callable[[], Sequence[ServedRoute]], is_logging: Callable[[], bool]
     ) -> None:
         self.on_responses: Callable[[Mapping[str, Responses]], None] = lambda responses: None
+        self.on_requests: Callable[[RequestBatch], Awaitable[None]] | None = None
+        self.find_position: Callable[[], Awaitable[LogPosition | None]] | None = None
+        self.totals: dict[tuple[str, str], RouteCounts] = {}
         self._log = log
         self._list_routes = list_routes
         self._is_logging = is_logging

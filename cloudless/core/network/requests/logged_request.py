@@ -15,6 +15,8 @@ class Cause(StrEnum):
     CONNECTION_LOST = "connection-lost"
     CLIENT_LEFT = "client-left"
     MAINTENANCE = "maintenance"
+    INTERRUPTED = "interrupted"
+    """The client or the task closed the connection during the response. Caddy does not log which of them did."""
 
 
 class LoggedRequest(NamedTuple):

@@ -1,0 +1,37 @@
+"""The unit in which the lines of the proxy's log are handed to the archive."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from cloudless.core.network.requests.logged_request import LoggedRequest
+
+
+class LogPosition(NamedTuple):
+    """A line of the proxy's log. If no line has the ID, reading continues with the lines after `time_ms`."""
+
+    time_ms: int
+    id: str = ""
+
+
+class LostLines(NamedTuple):
+    """A period in which requests of any route may be missing."""
+
+    since_ms: int
+    until_ms: int
+
+
+@dataclass(slots=True)
+class RequestBatch:
+    """`position` is the last line that was read. `dropped` counts by owner the requests that exceeded its rate limit."""
+
+    position: LogPosition = LogPosition(0)
+    requests: list[LoggedRequest] = field(default_factory=list)
+    dropped: Counter[str] = field(default_factory=Counter)
+    lost: list[LostLines] = field(default_factory=list)
+
+    @property
+    def is_empty(self) -> bool:
+        return not (self.requests or self.dropped or self.lost)
