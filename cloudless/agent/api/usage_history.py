@@ -6,10 +6,14 @@ from typing import Any
 
 from cloudless.agent.usage_history.disk_survey import DiskSurveyor
 from cloudless.core.monitoring.usage_history.history import UsageHistory
-from cloudless.core.monitoring.usage_history.series import ABSENT, DAY, HOUR, RESPONSE_SERIES_MAX
+from cloudless.core.monitoring.usage_history.series import ABSENT, BASIC_METRICS, DAY, HOUR, SeriesKey
 from cloudless.rpc.v1 import agent_usage_pb2 as pb
 
 SERVICE = pb.DESCRIPTOR.services_by_name["AgentUsageService"]
+RESPONSE_BYTES_MAX = 4 << 20
+"""This is enough for a day of 250 routes, or an hour of 1,000."""
+LEGACY_SERIES_MAX = 144
+"""A coordinator before 0.14, which selects no metrics, silently discards further series."""
 
 
 class AgentUsage:
@@ -24,15 +28,21 @@ class AgentUsage:
     async def ReadRecordedUsage(
         self, request: pb.ReadRecordedUsageRequest, context: Any
     ) -> pb.ReadRecordedUsageResponse:
-        owners = set(request.owners)
-        response = pb.ReadRecordedUsageResponse(truncated=not owners.isdisjoint(self._history.omitted_owners))
-        keys = [key for key in self._history.series if key.owner in owners]
+        owners, metrics = set(request.owners), set(request.metrics or BASIC_METRICS)
+
+        def is_selected(key: SeriesKey) -> bool:
+            return key.owner in owners and key.metric in metrics
+
+        response = pb.ReadRecordedUsageResponse(truncated=any(map(is_selected, self._history.omitted)))
+        keys = filter(is_selected, self._history.series)
+        size_bytes = 0
         for key in sorted(keys, key=lambda key: (key.route, key)):  # CPU and memory come before the routes
             values = self._history.series[key].read(DAY if request.whole_day else HOUR, request.last_minute)
-            if max(values) == ABSENT:
+            values = values[-request.steps :]
+            if values.count(ABSENT) == len(values):
                 continue
-            if len(response.series) == RESPONSE_SERIES_MAX:
+            if size_bytes >= RESPONSE_BYTES_MAX or (not request.metrics and len(response.series) == LEGACY_SERIES_MAX):
                 response.truncated = True
                 break
-            response.series.add(**key._asdict(), values=values)
+            size_bytes += response.series.add(**key._asdict(), values=values).ByteSize()
         return response

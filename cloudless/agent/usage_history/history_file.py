@@ -2,39 +2,54 @@
 
 from __future__ import annotations
 
+import sys
 from pathlib import Path
 
 from google.protobuf.message import DecodeError
 from loguru import logger
 
 from cloudless.adapters.host.durable_files import atomic_writer
-from cloudless.core.monitoring.usage_history.history import SERIES_MAX, UsageHistory
-from cloudless.core.monitoring.usage_history.series import Series, SeriesKey
+from cloudless.core.monitoring.usage_history.history import UsageHistory
+from cloudless.core.monitoring.usage_history.response_times import BUCKET_METRICS
+from cloudless.core.monitoring.usage_history.series import BASIC_METRICS, Series, SeriesKey
 from cloudless.rpc.v1.agent_usage_pb2 import SavedUsageHistory
 
 FILE_NAME = "usage-history"
+SAVED_METRICS = (*BASIC_METRICS, *BUCKET_METRICS)
+"""Shortages matter only for a few minutes, so they are not worth the disk writes."""
 
 
 def load_history(data_dir: Path) -> UsageHistory:
     history = UsageHistory()
     try:
-        for saved in SavedUsageHistory.FromString((data_dir / FILE_NAME).read_bytes()).series[:SERIES_MAX]:
-            key = SeriesKey(saved.owner, saved.route, saved.metric)
-            history.series[key] = Series(saved.last_minute, list(saved.hour), list(saved.day))
+        for saved in SavedUsageHistory.FromString((data_dir / FILE_NAME).read_bytes()).series:
+            key = SeriesKey(*map(sys.intern, (saved.owner, saved.route, saved.metric)))
+            history.series[key] = _to_series(saved)
     except FileNotFoundError:
         pass
-    except (OSError, DecodeError) as error:
+    except (OSError, DecodeError, ValueError) as error:
         logger.warning("cannot read {}, so the usage history starts empty: {}", data_dir / FILE_NAME, error)
+        history.series.clear()
     return history
 
 
-def save_history(data_dir: Path, history: UsageHistory) -> None:
+def _to_series(saved: SavedUsageHistory.Series) -> Series:
+    if saved.packed:
+        return Series.from_packed(saved.last_minute, saved.packed)
+    return Series(saved.last_minute, list(saved.hour), list(saved.day))
+
+
+def save_history(data_dir: Path, history: UsageHistory, *, is_packed: bool) -> None:
+    """Without `is_packed`, the file has the format and the metrics of release 0.13."""
     try:
         with atomic_writer(data_dir / FILE_NAME) as file:
             # Concatenated messages parse as one message, so the history is never copied as a whole.
             for key, series in history.series.items():
                 saved = SavedUsageHistory()
-                saved.series.add(**key._asdict(), last_minute=series.last_minute, hour=series.hour, day=series.day)
+                if is_packed and key.metric in SAVED_METRICS:
+                    saved.series.add(**key._asdict(), last_minute=series.last_minute, packed=series.packed)
+                elif key.metric in BASIC_METRICS:
+                    saved.series.add(**key._asdict(), last_minute=series.last_minute, hour=series.hour, day=series.day)
                 file.write(saved.SerializeToString())
     except OSError as error:
         logger.warning("cannot save the usage history in {}: {}", data_dir, error.strerror or error)

@@ -60,4 +60,5 @@ class UsageRecorder:
     async def save(self) -> None:
         if self._unsaved_minutes and has_reached(self.feature_level, feature_gates.USAGE_HISTORY):
             self._unsaved_minutes = 0
-            await asyncio.to_thread(save_history, self._data_dir, self.history)
+            is_packed = has_reached(self.feature_level, feature_gates.REQUEST_LOG)
+            await asyncio.to_thread(save_history, self._data_dir, self.history, is_packed=is_packed)

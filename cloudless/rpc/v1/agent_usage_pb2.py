@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"cloudless/rpc/v1/agent_usage.proto\x12\x10\x63loudless.rpc.v1\"R\n\x18ReadRecordedUsageRequest\x12\x0e\n\x06owners\x18\x01 \x03(\t\x12\x13\n\x0blast_minute\x18\x02 \x01(\x03\x12\x11\n\twhole_day\x18\x03 \x01(\x08\"\xba\x01\n\x19ReadRecordedUsageResponse\x12\x42\n\x06series\x18\x01 \x03(\x0b\x32\x32.cloudless.rpc.v1.ReadRecordedUsageResponse.Series\x12\x11\n\ttruncated\x18\x02 \x01(\x08\x1a\x46\n\x06Series\x12\r\n\x05owner\x18\x01 \x01(\t\x12\r\n\x05route\x18\x02 \x01(\t\x12\x0e\n\x06metric\x18\x03 \x01(\t\x12\x0e\n\x06values\x18\x04 \x03(\x02\"\xb7\x01\n\x11SavedUsageHistory\x12:\n\x06series\x18\x01 \x03(\x0b\x32*.cloudless.rpc.v1.SavedUsageHistory.Series\x1a\x66\n\x06Series\x12\r\n\x05owner\x18\x01 \x01(\t\x12\r\n\x05route\x18\x02 \x01(\t\x12\x0e\n\x06metric\x18\x03 \x01(\t\x12\x13\n\x0blast_minute\x18\x04 \x01(\x03\x12\x0c\n\x04hour\x18\x05 \x03(\x02\x12\x0b\n\x03\x64\x61y\x18\x06 \x03(\x02\"\x14\n\x12SurveyDisksRequest\"\x8b\x01\n\x13SurveyDisksResponse\x12\x39\n\x05items\x18\x01 \x03(\x0b\x32*.cloudless.rpc.v1.SurveyDisksResponse.Item\x1a\x39\n\x04Item\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0f\n\x07subject\x18\x02 \x01(\t\x12\x12\n\nsize_bytes\x18\x03 \x01(\x03\x32\xdd\x01\n\x11\x41gentUsageService\x12l\n\x11ReadRecordedUsage\x12*.cloudless.rpc.v1.ReadRecordedUsageRequest\x1a+.cloudless.rpc.v1.ReadRecordedUsageResponse\x12Z\n\x0bSurveyDisks\x12$.cloudless.rpc.v1.SurveyDisksRequest\x1a%.cloudless.rpc.v1.SurveyDisksResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"cloudless/rpc/v1/agent_usage.proto\x12\x10\x63loudless.rpc.v1\"r\n\x18ReadRecordedUsageRequest\x12\x0e\n\x06owners\x18\x01 \x03(\t\x12\x13\n\x0blast_minute\x18\x02 \x01(\x03\x12\x11\n\twhole_day\x18\x03 \x01(\x08\x12\x0f\n\x07metrics\x18\x04 \x03(\t\x12\r\n\x05steps\x18\x05 \x01(\r\"\xba\x01\n\x19ReadRecordedUsageResponse\x12\x42\n\x06series\x18\x01 \x03(\x0b\x32\x32.cloudless.rpc.v1.ReadRecordedUsageResponse.Series\x12\x11\n\ttruncated\x18\x02 \x01(\x08\x1a\x46\n\x06Series\x12\r\n\x05owner\x18\x01 \x01(\t\x12\r\n\x05route\x18\x02 \x01(\t\x12\x0e\n\x06metric\x18\x03 \x01(\t\x12\x0e\n\x06values\x18\x04 \x03(\x02\"\xc7\x01\n\x11SavedUsageHistory\x12:\n\x06series\x18\x01 \x03(\x0b\x32*.cloudless.rpc.v1.SavedUsageHistory.Series\x1av\n\x06Series\x12\r\n\x05owner\x18\x01 \x01(\t\x12\r\n\x05route\x18\x02 \x01(\t\x12\x0e\n\x06metric\x18\x03 \x01(\t\x12\x13\n\x0blast_minute\x18\x04 \x01(\x03\x12\x0c\n\x04hour\x18\x05 \x03(\x02\x12\x0b\n\x03\x64\x61y\x18\x06 \x03(\x02\x12\x0e\n\x06packed\x18\x07 \x01(\x0c\"\x14\n\x12SurveyDisksRequest\"\x8b\x01\n\x13SurveyDisksResponse\x12\x39\n\x05items\x18\x01 \x03(\x0b\x32*.cloudless.rpc.v1.SurveyDisksResponse.Item\x1a\x39\n\x04Item\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0f\n\x07subject\x18\x02 \x01(\t\x12\x12\n\nsize_bytes\x18\x03 \x01(\x03\x32\xdd\x01\n\x11\x41gentUsageService\x12l\n\x11ReadRecordedUsage\x12*.cloudless.rpc.v1.ReadRecordedUsageRequest\x1a+.cloudless.rpc.v1.ReadRecordedUsageResponse\x12Z\n\x0bSurveyDisks\x12$.cloudless.rpc.v1.SurveyDisksRequest\x1a%.cloudless.rpc.v1.SurveyDisksResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,21 +32,21 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.rpc.v1.agent_usag
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_READRECORDEDUSAGEREQUEST']._serialized_start=56
-  _globals['_READRECORDEDUSAGEREQUEST']._serialized_end=138
-  _globals['_READRECORDEDUSAGERESPONSE']._serialized_start=141
-  _globals['_READRECORDEDUSAGERESPONSE']._serialized_end=327
-  _globals['_READRECORDEDUSAGERESPONSE_SERIES']._serialized_start=257
-  _globals['_READRECORDEDUSAGERESPONSE_SERIES']._serialized_end=327
-  _globals['_SAVEDUSAGEHISTORY']._serialized_start=330
-  _globals['_SAVEDUSAGEHISTORY']._serialized_end=513
-  _globals['_SAVEDUSAGEHISTORY_SERIES']._serialized_start=411
-  _globals['_SAVEDUSAGEHISTORY_SERIES']._serialized_end=513
-  _globals['_SURVEYDISKSREQUEST']._serialized_start=515
-  _globals['_SURVEYDISKSREQUEST']._serialized_end=535
-  _globals['_SURVEYDISKSRESPONSE']._serialized_start=538
-  _globals['_SURVEYDISKSRESPONSE']._serialized_end=677
-  _globals['_SURVEYDISKSRESPONSE_ITEM']._serialized_start=620
-  _globals['_SURVEYDISKSRESPONSE_ITEM']._serialized_end=677
-  _globals['_AGENTUSAGESERVICE']._serialized_start=680
-  _globals['_AGENTUSAGESERVICE']._serialized_end=901
+  _globals['_READRECORDEDUSAGEREQUEST']._serialized_end=170
+  _globals['_READRECORDEDUSAGERESPONSE']._serialized_start=173
+  _globals['_READRECORDEDUSAGERESPONSE']._serialized_end=359
+  _globals['_READRECORDEDUSAGERESPONSE_SERIES']._serialized_start=289
+  _globals['_READRECORDEDUSAGERESPONSE_SERIES']._serialized_end=359
+  _globals['_SAVEDUSAGEHISTORY']._serialized_start=362
+  _globals['_SAVEDUSAGEHISTORY']._serialized_end=561
+  _globals['_SAVEDUSAGEHISTORY_SERIES']._serialized_start=443
+  _globals['_SAVEDUSAGEHISTORY_SERIES']._serialized_end=561
+  _globals['_SURVEYDISKSREQUEST']._serialized_start=563
+  _globals['_SURVEYDISKSREQUEST']._serialized_end=583
+  _globals['_SURVEYDISKSRESPONSE']._serialized_start=586
+  _globals['_SURVEYDISKSRESPONSE']._serialized_end=725
+  _globals['_SURVEYDISKSRESPONSE_ITEM']._serialized_start=668
+  _globals['_SURVEYDISKSRESPONSE_ITEM']._serialized_end=725
+  _globals['_AGENTUSAGESERVICE']._serialized_start=728
+  _globals['_AGENTUSAGESERVICE']._serialized_end=949
 # @@protoc_insertion_point(module_scope)

@@ -25,13 +25,21 @@ class ReadRecordedUsageRequest(_message.Message):
     OWNERS_FIELD_NUMBER: _builtins.int
     LAST_MINUTE_FIELD_NUMBER: _builtins.int
     WHOLE_DAY_FIELD_NUMBER: _builtins.int
+    METRICS_FIELD_NUMBER: _builtins.int
+    STEPS_FIELD_NUMBER: _builtins.int
     last_minute: _builtins.int
     """The last minute to return, counted from the Unix epoch."""
     whole_day: _builtins.bool
     """Whether to return a day instead of an hour."""
+    steps: _builtins.int
+    """The number of newest steps to return. Default: all."""
     @_builtins.property
     def owners(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Each owner is NAMESPACE/WORKLOAD, or "" for the node itself."""
+
+    @_builtins.property
+    def metrics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Default: CPU, memory, requests and errors. Agents before 0.14 ignore this field and `steps`."""
 
     def __init__(
         self,
@@ -39,10 +47,12 @@ class ReadRecordedUsageRequest(_message.Message):
         owners: _abc.Iterable[_builtins.str] | None = ...,
         last_minute: _builtins.int = ...,
         whole_day: _builtins.bool = ...,
+        metrics: _abc.Iterable[_builtins.str] | None = ...,
+        steps: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["last_minute", b"last_minute", "owners", b"owners", "whole_day", b"whole_day"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["last_minute", b"last_minute", "metrics", b"metrics", "owners", b"owners", "steps", b"steps", "whole_day", b"whole_day"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -115,10 +125,13 @@ class SavedUsageHistory(_message.Message):
         LAST_MINUTE_FIELD_NUMBER: _builtins.int
         HOUR_FIELD_NUMBER: _builtins.int
         DAY_FIELD_NUMBER: _builtins.int
+        PACKED_FIELD_NUMBER: _builtins.int
         owner: _builtins.str
         route: _builtins.str
         metric: _builtins.str
         last_minute: _builtins.int
+        packed: _builtins.bytes
+        """The compressed values, which replace `hour` and `day` from feature level 0.14 on."""
         @_builtins.property
         def hour(self) -> _containers.RepeatedScalarFieldContainer[_builtins.float]: ...
         @_builtins.property
@@ -132,10 +145,11 @@ class SavedUsageHistory(_message.Message):
             last_minute: _builtins.int = ...,
             hour: _abc.Iterable[_builtins.float] | None = ...,
             day: _abc.Iterable[_builtins.float] | None = ...,
+            packed: _builtins.bytes = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["day", b"day", "hour", b"hour", "last_minute", b"last_minute", "metric", b"metric", "owner", b"owner", "route", b"route"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["day", b"day", "hour", b"hour", "last_minute", b"last_minute", "metric", b"metric", "owner", b"owner", "packed", b"packed", "route", b"route"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -360,11 +360,14 @@ class ReadWorkloadHistoryRequest(_message.Message):
     WORKLOAD_FIELD_NUMBER: _builtins.int
     RANGE_FIELD_NUMBER: _builtins.int
     PAGE_TOKEN_FIELD_NUMBER: _builtins.int
+    RESPONSE_TIMES_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     workload: _builtins.str
     """If empty, the workloads of the namespace are returned in pages of eight, sorted by name."""
     range: Global___HistoryRange.ValueType
     page_token: _builtins.str
+    response_times: _builtins.bool
+    """Whether to add the series "response_p50_ms" and "response_p95_ms" for each route. Since 0.14."""
     @_builtins.property
     def read(self) -> _common_pb2.ReadOptions: ...
     def __init__(
@@ -375,10 +378,11 @@ class ReadWorkloadHistoryRequest(_message.Message):
         workload: _builtins.str = ...,
         range: Global___HistoryRange.ValueType = ...,
         page_token: _builtins.str = ...,
+        response_times: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["read", b"read"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["namespace", b"namespace", "page_token", b"page_token", "range", b"range", "read", b"read", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["namespace", b"namespace", "page_token", b"page_token", "range", b"range", "read", b"read", "response_times", b"response_times", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -399,19 +403,20 @@ class UsageHistoryResponse(_message.Message):
         PARTIAL_INDEXES_FIELD_NUMBER: _builtins.int
         metric: _builtins.str
         """One of "cpu_millicores", "memory_bytes", "requests_per_minute" and "errors_per_minute". An error is a response
-        with a status of 500 or higher.
+        with a status of 500 or higher. On request, also "response_p50_ms" and "response_p95_ms": the median and the 95th
+        percentile of the response times on all nodes. They are -1 without responses, and 10000 means more than 10 s.
         """
         workload: _builtins.str
         """Empty for the usage of a node."""
         route: _builtins.str
-        """For requests and errors: the first host of the route, followed by its first path."""
+        """For the series of a route: the first host of the route, followed by its first path."""
         @_builtins.property
         def values(self) -> _containers.RepeatedScalarFieldContainer[_builtins.float]:
             """The average of each step, summed over all nodes, oldest first. -1 means that there is no measurement."""
 
         @_builtins.property
         def partial_indexes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-            """The indexes of the values that are too low, because one of the nodes has no measurement for that step."""
+            """The indexes of the values that lack the measurement of a node. A sum is then too low."""
 
         def __init__(
             self,

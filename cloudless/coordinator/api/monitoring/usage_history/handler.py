@@ -3,24 +3,29 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from cloudless.coordinator.api.handler_context import HandlerContext
-from cloudless.coordinator.api.monitoring.usage_history.agent_queries import AgentQueries, CollectedHistory
+from cloudless.coordinator.api.monitoring.usage_history.agent_queries import (
+    AgentQueries,
+    CollectedHistory,
+    HistoryQuery,
+)
 from cloudless.coordinator.api.nodes import find_node
 from cloudless.coordinator.api.state_access import paginate
 from cloudless.coordinator.api.workloads import find_workload
 from cloudless.coordinator.identity.caller import allowed_namespaces
-from cloudless.core.monitoring.usage_history.series import ABSENT, DAY, HOUR, MINUTE_MS, NODE, sum_series
+from cloudless.core.monitoring.usage_history.response_times import BUCKET_METRICS
+from cloudless.core.monitoring.usage_history.route_traffic import RouteKey, sum_routes
+from cloudless.core.monitoring.usage_history.series import BASIC_METRICS, DAY, HOUR, NODE, SeriesKey, sum_series
 from cloudless.core.state import View
+from cloudless.core.tasks.resource_usage import UNKNOWN
 from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import usage_pb2 as pb
-from cloudless.rpc.v1.agent_usage_pb2 import ReadRecordedUsageRequest
 
 PAGE_SIZE = 8
-SAMPLING_DELAY_MS = 10_000
-"""A minute is requested only after the agents have had this much time to record it."""
+PERCENTILE_METRICS = {"response_p50_ms": 0.5, "response_p95_ms": 0.95}
 
 
 class UsageHistoryHandler:
@@ -30,7 +35,7 @@ class UsageHistoryHandler:
 
     async def ReadNodeHistory(self, request: pb.ReadNodeHistoryRequest, context: Any) -> pb.UsageHistoryResponse:
         view = await self._access.read_view(request.read, context)
-        return await self._read(view, [find_node(view, request.node_id).id], {NODE: 0}, request.range)
+        return await self._read(view, [find_node(view, request.node_id).id], {NODE: 0}, request.range, BASIC_METRICS)
 
     async def ReadWorkloadHistory(
         self, request: pb.ReadWorkloadHistoryRequest, context: Any
@@ -47,27 +52,25 @@ class UsageHistoryHandler:
         since_ms = {
             f"{namespace}/{record.name}": record.created_at_ms if allowed_namespaces() else 0 for record in records
         }
-        response = await self._read(view, _list_nodes(view, namespace, names), since_ms, request.range)
+        metrics = (*BASIC_METRICS, *BUCKET_METRICS) if request.response_times else BASIC_METRICS
+        response = await self._read(view, _list_nodes(view, namespace, names), since_ms, request.range, metrics)
         response.next_token = next_token
         return response
 
     async def _read(
-        self, view: View, node_ids: Sequence[str], since_ms: Mapping[str, int], time_range: int
+        self, view: View, node_ids: Sequence[str], since_ms: Mapping[str, int], time_range: int, metrics: Sequence[str]
     ) -> pb.UsageHistoryResponse:
-        """`since_ms` maps each requested owner to the time from which the caller may see the owner's history."""
         if time_range not in pb.HistoryRange.values():
             raise InvalidSpec([FieldViolation("range", "must be HISTORY_RANGE_HOUR or HISTORY_RANGE_DAY")])
         resolution = HOUR if time_range == pb.HISTORY_RANGE_HOUR else DAY
-        last_minute = (self._access.clock.wall_ms() - SAMPLING_DELAY_MS) // MINUTE_MS - 1
-        query = ReadRecordedUsageRequest(owners=list(since_ms), last_minute=last_minute, whole_day=resolution == DAY)
+        now_ms = self._access.clock.wall_ms()
+        query = HistoryQuery(since_ms=since_ms, now_ms=now_ms, metrics=metrics, resolution=resolution)
         collected = await self._agents.collect(view, node_ids, query)
-        step_ms = resolution.step_minutes * MINUTE_MS
-        starts_ms = [step * step_ms for step in resolution.list_steps(last_minute)]
         return pb.UsageHistoryResponse(
             header=self._access.header(),
-            start_ms=starts_ms[0],
-            step_s=step_ms // 1000,
-            series=await asyncio.to_thread(_build_series, collected, starts_ms, since_ms),
+            start_ms=query.list_starts_ms()[0],
+            step_s=resolution.step_minutes * 60,
+            series=await asyncio.to_thread(lambda: [*_build_sums(collected), *_build_percentiles(collected)]),
             missing_nodes=[
                 pb.UsageHistoryResponse.MissingNode(node_id=node_id, reason=reason)
                 for node_id, reason in sorted(collected.missing_nodes.items())
@@ -84,22 +87,30 @@ def _list_nodes(view: View, namespace: str, names: Sequence[str]) -> list[str]:
     return sorted(joined, key=lambda node_id: (node_id not in current, node_id))
 
 
-def _build_series(
-    collected: CollectedHistory, starts_ms: Sequence[int], since_ms: Mapping[str, int]
-) -> list[pb.UsageHistoryResponse.Series]:
-    series = []
-    for key, values_by_node in sorted(collected.series.items()):
-        hidden = [ABSENT for start_ms in starts_ms if start_ms < since_ms[key.owner]]
-        visible = [[*hidden, *values[len(hidden) :]] for values in values_by_node]
-        if any(max(values) != ABSENT for values in visible):
-            sums, partial_indexes = sum_series(visible)
-            series.append(
-                pb.UsageHistoryResponse.Series(
-                    metric=key.metric,
-                    workload=key.owner.partition("/")[2],
-                    route=key.route,
-                    values=sums,
-                    partial_indexes=partial_indexes,
-                )
-            )
-    return series
+def _build_sums(collected: CollectedHistory) -> Iterator[pb.UsageHistoryResponse.Series]:
+    nodes = collected.nodes.values()
+    for key in sorted({key for series in nodes for key in series if key.metric in BASIC_METRICS}):
+        yield _to_message(key, *sum_series([series[key] for series in nodes if key in series]))
+
+
+def _build_percentiles(collected: CollectedHistory) -> Iterator[pb.UsageHistoryResponse.Series]:
+    nodes = collected.nodes.values()
+    timed = {(key.owner, key.route) for series in nodes for key in series if key.metric in BUCKET_METRICS}
+    routes = sum_routes(nodes) if timed else {}
+    for route in sorted(routes.keys() & timed):
+        steps = routes[RouteKey(*route)]
+        partial_indexes = [index for index, step in enumerate(steps) if step.is_partial and any(step.buckets)]
+        for metric, share in PERCENTILE_METRICS.items():
+            estimates_ms = (step.estimate_percentile_ms(share) for step in steps)
+            values = [UNKNOWN if estimate_ms is None else round(estimate_ms, 1) for estimate_ms in estimates_ms]
+            yield _to_message(SeriesKey(*route, metric), values, partial_indexes)
+
+
+def _to_message(key: SeriesKey, values: list[float], partial_indexes: list[int]) -> pb.UsageHistoryResponse.Series:
+    return pb.UsageHistoryResponse.Series(
+        metric=key.metric,
+        workload=key.owner.partition("/")[2],
+        route=key.route,
+        values=values,
+        partial_indexes=partial_indexes,
+    )

@@ -1,8 +1,13 @@
 """The time series and their memory budget."""
 
+import random
 import tracemalloc
+import zlib
 
-from cloudless.core.monitoring.usage_history.history import SERIES_MAX, UsageHistory
+import pytest
+
+from cloudless.core.monitoring.usage_history.history import HISTORY_BYTES_MAX, UsageHistory
+from cloudless.core.monitoring.usage_history.route_traffic import ROUTE_METRICS
 from cloudless.core.monitoring.usage_history.series import ABSENT, CPU, DAY, HOUR, Series, SeriesKey, sum_series
 from cloudless.core.tasks.resource_usage import UNKNOWN
 
@@ -56,27 +61,54 @@ def test_recording_continues_after_the_clock_jumps():
 
 
 def test_a_full_history_evicts_only_inactive_series_oldest_first():
-    history = UsageHistory(series_max=3)
+    history = UsageHistory(bytes_max=1100)
     for minute, owners in ((0, "abc"), (1, "bc"), (10, "cd")):
         history.record(minute, build_values(*owners))
     assert history.series.keys() == build_values(*"bcd").keys()
     history.record(11, build_values(*"ebcd"))
-    assert (history.series.keys(), history.omitted_owners) == (build_values(*"bcd").keys(), {"e"})
+    assert (history.series.keys(), history.omitted) == (build_values(*"bcd").keys(), {("e", "", CPU)})
     history.record(12, {})
     history.record(1460, {})
     assert not history.series
 
 
-def test_a_full_history_fits_its_documented_budget():
-    history = UsageHistory()
+def test_a_full_history_drops_response_times_before_the_basic_metrics():
+    history = UsageHistory(bytes_max=1100)
+    route = {SeriesKey("a", "a.test", metric): 1 for metric in ROUTE_METRICS}
+    history.record(0, route)
+    history.record(1, route | build_values("b"))
+    assert [key.metric for key in history.series] == [*ROUTE_METRICS[:2], CPU]
+
+
+def build_routes(count):
+    routes = [(f"production/service-{number}", f"service-{number}.example.com") for number in range(count)]
+    return {SeriesKey(*route, metric): 0 for route in routes for metric in ROUTE_METRICS}
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("is_busy", [False, True])
+def test_1500_routes_fit_the_documented_budget(is_busy):
+    history, generator = UsageHistory(), random.Random(1)
+    noise = [generator.random() for _ in range(290)] if is_busy else []
     tracemalloc.start()
     try:
-        history.record(0, build_values(*(f"production/service-{number}" for number in range(SERIES_MAX + 10))))
+        values = build_routes(1500)
+        history.series = {key: Series(0, noise, noise) for key in values}
+        history.record(1, {key: number * is_busy for number, key in enumerate(values)})
+        del values
+        omitted_metrics = {key.metric for key in history.omitted}
+        history.omitted.clear()
         used_bytes, _ = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
-    assert len(history.series) == SERIES_MAX
-    assert used_bytes < 6 << 20
+    assert omitted_metrics == (set(ROUTE_METRICS[2:]) if is_busy else set())
+    assert used_bytes < HISTORY_BYTES_MAX * 1.1
+
+
+@pytest.mark.parametrize("packed", [b"x", zlib.compress(bytes(8)), zlib.compress(bytes(9999)), Series(0).packed[:-1]])
+def test_damaged_packed_values_are_rejected(packed):
+    with pytest.raises(ValueError, match="a series"):
+        Series.from_packed(0, packed)
 
 
 def test_a_range_that_ends_before_the_newest_value_has_no_gap_at_its_start():
