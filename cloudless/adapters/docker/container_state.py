@@ -24,7 +24,7 @@ from cloudless.adapters.docker.container_config import (
 from cloudless.adapters.host.procfs import start_ticks
 from cloudless.core.model import Instance
 from cloudless.core.reason_codes import ReasonCode
-from cloudless.core.tasks.resource_usage import UNKNOWN, Usage
+from cloudless.core.tasks.resource_usage import UNKNOWN, ShortageCounters, Usage
 
 SIGNAL_BASE = 128
 SIGNAL_HIGHEST = 31
@@ -235,14 +235,16 @@ def _limit_mb(document: Mapping[str, Any]) -> int:
 
 
 def read_usage(document: Mapping[str, Any]) -> Usage:
-    """Return a container's CPU and memory usage from Docker's statistics. Reclaimable page cache is not counted."""
+    """Return a container's usage and throttling from Docker's statistics. Reclaimable page cache is not counted."""
     cpu_ns = ((document.get("cpu_stats") or {}).get("cpu_usage") or {}).get("total_usage")
     memory = document.get("memory_stats") or {}
     used, stats = memory.get("usage"), memory.get("stats") or {}
     inactive = stats.get("total_inactive_file", stats.get("inactive_file", 0))
+    throttling = (document.get("cpu_stats") or {}).get("throttling_data") or {}
     return Usage(
         UNKNOWN if cpu_ns is None else int(cpu_ns) / 1e9,
         UNKNOWN if used is None else max(0, int(used) - int(inactive)),
+        ShortageCounters(throttling.get("periods", UNKNOWN), throttling.get("throttled_periods", UNKNOWN)),
     )
 
 

@@ -1,4 +1,4 @@
-"""Measure the CPU and memory usage of containers."""
+"""Measure the resource usage and the shortages of containers."""
 
 from __future__ import annotations
 
@@ -6,12 +6,14 @@ import asyncio
 import functools
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from cloudless.adapters.docker.container_state import read_usage, row_name
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.host import tar_stream
+from cloudless.adapters.host.shortage_counters import find_container_cgroups, read_cgroup_counters
 from cloudless.core.tasks.resource_usage import Usage
 from cloudless.errors import TemporaryError
 
@@ -48,8 +50,16 @@ async def _measure(engine: Engine, row: dict[str, Any]) -> Usage | None:
     # Take a single sample. Without `one_shot`, the engine waits one second for a second sample.
     request = functools.partial(_request_stats, row["Id"])
     with suppress(TemporaryError):  # the container was removed, or its statistics are unavailable
-        return read_usage(await engine.call(request, about=row_name(row)))
+        usage = read_usage(await engine.call(request, about=row_name(row)))
+        return await asyncio.to_thread(_add_cgroup_counters, usage, row["Id"])
     return None
+
+
+def _add_cgroup_counters(usage: Usage, container_id: str) -> Usage:
+    """Keep Docker's throttling counters, which are available even if the agent cannot see the container's cgroups."""
+    counters = read_cgroup_counters(find_container_cgroups(container_id))
+    counters = replace(counters, periods=usage.counters.periods, throttled_periods=usage.counters.throttled_periods)
+    return replace(usage, counters=counters)
 
 
 def _request_stats(container_id: str, client: Any) -> Any:

@@ -21,15 +21,16 @@ import signal
 import time
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote, unquote
 
+from cloudless.adapters.host.shortage_counters import CgroupDirectories, read_cgroup_counters, sum_disk_bytes
 from cloudless.adapters.process.cgroup_controllers import explain_missing_controller
 from cloudless.adapters.process.raw_disks import deny_raw_disks
 from cloudless.core.model import Limits, Resources
-from cloudless.core.tasks.resource_usage import UNKNOWN, Usage
+from cloudless.core.tasks.resource_usage import UNKNOWN, ShortageCounters, Usage
 from cloudless.errors import PermanentError, TemporaryError
 
 CONTROLLERS = ("cpu", "memory", "pids")
@@ -133,7 +134,13 @@ class TaskGroup:
             _remove_directory(path)
 
     def read_usage(self) -> Usage:
-        return Usage(self._read_cpu_s(), self._read_memory_bytes())
+        return Usage(self._read_cpu_s(), self._read_memory_bytes(), self._read_counters())
+
+    def _read_counters(self) -> ShortageCounters:
+        """With version 1 controllers, the task shares the agent's unified cgroup, so its pressure is UNKNOWN."""
+        unified = next((self.paths[name] for name in sorted(self.unified.intersection(self.paths))), None)
+        counters = read_cgroup_counters(CgroupDirectories(unified, self.paths.get("cpu"), self.paths.get("memory")))
+        return replace(counters, disk_bytes=sum_disk_bytes(self.members()))
 
     def _read_cpu_s(self) -> float:
         if "cpu" in self.unified:

@@ -531,7 +531,8 @@ class ProcessExecutor:
             usages[task_id] = usage
         if supervised:
             summed = procfs.sum_usage(supervised.values())
-            usages |= {task_id: summed[pid] for task_id, pid in supervised.items()}
+            for task_id, pid in supervised.items():
+                usages[task_id] = replace(summed[pid], counters=usages[task_id].counters)
         return usages
 
     # --- output ---------------------------------------------------------------------------------

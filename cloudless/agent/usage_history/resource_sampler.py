@@ -1,4 +1,4 @@
-"""Sample the CPU and memory usage of this host and of each workload that has running tasks on it."""
+"""Sample the resource usage and the shortages of this host and of each workload that has running tasks on it."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from cloudless.adapters.host.system_stats import read_machine_usage
 from cloudless.agent.tasks.resource_usage import measure_tasks
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import ExecutorKind
+from cloudless.core.monitoring.usage_history import shortages
 from cloudless.core.monitoring.usage_history.series import CPU, MEMORY, NODE, SeriesKey
 from cloudless.core.tasks.resource_usage import UNKNOWN, Usage, cpu_millicores
 from cloudless.core.tasks.state_machine_types import LocalTask
@@ -28,10 +29,12 @@ class _Reading(NamedTuple):
 
 
 _UNMEASURED = _Reading(0.0, Usage())
+_Pair = tuple[str, _Reading, _Reading]
+"""The owner of a series, and the previous and the current reading of the host or of one task."""
 
 
 class ResourceSampler:
-    """CPU usage is the average since the previous sample. Memory usage is the value at the time of the sample."""
+    """Memory usage is the value at the time of the sample. All other values are averages since the previous sample."""
 
     def __init__(self, runner: TaskRunner, clock: Clock, read_host: Callable[[], Usage] = read_machine_usage) -> None:
         self._runner = runner
@@ -51,11 +54,7 @@ class ResourceSampler:
         ]
         self._host = host
         self._attempts = {(task.id, task.attempt): readings[task.id] for task in tasks}
-        parts: defaultdict[SeriesKey, list[float]] = defaultdict(list)
-        for owner, before, after in pairs:
-            parts[SeriesKey(owner, "", CPU)].append(_compute_millicores(before, after))
-            parts[SeriesKey(owner, "", MEMORY)].append(after.usage.memory_bytes)
-        return {key: UNKNOWN if UNKNOWN in values else sum(values) for key, values in parts.items()}
+        return _compute_usage(pairs) | _compute_shortages(pairs)
 
     async def _measure(self, tasks: list[LocalTask]) -> dict[str, _Reading]:
         readings = {task.id: _UNMEASURED for task in tasks}
@@ -70,12 +69,25 @@ class ResourceSampler:
     def _get_baseline(self, task: LocalTask) -> _Reading:
         if previous := self._attempts.get((task.id, task.attempt)):
             return previous
-        # Each attempt of a container has its own CPU counter, but the attempts of a process share one cgroup.
+        # Each attempt of a container has its own counters, but the attempts of a process share one cgroup.
         has_new_counter = task.attempt == 1 or task.desired.spec.executor is ExecutorKind.DOCKER
         if has_new_counter and self._host is not _UNMEASURED:
-            return _Reading(self._host.at_s, Usage(cpu_s=0))
+            return _Reading(self._host.at_s, Usage(cpu_s=0, counters=shortages.NEW_TASK_COUNTERS))
         return _UNMEASURED
 
 
-def _compute_millicores(before: _Reading, after: _Reading) -> float:
-    return cpu_millicores(before.usage, after.usage, after.at_s - before.at_s)
+def _compute_usage(pairs: list[_Pair]) -> dict[SeriesKey, float]:
+    parts: defaultdict[SeriesKey, list[float]] = defaultdict(list)
+    for owner, before, after in pairs:
+        parts[SeriesKey(owner, "", CPU)].append(cpu_millicores(before.usage, after.usage, after.at_s - before.at_s))
+        parts[SeriesKey(owner, "", MEMORY)].append(after.usage.memory_bytes)
+    return {key: UNKNOWN if UNKNOWN in values else sum(values) for key, values in parts.items()}
+
+
+def _compute_shortages(pairs: list[_Pair]) -> dict[SeriesKey, float]:
+    parts: defaultdict[SeriesKey, list[float]] = defaultdict(list)
+    for owner, before, after in pairs:
+        readings = shortages.compute_shortages(before.usage.counters, after.usage.counters, after.at_s - before.at_s)
+        for metric in shortages.HOST_METRICS if owner == NODE else shortages.WORKLOAD_METRICS:
+            parts[SeriesKey(owner, "", metric)].append(readings[metric])
+    return {key: shortages.combine_tasks(key.metric, values) for key, values in parts.items()}
