@@ -419,6 +419,7 @@ class Components:
             self.credentials,
             self._reachability,
             self.network,
+            self.usage.routes,
         )
         self.metrics.watch(sources.sample)
 

@@ -23,16 +23,20 @@ from cloudless.agent.tasks.docker_monitor import DockerMonitor
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.resource_usage import UsageMeter
 from cloudless.agent.tasks.runner import TaskRunner
+from cloudless.agent.usage_history.route_sampler import RouteSampler
 from cloudless.core.model import NodeInfo, NodeNetwork, Resources
+from cloudless.core.network.requests.route_counts import RouteCounts
 from cloudless.core.tasks.probes import ProbeAnswer
 from cloudless.core.tasks.resource_usage import UNKNOWN
 from cloudless.core.tasks.state_transitions import is_final
 from cloudless.observability import tracing
-from cloudless.observability.metrics_registry import Value
+from cloudless.observability.metrics_registry import Distribution, Value
 from cloudless.rpc.v1 import usage_pb2 as pb
 
 USAGE_TIMEOUT_S = 2.0
 FIRST_SESSIONS = 2
+STATUS_CLASSES = (1, 2, 3, 4, 5)
+"""Each class starts at 0, because a rate would miss the first error of a series that did not exist before."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +54,7 @@ class MetricsSampler:
     credentials: NodeCredentials | None
     reach: Reachability
     network: ServiceNetwork
+    routes: RouteSampler
 
     async def sample(self) -> Mapping[str, Value]:
         """Collect the current value of every agent metric. This can take up to `USAGE_TIMEOUT_S`."""
@@ -60,6 +65,7 @@ class MetricsSampler:
             **self._sessions(),
             **self._tasks(),
             **self._network(),
+            **sample_routes(self.routes.totals),
             **await self._usage(),
             "certificate_expiry_timestamp_seconds": self._certificates(),
             "asyncio_tasks": float(len(asyncio.all_tasks())),
@@ -140,6 +146,18 @@ class MetricsSampler:
             "own": credentials.validity.not_after_ms / 1000,
             "authority": _find_ca_expiry_ms(credentials.roots_pem) / 1000,
         }
+
+
+def sample_routes(totals: Mapping[tuple[str, str], RouteCounts]) -> dict[str, Value]:
+    """`totals` is keyed by the owner and the name of each route."""
+    requests: dict[tuple[str, ...], float] = {}
+    times: dict[tuple[str, ...], Distribution] = {}
+    for (owner, route), counts in totals.items():
+        labels = (*owner.split("/"), route)
+        for digit in STATUS_CLASSES:
+            requests[*labels, f"{digit}xx"] = counts.errors if digit == 5 else counts.by_class[digit]
+        times[labels] = Distribution(tuple(counts.buckets), counts.total_ms / 1000)
+    return {"route_requests": requests, "route_response_seconds": times}
 
 
 def _cores(millicores: int) -> float:

@@ -90,11 +90,18 @@ def counter(
 
 
 def histogram(
-    name: str, meaning: str, buckets: tuple[float, ...], *, label: str = "", values: tuple[str, ...] = ()
+    name: str,
+    meaning: str,
+    buckets: tuple[float, ...],
+    *,
+    label: str = "",
+    values: tuple[str, ...] = (),
+    bound: str = "",
+    recorded: bool = True,
 ) -> MetricDefinition:
     """Return the definition of a Prometheus histogram, which counts observed values in buckets.
 
-    A histogram is always updated when an event occurs. `buckets` lists the upper bounds, excluding +Inf.
+    `buckets` lists the upper bounds, excluding +Inf.
     """
     return MetricDefinition(
         name=name,
@@ -103,5 +110,6 @@ def histogram(
         labels=tuple(label.split()),
         values=values,
         buckets=buckets,
-        recorded=True,
+        bound=bound,
+        recorded=recorded,
     )

@@ -10,6 +10,7 @@ scrape, because a metric that is never set is misleading. Values that are read a
 from __future__ import annotations
 
 from cloudless.core.model import NodePhase, RolloutPhase, TaskState
+from cloudless.core.monitoring.usage_history.response_times import BUCKET_BOUNDS_MS
 from cloudless.observability.metric_definition import MetricDefinition, counter, gauge, histogram
 from cloudless.observability.service_labels import COORDINATOR_SERVICES
 
@@ -496,6 +497,21 @@ AGENT: tuple[MetricDefinition, ...] = (
         "nodes to stop sending traffic to the task before stopping it.",
         label="outcome",
         values=("drained", "timeout"),
+    ),
+    # --- HTTP routes ---
+    counter(
+        "route_requests",
+        "The number of requests to a route that this node's proxy has answered, by status class, such as `5xx`.",
+        label="namespace workload route status",
+        bound="the metric has one series per status class and current route",
+    ),
+    histogram(
+        "route_response_seconds",
+        "The time that the tasks of a route took to start their responses to this node's proxy.",
+        tuple(bound_ms / 1000 for bound_ms in BUCKET_BOUNDS_MS),
+        label="namespace workload route",
+        bound="the metric has one histogram per current route",
+        recorded=False,
     ),
     # --- resource capacity, requests and usage ---
     gauge("capacity_cpu_cores", "The number of CPU cores that are available to tasks."),

@@ -12,6 +12,8 @@ declared metric is actually set.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import accumulate
+from typing import Any, NamedTuple
 
 from prometheus_client import (
     CollectorRegistry,
@@ -23,14 +25,24 @@ from prometheus_client import (
     disable_created_metrics,
     generate_latest,
 )
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 from prometheus_client.core import Metric as Family
 from prometheus_client.registry import Collector
+from prometheus_client.utils import floatToGoString
 
 from cloudless.observability.metric_definition import MetricDefinition, MetricKind
 
-Value = float | Mapping[str, float] | Mapping[tuple[str, ...], float]
-"""A metric value: either a number, or a mapping from label values (or tuples of label values) to numbers."""
+
+class Distribution(NamedTuple):
+    """The value of a histogram. `counts` is not cumulative, and ends with the count above the last bound."""
+
+    counts: Sequence[float]
+    total: float
+
+
+Value = float | Mapping[str, float] | Mapping[tuple[str, ...], float] | Mapping[tuple[str, ...], Distribution]
+"""A metric value: either a number, or a mapping from label values (or tuples of label values) to numbers or
+distributions."""
 Sample = Callable[[], Mapping[str, Value]]
 
 # No cloudless query uses the `_created` series that would be added for each counter.
@@ -99,27 +111,40 @@ class _SampleCollector(Collector):
     def collect(self) -> Iterator[Family]:
         values = self._sample()
         for metric in self._declared:
-            build = CounterMetricFamily if metric.kind is MetricKind.COUNTER else GaugeMetricFamily
-            family = build(metric.full_name(self._prefix), metric.meaning, labels=metric.labels)
-            for labels, value in _samples(metric, values[metric.name]):
-                family.add_metric(labels, value)
-            yield family
+            build = _build_histogram if metric.kind is MetricKind.HISTOGRAM else _build_family
+            yield build(metric.full_name(self._prefix), metric, values[metric.name])
 
     def describe(self) -> Iterator[Family]:
         return iter(())
 
 
-def _samples(metric: MetricDefinition, value: Value) -> Iterator[tuple[Sequence[str], float]]:
+def _build_family(name: str, metric: MetricDefinition, value: Value) -> Family:
+    build = CounterMetricFamily if metric.kind is MetricKind.COUNTER else GaugeMetricFamily
+    family = build(name, metric.meaning, labels=metric.labels)
+    for labels, number in _samples(metric, value):
+        family.add_metric(labels, float(number))
+    return family
+
+
+def _build_histogram(name: str, metric: MetricDefinition, value: Value) -> Family:
+    family = HistogramMetricFamily(name, metric.meaning, labels=metric.labels)
+    bounds = [*map(floatToGoString, metric.buckets), "+Inf"]
+    for labels, (counts, total) in _samples(metric, value):
+        family.add_metric(labels, list(zip(bounds, accumulate(counts), strict=True)), total)
+    return family
+
+
+def _samples(metric: MetricDefinition, value: Value) -> Iterator[tuple[Sequence[str], Any]]:
     """Yield the label values and the current value of each series of a metric.
 
     Each declared label value is yielded exactly once.
     """
     if not isinstance(value, Mapping):
-        yield (), float(value)
+        yield (), value
         return
     series = {(key,) if isinstance(key, str) else key: number for key, number in value.items()}
     for label_value in metric.values:
-        yield (label_value,), float(series.pop((label_value,), 0.0))
+        yield (label_value,), series.pop((label_value,), 0.0)
     if metric.values and series:
         raise ValueError(f"metric {metric.name} has undeclared label values: {sorted(series)}")
-    yield from ((key, float(number)) for key, number in series.items())
+    yield from series.items()

@@ -47,7 +47,7 @@ _DEPENDS_ON_ONLINE_NODES = {
     "node list": {"phase"},
     "task list": {"state"},
     "volume list": {"state"},
-    "ingress list": {"readyTasks"},
+    "ingress list": {"readyTasks", "traffic"},
     "image list": {"nodeIds", "requiredNodeIds", "replicated"},
     "folder list": {"nodeIds", "requiredNodeIds", "replicated"},
 }

@@ -155,10 +155,12 @@ def put_in_place(cluster: LocalCluster) -> dict[str, Any]:
 MAY_BE_ABSENT = (
     "workload_replicas_unwell",
     "route_certificate_expiry_timestamp_seconds",
+    "route_requests",
+    "route_response_seconds",
     "volume_standby_ready",
     "volume_standby_lag_seconds",
 )
-"""These metrics have one series per unhealthy workload, certificate or protected volume."""
+"""These metrics have one series per unhealthy workload, route, certificate or protected volume."""
 
 
 def missing_of(served: str, prefix: str, declared: tuple[MetricDefinition, ...]) -> list[str]:

@@ -28,7 +28,7 @@ class UsageRecorder:
         self.feature_level = ""
         self._data_dir = data_dir
         self._resources = resources
-        self._routes = routes
+        self.routes = routes
         self._clock = clock
         self._minute = clock.wall_ms() // MINUTE_MS
         self._has_sampled = False
@@ -46,11 +46,11 @@ class UsageRecorder:
                 logger.exception("cannot record the usage history")
 
     async def poll(self) -> None:
-        await self._routes.poll()
+        await self.routes.poll()
         previous, self._minute = self._minute, self._clock.wall_ms() // MINUTE_MS
         if self._minute == previous:
             return
-        requests = self._routes.sample(is_whole_minute=self._has_sampled and self._minute == previous + 1)
+        requests = self.routes.sample(is_whole_minute=self._has_sampled and self._minute == previous + 1)
         self._has_sampled = True
         self.history.record(self._minute - 1, await self._resources.sample() | requests)
         self._unsaved_minutes += 1

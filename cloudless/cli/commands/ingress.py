@@ -29,20 +29,28 @@ def ingress() -> None:
 
 @ingress.command("list", cls=Command)
 def list_() -> None:
-    """List HTTP routes. All namespaces are included unless you pass --namespace."""
+    """List HTTP routes with their request rates, errors and response times.
+
+    P50 is the median response time, and P95 is the 95th percentile. All namespaces are included unless you pass
+    --namespace.
+    """
     from cloudless.cli.output.formats import show_list
     from cloudless.cli.output.network_views import ROUTES
+    from cloudless.cli.output.route_traffic import list_traffic_notes
     from cloudless.client.operations.network.routes import list_routes
 
     options = current()
     with options.client() as client:
-        routes = list_routes(client, options.namespace, read=options.read())
+        routes = list_routes(client, options.namespace, traffic=options.output != "name", read=options.read())
     show_list(
         options,
         ROUTES,
         routes,
         empty="no routes found; run `cloudless workload example ingress` to see how to define a route",
     )
+    if options.output not in ("json", "yaml"):
+        for note in list_traffic_notes(routes):
+            click.echo(note, err=True)
 
 
 @ingress.command("explain", cls=Command)

@@ -8,6 +8,7 @@ import click
 
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.output.formats import Column, Listing, show_fields, show_plain
+from cloudless.cli.output.route_traffic import TRAFFIC_COLUMNS
 from cloudless.cli.output.serialization import to_plain
 from cloudless.core.network.external_access.firewall_report import list_cluster_commands
 from cloudless.core.text.control_characters import escape_controls
@@ -27,6 +28,7 @@ ROUTES: Listing[IngressRoute] = Listing(
         Column("TASKS", lambda r: "-" if r.redirect else str(r.ready_tasks)),
         Column("TLS", lambda r: r.certificate_source or "-"),
         Column("CERTIFICATE", lambda r: r.certificate_state or "-"),
+        *TRAFFIC_COLUMNS,
         Column("LOGINS", lambda r: r.basic_auth or "-", wide=True),
         Column("AUTH SERVICE", lambda r: r.auth_service or "-", wide=True),
         Column("ALLOW FROM", lambda r: ",".join(r.allow_from) or "-", wide=True),

@@ -530,7 +530,7 @@ class AsyncRoutes:
         self._blocking = blocking
 
     async def list(self, *, namespace: str | None = None) -> tuple[Route, ...]:
-        """Return the routes."""
+        """Return the routes with their recent traffic."""
         return await run_in_thread(lambda: self._blocking.list(namespace=namespace))
 
     async def start_maintenance(

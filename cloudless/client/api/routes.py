@@ -11,6 +11,27 @@ from cloudless.rpc.v1 import network_pb2
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RouteTraffic:
+    """The recent requests of a route, on all of its hosts and paths.
+
+    Attributes:
+        window_s: The length of the period: five minutes, or an hour if the route is quiet.
+        requests_per_minute: The average request rate.
+        error_percent: The share of responses with a status of 500 or higher, or None without requests.
+        p50_ms: The median response time, or None if none was measured. 10000 means more than 10 seconds.
+        p95_ms: The 95th percentile of the response times, with the same special values.
+        partial: Whether the figures lack a proxy for all or a part of the period.
+    """
+
+    window_s: int
+    requests_per_minute: float
+    error_percent: float | None
+    p50_ms: float | None
+    p95_ms: float | None
+    partial: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Route:
     """A snapshot of the route for one host name and path.
 
@@ -22,6 +43,7 @@ class Route:
         workload: The name of the workload that declares the route.
         state: `READY`, or the first missing prerequisite: `NO_PROXY`, `NO_CERTIFICATE`, `NO_TASK` or
             `NO_AUTH_SERVICE`. A route in maintenance has the state `MAINTENANCE` instead of `READY` or `NO_TASK`.
+        traffic: The recent requests, or None if they are unknown.
     """
 
     url: str
@@ -30,15 +52,17 @@ class Route:
     namespace: str
     workload: str
     state: str
+    traffic: RouteTraffic | None = None
 
 
 class Routes(SessionBound):
     """The HTTP routes of a cluster. To create a route, declare it in the manifest of a workload."""
 
     def list(self, *, namespace: str | None = None) -> tuple[Route, ...]:
-        """Return the routes."""
+        """Return the routes with their recent traffic."""
         with self._session.operation() as client:
-            return tuple(map(_to_route, routes.list_routes(client, self._session.select_namespace(namespace))))
+            selected = self._session.select_namespace(namespace)
+            return tuple(map(_to_route, routes.list_routes(client, selected, traffic=True)))
 
     def start_maintenance(
         self,
@@ -91,4 +115,16 @@ def _to_route(route: network_pb2.IngressRoute) -> Route:
         namespace=route.namespace,
         workload=route.workload,
         state=route.state,
+        traffic=_to_traffic(route.traffic) if route.HasField("traffic") else None,
+    )
+
+
+def _to_traffic(traffic: network_pb2.RouteTraffic) -> RouteTraffic:
+    return RouteTraffic(
+        window_s=traffic.window_s,
+        requests_per_minute=traffic.requests_per_minute,
+        error_percent=traffic.error_percent if traffic.error_percent >= 0 else None,
+        p50_ms=traffic.p50_ms if traffic.p50_ms >= 0 else None,
+        p95_ms=traffic.p95_ms if traffic.p95_ms >= 0 else None,
+        partial=traffic.partial,
     )

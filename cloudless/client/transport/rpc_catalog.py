@@ -127,7 +127,7 @@ LIST_ENDPOINTS: Method[names_pb2.ListEndpointsRequest, names_pb2.ListEndpointsRe
 WATCH_ENDPOINTS: Method[names_pb2.WatchEndpointsRequest, names_pb2.WatchEndpointsResponse] = Method("NameService/WatchEndpoints", "names")
 GET_NETWORK: Method[network_pb2.GetNetworkRequest, network_pb2.GetNetworkResponse] = Method("NetworkService/GetNetwork", "network")
 SET_NETWORK: Method[network_pb2.SetNetworkRequest, network_pb2.SetNetworkResponse] = Method("NetworkService/SetNetwork", "network")
-LIST_ROUTES: Method[network_pb2.ListRoutesRequest, network_pb2.ListRoutesResponse] = Method("NetworkService/ListRoutes", "network")
+LIST_ROUTES: Method[network_pb2.ListRoutesRequest, network_pb2.ListRoutesResponse] = Method("NetworkService/ListRoutes", "network", attempt_s=4.0)
 EXPLAIN_ROUTE: Method[network_pb2.ExplainRouteRequest, network_pb2.ExplainRouteResponse] = Method("NetworkService/ExplainRoute", "network", attempt_s=10.0)
 SET_MAINTENANCE: Method[network_pb2.SetMaintenanceRequest, network_pb2.MaintenanceResponse] = Method("NetworkService/SetMaintenance", "network")
 GET_MAINTENANCE: Method[network_pb2.GetMaintenanceRequest, network_pb2.MaintenanceResponse] = Method("NetworkService/GetMaintenance", "network")

@@ -59,6 +59,7 @@ from cloudless.coordinator.api.monitoring.events import AuditTrailHandler, Event
 from cloudless.coordinator.api.monitoring.notifications import NotificationHandlers
 from cloudless.coordinator.api.monitoring.resource_usage import UsageHandlers
 from cloudless.coordinator.api.monitoring.silences import SilenceHandlers
+from cloudless.coordinator.api.monitoring.usage_history.agent_queries import AgentQueries
 from cloudless.coordinator.api.monitoring.usage_history.disk_usage import DiskUsageHandler
 from cloudless.coordinator.api.monitoring.usage_history.handler import UsageHistoryHandler
 from cloudless.coordinator.api.monitoring.what_if import WhatIfHandler
@@ -180,7 +181,12 @@ class HandlerTable:
                 NetworkSettingsHandlers(access),
                 DnsZoneHandlers(context),
                 MaintenanceHandlers(access),
-                IngressHandlers(access, partial(probe_port_via_agent, context.dialer), self.decrypt_secret),
+                IngressHandlers(
+                    access,
+                    partial(probe_port_via_agent, context.dialer),
+                    AgentQueries(context.dialer).collect_routes,
+                    self.decrypt_secret,
+                ),
             ),
             "nodes": (NodeHandlers(access, self.heartbeats.find_heartbeat_age_s, context.problems),),
             "notifications": (NotificationHandlers(context), SilenceHandlers(context)),

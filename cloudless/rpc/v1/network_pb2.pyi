@@ -646,6 +646,7 @@ class IngressRoute(_message.Message):
     ALLOW_FROM_FIELD_NUMBER: _builtins.int
     AUTH_SERVICE_FIELD_NUMBER: _builtins.int
     MAINTENANCE_FIELD_NUMBER: _builtins.int
+    TRAFFIC_FIELD_NUMBER: _builtins.int
     host: _builtins.str
     path: _builtins.str
     url: _builtins.str
@@ -674,6 +675,10 @@ class IngressRoute(_message.Message):
     def maintenance(self) -> _objects_pb2.MaintenanceSwitch:
         """Absent unless the route is in maintenance. Since 0.14."""
 
+    @_builtins.property
+    def traffic(self) -> Global___RouteTraffic:
+        """Absent unless it was requested and a proxy has measured it. Since 0.14."""
+
     def __init__(
         self,
         *,
@@ -692,14 +697,59 @@ class IngressRoute(_message.Message):
         allow_from: _abc.Iterable[_builtins.str] | None = ...,
         auth_service: _builtins.str = ...,
         maintenance: _objects_pb2.MaintenanceSwitch | None = ...,
+        traffic: Global___RouteTraffic | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["maintenance", b"maintenance"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["maintenance", b"maintenance", "traffic", b"traffic"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_from", b"allow_from", "auth_service", b"auth_service", "basic_auth", b"basic_auth", "certificate_source", b"certificate_source", "certificate_state", b"certificate_state", "host", b"host", "maintenance", b"maintenance", "namespace", b"namespace", "path", b"path", "port", b"port", "ready_tasks", b"ready_tasks", "redirect", b"redirect", "state", b"state", "url", b"url", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_from", b"allow_from", "auth_service", b"auth_service", "basic_auth", b"basic_auth", "certificate_source", b"certificate_source", "certificate_state", b"certificate_state", "host", b"host", "maintenance", b"maintenance", "namespace", b"namespace", "path", b"path", "port", b"port", "ready_tasks", b"ready_tasks", "redirect", b"redirect", "state", b"state", "traffic", b"traffic", "url", b"url", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___IngressRoute: _TypeAlias = IngressRoute  # noqa: Y015
+
+@_typing.final
+class RouteTraffic(_message.Message):
+    """The recent requests of a route, on all of its hosts and paths and on all proxies."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ROUTE_FIELD_NUMBER: _builtins.int
+    WINDOW_S_FIELD_NUMBER: _builtins.int
+    REQUESTS_PER_MINUTE_FIELD_NUMBER: _builtins.int
+    ERROR_PERCENT_FIELD_NUMBER: _builtins.int
+    P50_MS_FIELD_NUMBER: _builtins.int
+    P95_MS_FIELD_NUMBER: _builtins.int
+    PARTIAL_FIELD_NUMBER: _builtins.int
+    route: _builtins.str
+    """The first host and path of the route, which are its name in the usage history and in the metrics."""
+    window_s: _builtins.int
+    """The length of the period: five minutes, or an hour if the route is quiet."""
+    requests_per_minute: _builtins.float
+    error_percent: _builtins.float
+    """The share of responses with a status of 500 or higher, or -1 without requests."""
+    p50_ms: _builtins.float
+    """The median response time, or -1 if none was measured. Here and in `p95_ms`, 10000 means more than 10 s."""
+    p95_ms: _builtins.float
+    partial: _builtins.bool
+    """Whether the figures lack a proxy for all or a part of the period."""
+    def __init__(
+        self,
+        *,
+        route: _builtins.str = ...,
+        window_s: _builtins.int = ...,
+        requests_per_minute: _builtins.float = ...,
+        error_percent: _builtins.float = ...,
+        p50_ms: _builtins.float = ...,
+        p95_ms: _builtins.float = ...,
+        partial: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error_percent", b"error_percent", "p50_ms", b"p50_ms", "p95_ms", b"p95_ms", "partial", b"partial", "requests_per_minute", b"requests_per_minute", "route", b"route", "window_s", b"window_s"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RouteTraffic: _TypeAlias = RouteTraffic  # noqa: Y015
 
 @_typing.final
 class ListRoutesRequest(_message.Message):
@@ -709,10 +759,13 @@ class ListRoutesRequest(_message.Message):
     NAMESPACE_FIELD_NUMBER: _builtins.int
     LIMIT_FIELD_NUMBER: _builtins.int
     PAGE_TOKEN_FIELD_NUMBER: _builtins.int
+    TRAFFIC_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     """If empty, all namespaces are listed."""
     limit: _builtins.int
     page_token: _builtins.str
+    traffic: _builtins.bool
+    """Whether to query the proxies for the traffic of each route. Since 0.14."""
     @_builtins.property
     def read(self) -> _common_pb2.ReadOptions: ...
     def __init__(
@@ -722,10 +775,11 @@ class ListRoutesRequest(_message.Message):
         namespace: _builtins.str = ...,
         limit: _builtins.int = ...,
         page_token: _builtins.str = ...,
+        traffic: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["read", b"read"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["limit", b"limit", "namespace", b"namespace", "page_token", b"page_token", "read", b"read"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["limit", b"limit", "namespace", b"namespace", "page_token", b"page_token", "read", b"read", "traffic", b"traffic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -735,24 +789,50 @@ Global___ListRoutesRequest: _TypeAlias = ListRoutesRequest  # noqa: Y015
 class ListRoutesResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class MissingProxiesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     HEADER_FIELD_NUMBER: _builtins.int
     ROUTES_FIELD_NUMBER: _builtins.int
     NEXT_TOKEN_FIELD_NUMBER: _builtins.int
+    MISSING_PROXIES_FIELD_NUMBER: _builtins.int
     next_token: _builtins.str
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
     def routes(self) -> _containers.RepeatedCompositeFieldContainer[Global___IngressRoute]: ...
+    @_builtins.property
+    def missing_proxies(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The reason for each proxy node whose traffic is not included. Since 0.14."""
+
     def __init__(
         self,
         *,
         header: _common_pb2.ResponseHeader | None = ...,
         routes: _abc.Iterable[Global___IngressRoute] | None = ...,
         next_token: _builtins.str = ...,
+        missing_proxies: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "next_token", b"next_token", "routes", b"routes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "missing_proxies", b"missing_proxies", "next_token", b"next_token", "routes", b"routes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

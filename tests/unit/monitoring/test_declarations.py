@@ -8,16 +8,18 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from cloudless.agent.coordinators.session import EndKind
+from cloudless.agent.metrics_sampler import sample_routes
 from cloudless.coordinator.api.grpc_services import SERVICES as SERVED
 from cloudless.coordinator.state.cluster_state_replica import WatchReset
 from cloudless.core.cluster.membership.member_status import MemberView, describe_health
+from cloudless.core.network.requests.route_counts import RouteCounts
 from cloudless.core.scheduling.queueing_hints import UNBLOCKED_BY
 from cloudless.core.tasks.probes import ProbeAnswer
 from cloudless.core.tasks.state_machine_types import ProbePurpose
 from cloudless.observability import metrics
 from cloudless.observability.metric_definition import MetricDefinition, MetricKind, counter, gauge, histogram
 from cloudless.observability.metrics import AGENT, AGENT_PREFIX, COORDINATOR, COORDINATOR_PREFIX, OBSTACLES
-from cloudless.observability.metrics_registry import ProcessMetrics, Value, placeholder_sample
+from cloudless.observability.metrics_registry import Distribution, ProcessMetrics, Value, placeholder_sample
 from cloudless.observability.request_metrics import RequestMetrics
 from generators.reference.metrics import render_metrics_reference
 from tests.architecture.tree import ROOT
@@ -58,7 +60,9 @@ def test_all_that_is_declared_is_served_from_the_first_scrape_on(
 @pytest.mark.system
 def test_promtool_finds_nothing_to_say(prefix: str, declared: tuple[MetricDefinition, ...]) -> None:
     values: dict[str, Value] = {
-        one.name: {("x",) * len(one.labels): 1.0} for one in declared if one.labels and not one.values
+        one.name: {("x",) * len(one.labels): Distribution([1] * (len(one.buckets) + 1), 1) if one.buckets else 1.0}
+        for one in declared
+        if one.labels and not one.values
     }
     made = serve(prefix, declared, {name: value for name, value in values.items() if name != "requests"})
     if prefix == COORDINATOR_PREFIX:
@@ -115,6 +119,22 @@ def test_a_value_that_is_not_listed_fails_the_scrape() -> None:
     made = ProcessMetrics("x_", [gauge("a", "a", label="state", values=("on",))], lambda: {"a": {"off": 1.0}})
     with pytest.raises(ValueError, match="off"):
         made.render()
+
+
+def test_a_route_has_a_counter_and_a_histogram_until_it_is_removed() -> None:
+    counts = RouteCounts()
+    for status, response_ms in ((200, 20), (200, 12_000), (503, None), (999, None)):
+        counts.record(status, response_ms)
+    labels = ("shop", "shop.test/api", "web")
+    values = sample_routes({("shop/web", "shop.test/api"): counts})
+    made = serve(AGENT_PREFIX, AGENT, values)
+    served = {(name.removeprefix(f"{AGENT_PREFIX}route_"), key): n for (name, key), n in samples(made).items()}
+    assert [served["requests_total", (*labels[:2], status, "web")] for status in ("2xx", "4xx", "5xx")] == [2, 0, 2]
+    bounds = ("0.01", "0.025", "10.0", "+Inf")
+    assert [served["response_seconds_bucket", (bound, *labels)] for bound in bounds] == [0, 1, 1, 2]
+    assert (served["response_seconds_sum", labels], served["response_seconds_count", labels]) == (12.02, 2)
+    values.update(sample_routes({}))
+    assert "shop.test" not in made.render()
 
 
 def test_counters_and_histograms_are_counted_as_it_happens() -> None:

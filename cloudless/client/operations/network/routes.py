@@ -14,10 +14,18 @@ from cloudless.rpc.v1.network_pb2 import ExplainRouteRequest, ExplainRouteRespon
 from cloudless.rpc.v1.objects_pb2 import WorkloadSpec
 
 
-def list_routes(client: Client, namespace: str = "", *, read: ReadOptions | None = None) -> list[IngressRoute]:
-    """Return the routes of a namespace, or of all namespaces if `namespace` is empty."""
-    request = ListRoutesRequest(read=read, namespace=namespace)
-    return [route for page in pages(client, LIST_ROUTES, request) for route in page.routes]
+def list_routes(
+    client: Client, namespace: str = "", *, traffic: bool = False, read: ReadOptions | None = None
+) -> list[IngressRoute]:
+    """Return the routes of a namespace, or of all namespaces if `namespace` is empty.
+
+    With `traffic`, warn about each proxy that the figures do not include.
+    """
+    responses = list(pages(client, LIST_ROUTES, ListRoutesRequest(read=read, namespace=namespace, traffic=traffic)))
+    missing = {node_id: reason for page in responses for node_id, reason in page.missing_proxies.items()}
+    for node_id, reason in sorted(missing.items()):
+        warn(f"the requests of the proxy on {node_id} are not included: {reason}")
+    return [route for page in responses for route in page.routes]
 
 
 def explain_route(

@@ -10,6 +10,7 @@ from urllib.parse import unquote
 from cloudless.coordinator.agents.proxy_secrets import find_login_problems
 from cloudless.coordinator.agents.secrets import DecryptSecret
 from cloudless.coordinator.api.network.port_probes import ProbePort, check_task_ports
+from cloudless.coordinator.api.network.route_traffic import CollectRoutes, add_traffic, build_query
 from cloudless.coordinator.api.state_access import StateAccess, paginate
 from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
 from cloudless.core.cluster.seeds.addresses import is_ip
@@ -59,9 +60,16 @@ class IngressHandlers:
     `open_sealed` is None if the cluster runs without TLS and therefore has no secrets.
     """
 
-    def __init__(self, access: StateAccess, try_port: ProbePort, open_sealed: DecryptSecret | None = None) -> None:
+    def __init__(
+        self,
+        access: StateAccess,
+        try_port: ProbePort,
+        collect_routes: CollectRoutes,
+        open_sealed: DecryptSecret | None = None,
+    ) -> None:
         self._access = access
         self._try_port = try_port
+        self._collect_routes = collect_routes
         self._open_sealed = open_sealed
 
     async def ListRoutes(self, request: pb.ListRoutesRequest, context: Any) -> pb.ListRoutesResponse:
@@ -73,12 +81,14 @@ class IngressHandlers:
         }
         page, token = paginate(list(routes_by_url), request.page_token, request.limit)
         nodes = list_nodes(view, restricted=bool(allowed_namespaces()))
-        certificates = {status.host: status for status in list_certificate_statuses(view, self._access.clock.wall_ms())}
-        routes = [
-            to_route_message(view, routes_by_url[name], nodes, certificates.get(routes_by_url[name].host))
-            for name in page
-        ]
-        return pb.ListRoutesResponse(header=self._access.header(), routes=routes, next_token=token)
+        now_ms = self._access.clock.wall_ms()
+        certificates = {status.host: status for status in list_certificate_statuses(view, now_ms)}
+        routes = [routes_by_url[name] for name in page]
+        messages = [to_route_message(view, route, nodes, certificates.get(route.host)) for route in routes]
+        response = pb.ListRoutesResponse(header=self._access.header(), routes=messages, next_token=token)
+        if request.traffic:
+            add_traffic(response, routes, await self._collect_routes(view, build_query(routes, now_ms)))
+        return response
 
     async def ExplainRoute(self, request: pb.ExplainRouteRequest, context: Any) -> pb.ExplainRouteResponse:
         host, path = _parse_url(request.url)

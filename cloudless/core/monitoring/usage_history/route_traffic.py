@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from cloudless.core.monitoring.usage_history.response_times import BUCKET_METRICS, estimate_percentile_ms
@@ -40,14 +40,20 @@ class Traffic(NamedTuple):
         return estimate_percentile_ms(self.buckets, share)
 
 
-def sum_routes(nodes: Iterable[Mapping[SeriesKey, Sequence[float]]]) -> dict[RouteKey, list[Traffic]]:
+def sum_routes(nodes: Collection[Mapping[SeriesKey, Sequence[float]]]) -> dict[RouteKey, list[Traffic]]:
     """Return the traffic of each route in each step, from the `ROUTE_METRICS` of each node."""
+    timed = list_timed_routes(nodes)
     routes: dict[RouteKey, list[Traffic]] = {}
     for series in nodes:
         for route in (RouteKey(key.owner, key.route) for key in series if key.metric == REQUESTS):
-            steps = _list_steps(series, route)
+            steps = _list_steps(series, route, is_timed=route in timed)
             routes[route] = list(map(_add, routes[route], steps)) if route in routes else steps
     return routes
+
+
+def list_timed_routes(nodes: Collection[Mapping[SeriesKey, Sequence[float]]]) -> set[RouteKey]:
+    """Return the routes whose response times any node records, which excludes redirects."""
+    return {RouteKey(key.owner, key.route) for series in nodes for key in series if key.metric in BUCKET_METRICS}
 
 
 def average_traffic(steps: Sequence[Traffic]) -> Traffic:
@@ -70,8 +76,8 @@ def select_window(minutes: Sequence[Traffic]) -> Sequence[Traffic]:
     return recent if sum(minute.requests for minute in recent) >= RECENT_REQUESTS_MIN else minutes
 
 
-def _list_steps(series: Mapping[SeriesKey, Sequence[float]], route: RouteKey) -> list[Traffic]:
-    missing = [UNKNOWN] * len(series[SeriesKey(*route, REQUESTS)])
+def _list_steps(series: Mapping[SeriesKey, Sequence[float]], route: RouteKey, *, is_timed: bool) -> list[Traffic]:
+    missing = [UNKNOWN if is_timed else 0] * len(series[SeriesKey(*route, REQUESTS)])
     columns = [series.get(SeriesKey(*route, metric), missing) for metric in ROUTE_METRICS]
     return [_to_traffic(row[0], row[1], row[2:]) for row in zip(*columns, strict=True)]
 

@@ -91,7 +91,7 @@ async def test_no_certificate_is_ordered_for_any_host_even_from_a_private_acme_s
 @virtually
 async def test_only_hosts_without_a_route_are_explained_by_the_route_for_any_host():
     async with serving("0.7") as made:
-        calls = IngressHandlers(build_access(made.cluster), try_port=None)
+        calls = IngressHandlers(build_access(made.cluster), try_port=None, collect_routes=None)
         await add_node(made, 1, WORKING)
         await apply(made.workloads, write("named", "private", ingress=["a.test"]))
         await apply(made.workloads, write("web", BOUND.namespaces[0], ingress=[ANY]))

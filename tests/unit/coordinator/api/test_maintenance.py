@@ -33,7 +33,7 @@ def site(name, namespace="shop", port=None, **route):
 class Shop:
     def __init__(self, made):
         self.made, self.view, access = made, made.cluster.replica.machine, made.workloads._access
-        self.handlers, self.ingress = MaintenanceHandlers(access), IngressHandlers(access, None)
+        self.handlers, self.ingress = MaintenanceHandlers(access), IngressHandlers(access, None, None)
 
     async def switch(self, enabled=True, namespace="shop", **fields):
         request = pb.SetMaintenanceRequest(namespace=namespace, enabled=enabled, **fields)

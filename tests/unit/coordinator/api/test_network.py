@@ -153,7 +153,7 @@ async def test_the_faults_of_a_workload_and_a_route_name_other_namespaces_only_t
         namespace = BOUND.namespaces[0]
         manifest = write("web", namespace, port={"port": 80, "publish": 8000}, ingress=["app.localhost"])
         await apply(made.workloads, manifest)
-        ingress = IngressHandlers(build_access(made.cluster), try_port=None)
+        ingress = IngressHandlers(build_access(made.cluster), try_port=None, collect_routes=None)
 
         async def count_names():
             request = ExplainWorkloadRequest(namespace=namespace, name="web")
@@ -170,7 +170,7 @@ async def test_the_faults_of_a_workload_and_a_route_name_other_namespaces_only_t
 @virtually
 async def test_a_url_is_explained_by_the_route_that_it_takes():
     async with serving("0.3") as made:
-        calls = IngressHandlers(build_access(made.cluster), try_port=None)
+        calls = IngressHandlers(build_access(made.cluster), try_port=None, collect_routes=None)
 
         async def explain(url):
             return await calls.ExplainRoute(pb.ExplainRouteRequest(url=url), CONTEXT)
@@ -215,7 +215,7 @@ async def test_ready_tasks_are_probed_and_the_firewalls_of_their_nodes_are_repor
             await add_node(made, number, NodeNetwork(firewall_cures=(f"ufw allow from 10.0.0.{number}",)))
         for number in (1, 2):
             await add_ready_task(made, f"t{number}", f"n{number}")
-        calls = IngressHandlers(build_access(made.cluster), try_port)
+        calls = IngressHandlers(build_access(made.cluster), try_port, None)
         checks = (await calls.ExplainRoute(pb.ExplainRouteRequest(url="app.test"), CONTEXT)).checks
     tasks = sorted((one for one in checks if one.subject == "task"), key=lambda one: "t1" not in one.text)
     assert [one.verdict for one in tasks] == verdicts

@@ -17,7 +17,7 @@ from cloudless.coordinator.api.state_access import paginate
 from cloudless.coordinator.api.workloads import find_workload
 from cloudless.coordinator.identity.caller import allowed_namespaces
 from cloudless.core.monitoring.usage_history.response_times import BUCKET_METRICS
-from cloudless.core.monitoring.usage_history.route_traffic import RouteKey, sum_routes
+from cloudless.core.monitoring.usage_history.route_traffic import list_timed_routes, sum_routes
 from cloudless.core.monitoring.usage_history.series import BASIC_METRICS, DAY, HOUR, NODE, SeriesKey, sum_series
 from cloudless.core.state import View
 from cloudless.core.tasks.resource_usage import UNKNOWN
@@ -95,10 +95,10 @@ def _build_sums(collected: CollectedHistory) -> Iterator[pb.UsageHistoryResponse
 
 def _build_percentiles(collected: CollectedHistory) -> Iterator[pb.UsageHistoryResponse.Series]:
     nodes = collected.nodes.values()
-    timed = {(key.owner, key.route) for series in nodes for key in series if key.metric in BUCKET_METRICS}
+    timed = list_timed_routes(nodes)
     routes = sum_routes(nodes) if timed else {}
     for route in sorted(routes.keys() & timed):
-        steps = routes[RouteKey(*route)]
+        steps = routes[route]
         partial_indexes = [index for index, step in enumerate(steps) if step.is_partial and any(step.buckets)]
         for metric, share in PERCENTILE_METRICS.items():
             estimates_ms = (step.estimate_percentile_ms(share) for step in steps)
