@@ -10,7 +10,7 @@ import click
 from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
-from cloudless.cli.options.logs import build_request, log_options
+from cloudless.cli.options.logs import build_request, log_options, pop_time_range
 from cloudless.cli.options.name_completion import NODE, TASK, WORKLOAD
 from cloudless.cli.options.unsupported_options import text_only
 from cloudless.cli.options.write_options import request_id_option
@@ -169,7 +169,8 @@ def logs(task_id: str, **log_params: Any) -> None:
     from cloudless.cli.interaction.logs import print_logs
 
     options = current()
-    request = build_request(task_id=task_id, namespace=options.namespace_option, **log_params)
+    times = pop_time_range(log_params)
+    request = build_request(times, task_id=task_id, namespace=options.namespace_option, **log_params)
     with options.client() as client:
         request.task_id = _complete_task_id(client, task_id, allow_removed=request.history)
         print_logs(client, request)

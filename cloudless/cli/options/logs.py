@@ -2,28 +2,46 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from cloudless.cli.options.durations import Duration
+from cloudless.cli.options.time_range import LogTime, TimeRange, resolve_range
 
 if TYPE_CHECKING:
     from cloudless.rpc.v1.workload_pb2 import ReadLogsRequest
 
 
+def range_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    until = click.option(
+        "--until",
+        type=LogTime(),
+        help="Show the logs up to and including this time. --tail counts back from it, and --follow ends at it.",
+    )
+    since = click.option(
+        "--since",
+        type=LogTime(),
+        help="Show the logs from an age such as 30m or 7d, a local time such as 14:05 or '2026-03-01 14:05', or an "
+        "RFC 3339 time. A time range includes earlier attempts and replaced tasks, in time order.",
+    )
+    return since(until(command))
+
+
+def pop_time_range(params: dict[str, Any]) -> TimeRange:
+    """Remove --since and --until from `params` and resolve them. Print the range, unless it is only an age."""
+    times = resolve_range(params.pop("since"), params.pop("until"), time.time(), follow=params["follow"])
+    if times.until_ms or (times.since_ms and not times.age_s):
+        click.echo(f"showing logs {times.describe()}", err=True)
+    return times
+
+
 def log_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the --follow, --previous, --tail, --since and --timestamps options to a command."""
+    """Add the --follow, --previous, --tail, --since, --until and --timestamps options to a command."""
     for option in (
         click.option("--timestamps", is_flag=True, help="Prefix each line with its time (UTC)."),
-        click.option(
-            "--since",
-            type=Duration(),
-            metavar="DURATION",
-            help="Show the output of the last 90s, 30m, 24h or 7d, for example. This includes earlier attempts and "
-            "replaced tasks.",
-        ),
+        range_options,
         click.option(
             "--tail",
             type=click.IntRange(min=-1),
@@ -43,7 +61,9 @@ def log_options(command: Callable[..., Any]) -> Callable[..., Any]:
     return command
 
 
-def build_request(*, follow: bool, previous: bool, attempt: int | None = None, **others: Any) -> ReadLogsRequest:
+def build_request(
+    times: TimeRange, *, follow: bool, previous: bool, attempt: int | None = None, **others: Any
+) -> ReadLogsRequest:
     """Check the combination of a command's log options, and pass them to `build_log_request`."""
     from cloudless.client.operations.tasks.logs import build_log_request
 
@@ -53,4 +73,7 @@ def build_request(*, follow: bool, previous: bool, attempt: int | None = None, *
         )
     if attempt and (follow or previous):
         raise click.UsageError("--attempt cannot be combined with --follow or --previous")
-    return build_log_request(follow=follow, previous=previous, attempt=attempt, **others)
+    start: dict[str, Any] = {"since": times.age_s} if times.age_s else {"since_ms": times.since_ms}
+    return build_log_request(
+        **start, until_ms=times.until_ms, follow=follow, previous=previous, attempt=attempt, **others
+    )

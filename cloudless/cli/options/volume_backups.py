@@ -6,13 +6,14 @@ import json
 import re
 import time
 from contextlib import suppress
-from datetime import UTC, datetime
+from datetime import UTC
 from pathlib import Path
 from typing import Any
 
 import click
 
 from cloudless.core.text.backup_labels import to_microseconds
+from cloudless.core.text.moments import parse_moment
 
 _PIPE = re.compile(r"(?<!\|)\|(?!\|)")
 
@@ -64,11 +65,9 @@ def parse_time_us(text: str, now_ms: int) -> int:
             units_s = {"s": 1, "m": 60, "h": 3600, "d": 86400}
             age_s = sum(int(number) * units_s[unit] for number, unit in re.findall(r"(\d+)(\D)", text))
             return max(1, now_ms - 1000 * age_s) * 1000 + 999
-        if match := re.match(r"\d{4}-\d\d-\d\d(?:$|[T ](\d\d:\d\d)(:\d\d)?([.,]\d)?)", text):
-            moment = datetime.fromisoformat(text.removesuffix(" UTC"))
-            start_us = to_microseconds(moment.replace(tzinfo=moment.tzinfo or UTC))
-            unit_s = 1 if match[2] else 60 if match[1] else 86400
-            return max(1999, start_us if match[3] else start_us + unit_s * 1_000_000 - 1)
+        moment, length_s = parse_moment(text)
+        start_us = to_microseconds(moment.replace(tzinfo=moment.tzinfo or UTC))
+        return max(1999, start_us + max(0, length_s * 1_000_000 - 1))
     raise click.BadParameter(
         "expected a time such as 2026-03-01, '2026-03-01 14:30' or 2026-03-01T14:30+01:00, or an age such as 2h or 3d",
         param_hint="--at",

@@ -392,7 +392,8 @@ class AsyncCompose:
         services: Sequence[str] = (),
         follow: bool = False,
         tail: int | None = None,
-        since: float | None = None,
+        since: float | datetime | None = None,
+        until: float | datetime | None = None,
         previous: bool = False,
     ) -> AsyncStream[ComposeLogLine]:
         """Return the output of all services, or of the given `services`. The options are as for `Workloads.logs`.
@@ -403,7 +404,14 @@ class AsyncCompose:
         """
         return AsyncStream(
             lambda: self._blocking.logs(
-                name, namespace=namespace, services=services, follow=follow, tail=tail, since=since, previous=previous
+                name,
+                namespace=namespace,
+                services=services,
+                follow=follow,
+                tail=tail,
+                since=since,
+                until=until,
+                previous=previous,
             )
         )
 
@@ -683,12 +691,13 @@ class AsyncTasks:
         *,
         follow: bool = False,
         tail: int | None = None,
-        since: float | None = None,
+        since: float | datetime | None = None,
+        until: float | datetime | None = None,
         previous: bool = False,
     ) -> AsyncStream[LogLine]:
         """Return the output of one task. The options are the same as for `Workloads.logs`."""
         return AsyncStream(
-            lambda: self._blocking.logs(task_id, follow=follow, tail=tail, since=since, previous=previous)
+            lambda: self._blocking.logs(task_id, follow=follow, tail=tail, since=since, until=until, previous=previous)
         )
 
     async def exec(self, task_id: str, command: Sequence[str], *, stdin: bytes | None = None) -> ExecResult:
@@ -968,7 +977,8 @@ class AsyncWorkloads:
         namespace: str | None = None,
         follow: bool = False,
         tail: int | None = None,
-        since: float | None = None,
+        since: float | datetime | None = None,
+        until: float | datetime | None = None,
         previous: bool = False,
     ) -> AsyncStream[LogLine]:
         """Return the output of all tasks of a workload. Errors from the cluster are raised during the iteration.
@@ -977,7 +987,8 @@ class AsyncWorkloads:
             follow: Also return new output, until the workload is deleted or has finished. If a coordinator fails, the
                 stream continues on another coordinator, and may repeat the lines of about one second.
             tail: Start with this number of lines from each task. Default: all retained lines.
-            since: Start with the output of this number of seconds ago, including the output of replaced tasks.
+            since: Start at this time or this number of seconds ago, and include the output of replaced tasks.
+            until: End before this time or this number of seconds ago. `tail` counts back from it.
             previous: Return the output from before each task's last restart.
 
         Raises:
@@ -986,6 +997,6 @@ class AsyncWorkloads:
         """
         return AsyncStream(
             lambda: self._blocking.logs(
-                name, namespace=namespace, follow=follow, tail=tail, since=since, previous=previous
+                name, namespace=namespace, follow=follow, tail=tail, since=since, until=until, previous=previous
             )
         )

@@ -6,6 +6,7 @@ import os
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import replace
+from datetime import datetime
 from os import PathLike
 from typing import TYPE_CHECKING
 
@@ -279,7 +280,8 @@ class Compose(SessionBound):
         services: Sequence[str] = (),
         follow: bool = False,
         tail: int | None = None,
-        since: float | None = None,
+        since: float | datetime | None = None,
+        until: float | datetime | None = None,
         previous: bool = False,
     ) -> Stream[ComposeLogLine]:
         """Return the output of all services, or of the given `services`. The options are as for `Workloads.logs`.
@@ -300,6 +302,7 @@ class Compose(SessionBound):
                     follow=follow,
                     tail=tail,
                     since=since,
+                    until=until,
                     previous=previous,
                 )
                 for service, workload in deployed.select(_to_names("services", services)).items()

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime
 
-from cloudless.client.api.timestamps import to_datetime
+from cloudless.client.api.timestamps import to_datetime, to_unix_ms
 from cloudless.client.operations.tasks import logs
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import FieldViolation, InvalidSpec
@@ -41,7 +41,8 @@ def read_lines(
     task_id: str = "",
     follow: bool,
     tail: int | None,
-    since: float | None,
+    since: float | datetime | None,
+    until: float | datetime | None,
     previous: bool,
 ) -> Iterator[LogLine]:
     """Validate the arguments immediately, and return an iterator over the selected lines."""
@@ -52,6 +53,7 @@ def read_lines(
         follow=follow,
         tail=tail,
         since=since,
+        until=until,
         previous=previous,
     )
     return (to_log_line(line) for line in logs.read_log_lines(client, request))
@@ -64,12 +66,11 @@ def build_request(
     task_id: str = "",
     follow: bool,
     tail: int | None,
-    since: float | None,
+    since: float | datetime | None,
+    until: float | datetime | None,
     previous: bool,
 ) -> ReadLogsRequest:
-    limits = {"tail": tail, "since": since}
-    if problems := [FieldViolation(name, "must not be negative") for name, value in limits.items() if (value or 0) < 0]:
-        raise InvalidSpec(problems)
+    reject_negative(tail=tail, since=since, until=until)
     return logs.build_log_request(
         namespace=namespace,
         workload=workload,
@@ -77,9 +78,17 @@ def build_request(
         follow=follow,
         previous=previous,
         tail=0 if since == 0 else -1 if tail is None else tail,
-        since=since,
+        since=None if isinstance(since, datetime) else since,
+        since_ms=to_unix_ms(since) if isinstance(since, datetime) else 0,
+        until_ms=to_unix_ms(until),
         timestamps=True,
     )
+
+
+def reject_negative(**limits: float | datetime | None) -> None:
+    negative = [name for name, value in limits.items() if isinstance(value, int | float) and value < 0]
+    if negative:
+        raise InvalidSpec([FieldViolation(name, "must not be negative") for name in negative])
 
 
 def to_log_line(line: logs.LogLine) -> LogLine:

@@ -111,12 +111,15 @@ class Tasks(SessionBound):
         *,
         follow: bool = False,
         tail: int | None = None,
-        since: float | None = None,
+        since: float | datetime | None = None,
+        until: float | datetime | None = None,
         previous: bool = False,
     ) -> Stream[LogLine]:
         """Return the output of one task. The options are the same as for `Workloads.logs`."""
         return self._session.stream(
-            lambda client: read_lines(client, task_id=task_id, follow=follow, tail=tail, since=since, previous=previous)
+            lambda client: read_lines(
+                client, task_id=task_id, follow=follow, tail=tail, since=since, until=until, previous=previous
+            )
         )
 
     def exec(self, task_id: str, command: Sequence[str], *, stdin: bytes | None = None) -> ExecResult:

@@ -183,7 +183,8 @@ class Workloads(SessionBound):
         namespace: str | None = None,
         follow: bool = False,
         tail: int | None = None,
-        since: float | None = None,
+        since: float | datetime | None = None,
+        until: float | datetime | None = None,
         previous: bool = False,
     ) -> Stream[LogLine]:
         """Return the output of all tasks of a workload. Errors from the cluster are raised during the iteration.
@@ -192,7 +193,8 @@ class Workloads(SessionBound):
             follow: Also return new output, until the workload is deleted or has finished. If a coordinator fails, the
                 stream continues on another coordinator, and may repeat the lines of about one second.
             tail: Start with this number of lines from each task. Default: all retained lines.
-            since: Start with the output of this number of seconds ago, including the output of replaced tasks.
+            since: Start at this time or this number of seconds ago, and include the output of replaced tasks.
+            until: End before this time or this number of seconds ago. `tail` counts back from it.
             previous: Return the output from before each task's last restart.
 
         Raises:
@@ -209,6 +211,7 @@ class Workloads(SessionBound):
                 follow=follow,
                 tail=tail,
                 since=since,
+                until=until,
                 previous=previous,
             )
 

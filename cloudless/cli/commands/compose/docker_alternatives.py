@@ -68,7 +68,6 @@ _OPTIONS: Mapping[str, Mapping[str, str]] = {
     },
     "logs": {
         "--index": "find the task with `cloudless compose ps`, and use `cloudless task logs TASK`",
-        "--until": "use --since with --timestamps, and filter the output",
     },
     "ls": {"--filter": "select a project with `-n PROJECT`, or filter the output of `--format json`"},
     "ps": {

@@ -10,14 +10,15 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cloudless.cli.commands.compose.options import ProjectCommand, get_project_selection, services_argument
-from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import build_options, current
-from cloudless.cli.options.logs import build_request
+from cloudless.cli.options.logs import build_request, pop_time_range, range_options
 from cloudless.cli.options.name_completion import NAMESPACE
-from cloudless.cli.options.unsupported_options import text_only
+from cloudless.cli.options.request_filters import pop_request_filters, request_options
+from cloudless.cli.options.unsupported_options import is_given
 
 if TYPE_CHECKING:
     from cloudless.client.transport.sync_client import Client
+    from cloudless.rpc.v1.request_log_pb2 import ListRequestsRequest
 
 _ALL_LINES = -1
 (_NAMESPACE_OPTION,) = (option for option in build_options(on_program=False) if option.name == "namespace")
@@ -66,13 +67,7 @@ def _read_short_option(ctx: click.Context, parameter: click.Parameter, values: t
     metavar="LINES|NAMESPACE",
     help="Same as --tail for a number or `all`. Any other value selects the namespace.",
 )
-@click.option(
-    "--since",
-    type=Duration(),
-    metavar="DURATION",
-    help="Show the logs of the last 90s, 30m, 24h or 7d, for example. This includes earlier attempts and replaced "
-    "containers, in time order.",
-)
+@range_options
 @click.option("--timestamps", "-t", is_flag=True, help="Prefix each line with its time (UTC).")
 @click.option(
     "--previous",
@@ -80,21 +75,44 @@ def _read_short_option(ctx: click.Context, parameter: click.Parameter, values: t
     help="Show the logs from before the last restart, for example to find the cause of a crash.",
 )
 @click.option("--no-log-prefix", is_flag=True, help="Do not prefix lines with the service name.")
-@text_only
+@request_options
 def logs(services: tuple[str, ...], no_log_prefix: bool, line_count: str, **log_params: Any) -> None:
-    """Print the logs of the services. With --follow, streaming continues across updates."""
+    """Print the logs of the services. With --follow, streaming continues across updates.
+
+    --id searches all projects unless you name a project or a service, so it needs no Compose file.
+    """
     from cloudless.cli.compose.logs import print_service_logs
     from cloudless.client.compose.status import read_project
 
+    filters, times = pop_request_filters(log_params), pop_time_range(log_params)
+    if filters is not None and not is_given("tail"):
+        log_params["tail"] = None
     with current().client() as client:
         if line_count and not _select_numeric_namespace(client, line_count):
             log_params["tail"] = _to_line_count(line_count)
+        if filters is not None:
+            from cloudless.cli.interaction.request_log import print_requests
+
+            query = _select_requests(client, services, filters)
+            return print_requests(current(), client, query, times, tail=log_params["tail"], follow=log_params["follow"])
         deployed = read_project(client, get_project_selection())
         requests = {
-            service: build_request(namespace=deployed.namespace, workload=workload.record.name, **log_params)
+            service: build_request(times, namespace=deployed.namespace, workload=workload.record.name, **log_params)
             for service, workload in deployed.select(services).items()
         }
     print_service_logs(current().client, requests, marked=not no_log_prefix)
+
+
+def _select_requests(client: Client, services: tuple[str, ...], filters: dict[str, Any]) -> ListRequestsRequest:
+    from cloudless.client.compose.status import read_project
+    from cloudless.rpc.v1.request_log_pb2 import ListRequestsRequest
+
+    selection = get_project_selection()
+    if filters["id"] and not (services or selection.name or current().namespace_option):
+        return ListRequestsRequest(all_namespaces=True, **filters)
+    deployed = read_project(client, selection)
+    names = [workload.record.name for workload in deployed.select(services).values()]
+    return ListRequestsRequest(namespace=deployed.namespace, workloads=names if services else [], **filters)
 
 
 def _select_numeric_namespace(client: Client, value: str) -> bool:

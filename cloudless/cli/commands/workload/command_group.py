@@ -10,10 +10,11 @@ import click
 from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
-from cloudless.cli.options.logs import build_request, log_options
+from cloudless.cli.options.logs import build_request, log_options, pop_time_range
 from cloudless.cli.options.manifests import manifest_options, new_defaults_option, read_manifest_arguments
 from cloudless.cli.options.name_completion import NODE, WORKLOAD
-from cloudless.cli.options.unsupported_options import no_names, text_only
+from cloudless.cli.options.request_filters import pop_request_filters, request_options
+from cloudless.cli.options.unsupported_options import no_names
 from cloudless.cli.options.waiting import wait_timeout_option
 from cloudless.cli.options.write_options import dry_run_option, if_revision_option, request_id_option, validate_dry_run
 
@@ -369,7 +370,7 @@ def endpoints(name: str, near: str, watch: bool) -> None:
 @workload.command("logs", cls=Command)
 @click.argument("name", type=WORKLOAD)
 @log_options
-@text_only
+@request_options
 def logs(name: str, **log_params: Any) -> None:
     """Print the logs of all tasks of workload NAME.
 
@@ -377,11 +378,17 @@ def logs(name: str, **log_params: Any) -> None:
     earlier attempts and replaced tasks are included, in time order.
     """
     from cloudless.cli.interaction.logs import print_logs
+    from cloudless.cli.interaction.request_log import print_requests
+    from cloudless.rpc.v1.request_log_pb2 import ListRequestsRequest
 
     options = current()
     namespace, name = options.target(name)
+    filters, times = pop_request_filters(log_params), pop_time_range(log_params)
     with options.client() as client:
-        print_logs(client, build_request(namespace=namespace, workload=name, **log_params))
+        if filters is None:
+            return print_logs(client, build_request(times, namespace=namespace, workload=name, **log_params))
+        query = ListRequestsRequest(namespace=namespace, workloads=[name], **filters)
+        print_requests(options, client, query, times, tail=log_params["tail"], follow=log_params["follow"])
 
 
 @workload.command("exec", cls=Command)

@@ -24,6 +24,7 @@ _RETRY_DELAY_S = 0.2
 _ESTABLISHED_MARGIN_S = 5.0
 """A stream that outlasts the request timeout by this margin counts as established, even if it had no output."""
 _FAILING_S_MAX = 60.0
+_AGE_S_MAX = 365 * 86_400.0
 LINE_BYTES_MAX = 256 * 1024
 """Longer lines are returned in parts, because a program may write indefinitely without a newline."""
 
@@ -72,17 +73,22 @@ def build_log_request(
     previous: bool = False,
     tail: int | None = None,
     since: float | None = None,
+    since_ms: int = 0,
+    until_ms: int = 0,
     timestamps: bool = False,
     attempt: int | None = None,
 ) -> ReadLogsRequest:
     """Select the logs of a workload or of one task. Raises InvalidSpec if the arguments conflict.
 
-    `tail` is the number of lines per task, or -1 for all lines. `since` is a number of seconds.
+    `tail` is the number of lines per task, or -1 for all lines. `since` is an age in seconds, and `since_ms` and
+    the exclusive `until_ms` are Unix times.
     """
     if follow and previous:
         raise InvalidSpec([FieldViolation("previous", "cannot be combined with `follow`")])
     if attempt and (follow or previous):
         raise InvalidSpec([FieldViolation("attempt", "cannot be combined with `follow` or `previous`")])
+    if since_ms:  # Coordinators older than 0.14 support only an age.
+        since = min(max(0, time.time() - since_ms / 1000) + _OVERLAP_S, _AGE_S_MAX)
     # In the request, 0 lines selects the default. A tail of 0 therefore asks for the output from now on.
     lines, since_s = (1, _JUST_NOW_S) if tail == 0 else (tail or 0, since or 0)
     return ReadLogsRequest(
@@ -93,8 +99,10 @@ def build_log_request(
         follow=follow,
         previous=previous,
         since_s=since_s,
+        since_ms=since_ms if tail != 0 else 0,
+        until_ms=until_ms,
         timestamps=timestamps,
-        history=bool(attempt) or (bool(since or task_id) and not previous and tail != 0),
+        history=bool(attempt) or (bool(since or until_ms or task_id) and not previous and tail != 0),
         attempt=attempt or 0,
     )
 
@@ -137,6 +145,17 @@ class _HistoryStatus:
             warn(f"{self._prefix}{escape_controls(text)}")
 
 
+def _open_stream(client: Client, request: ReadLogsRequest) -> Iterator[ReadLogsResponse]:
+    """Start the RPC. Raises UserError if the coordinator ignores the end of the range."""
+    parts = iter(client.stream(READ_LOGS, request))
+    if request.until_ms and not next(parts, ReadLogsResponse()).until_ms:
+        raise UserError(
+            "the coordinator is older than version 0.14 and does not support --until",
+            hint="use --since with --timestamps, or upgrade the cluster",
+        )
+    return parts
+
+
 def read_logs(client: Client, request: ReadLogsRequest, notice_prefix: str = "") -> Iterator[ReadLogsResponse | None]:
     """Stream task logs from the cluster in chunks. In follow mode, fail over to another coordinator when the stream
     breaks.
@@ -152,7 +171,7 @@ def read_logs(client: Client, request: ReadLogsRequest, notice_prefix: str = "")
     while True:
         started_s = time.monotonic()
         try:
-            for part in client.stream(READ_LOGS, resume_request):
+            for part in _open_stream(client, resume_request):
                 last_received_s = last_connected_s = time.monotonic()
                 chunks = part.batch.responses or [part]
                 newest_at_ms = max(newest_at_ms, *(chunk.at_ms for chunk in chunks))
@@ -178,8 +197,9 @@ def read_logs(client: Client, request: ReadLogsRequest, notice_prefix: str = "")
                 # A slow reader receives output long after it was written, which only the timestamps show.
                 unread_s = time.time() - newest_at_ms / 1000 if newest_at_ms else 0.0
                 resume_request.since_s = max(now_s - last_received_s, unread_s) + _OVERLAP_S
+                resume_request.since_ms = 0
                 resume_request.tail_lines = -1  # the initial limit must not cut the output of the outage
-            elif request.since_s:  # the history was interrupted, so it is requested again
+            elif request.since_s and not request.since_ms:  # the history was interrupted, so it is requested again
                 resume_request.since_s = request.since_s + now_s - requested_s
         yield None
         cancellation.sleep(_RETRY_DELAY_S)
