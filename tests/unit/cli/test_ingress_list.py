@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+import cloudless
 from cloudless.client.transport import rpc_catalog
 from cloudless.rpc.v1 import network_pb2 as pb
 from tests.unit.cli.commands_fixtures import run
