@@ -23,26 +23,11 @@ _INTRODUCTION = """\
 # Performance
 
 This page shows how fast cloudless is and how much memory it uses in a small cluster. For the downtime that visitors see
-during releases and failures, see the [site scorecard](faults.md#site-scorecard).
+during releases and failures, see the [site scorecard](faults.md#site-scorecard). The cost of
+[held requests](../results/README.md#held-requests) is measured separately.
 
 All hosts run on [one machine](#test-environment) and compete for its CPUs, with no network latency.
 Comparisons are therefore more meaningful than absolute times. Repeated measurements show the median.
-"""
-_HELD_REQUESTS = """\
-## Held requests
-
-The proxy [holds](ingress.md#held-requests) 2,000 HTTPS requests, each on its own connection, for a service that never
-returns. Every request gets its 503, and a second route keeps responding. To repeat the measurement, run
-`scripts/test -m slow -s tests/processes/proxy/test_hold_load.py`.
-
-| Requests | Peak memory of Caddy | Longest wait | Slowest response of the second route |
-|---|---:|---:|---:|
-| GET, 50 per second | 170 MB | 20 s | 0.02 s |
-| POST of 64 kB, 50 per second | 186 MB | 8 s | 0.01 s |
-| GET, in one burst | 208 MB | 5 s | 0.4 s |
-| POST of 64 kB, in one burst | 285 MB | 5 s | 0.4 s |
-
-These figures are from a single run on a machine with two cores.
 """
 _REPORT_INTRODUCTION = """\
 # Benchmark report
@@ -59,7 +44,7 @@ _UNIT_FORMATS = {"": "{}", "1/s": "{} per second", "ratio": "{}", "% of a proces
 def page_of(result: Result) -> str:
     """Return docs/reference/performance.md."""
     sections = (line for layout in SUMMARY for line in _section(layout, result))
-    return "\n".join([_INTRODUCTION, *sections, _HELD_REQUESTS, *_summarize_environment(result)])
+    return "\n".join([_INTRODUCTION, *sections, *_summarize_environment(result)])
 
 
 def report_of(result: Result) -> str:

@@ -62,8 +62,8 @@ SUMMARY = (
     )),
     Layout(("services",), "Service addresses and HTTPS",
         "Three nodes run 200 services with one route each and 1,000 tasks in total. The baselines are a single "
-        "nftables rule for connections, and for HTTPS a standalone Caddy server with one route that writes the same "
-        "request log.", (
+        "nftables rule for connections, and for HTTPS a standalone Caddy server with one route that logs only the "
+        "status, the route and a hash of each request.", (
         Table(("Measurement", "Result", "Relative to the baseline"), (
             ("New connections to a service address", "connections", "connections_to_plain%"),
             ("HTTPS GET requests", "gets", "gets_to_plain%"),
@@ -74,6 +74,18 @@ SUMMARY = (
     ), method=(
         "The proxy opens a new connection to the task for each POST request, so that it can retry safely. The "
         "standalone server reuses its connections."
+    )),
+    Layout(("proxy",), "Cost of the request log",
+        "Release 0.13 has no request IDs, stored requests or response times. Each release runs on one node with one "
+        "route, whose task responds immediately.", (
+        Table(("Measurement", "Current release", "Release 0.13", "Relative to 0.13"), (
+            ("HTTPS GET requests", "gets", "gets_baseline", "gets_ratio%"),
+            ("CPU time of Caddy per request", "caddy_cpu", "caddy_cpu_baseline"),
+            ("CPU time of the agent per request", "agent_cpu", "agent_cpu_baseline"),
+        )),
+    ), method=(
+        "The releases take turns, and their agents read the log during the load. The load generator and the task "
+        "share the CPUs with the proxy."
     )),
     Layout(("encryption",), "Encryption between nodes",
         "iperf3 sends one TCP stream to a service address on another node. The baseline is a WireGuard tunnel without "

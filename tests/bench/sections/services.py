@@ -3,21 +3,15 @@
 Three coordinators and three agents have a network namespace each, and every endpoint is a real process. A change is
 timed until the last node's kernel, or proxy, has been seen to go by it: an endpoint's end from before its `apply`, a
 new one from when its process was started. Placing the task is no part of that, and is shown apart, from `apply` on.
-wrk measures the rates in alternating order, against the same task on another node. The plain Caddy writes the same
-request log as the proxy, and otherwise has its default settings. Needs root.
+wrk measures the rates in alternating order, against the same task on another node. The plain Caddy logs only what
+release 0.13 did, so the cost of a longer log line counts against the proxy. Needs root.
 """
 
 from __future__ import annotations
 
-import asyncio
 import itertools
 import json
-import pickle
-import re
-import shutil
 import subprocess
-import sys
-import tempfile
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -27,15 +21,18 @@ from pathlib import Path
 
 import psutil
 
-from cloudless.adapters.caddy.binary_lookup import find_caddy
 from cloudless.adapters.caddy.proxy_directory import DIRECTORY_NAME
 from cloudless.core.network.proxy.caddy_config_snippets import Json, when
-from cloudless.core.network.proxy.request_log import ACCESS_LOGGER, LOG_PAGE, REQUEST_LOG, REQUEST_LOG_CONFIG
-from cloudless.etcd.binary_lookup import SearchOptions, find
-from tests.architecture.tree import ROOT
-from tests.bench.bench import Bench, Lacking
+from cloudless.core.network.proxy.request_log import ACCESS_LOGGER, REQUEST_LOG
+from tests.bench.bench import Bench
 from tests.bench.figures import Figure, at_least, at_most, ratio
-from tests.faults.rig import sandbox
+from tests.bench.http_load import (
+    build_backend_command,
+    measure_in_sandbox,
+    measure_rate,
+    override_hosts,
+    report_from_sandbox,
+)
 from tests.faults.rig.net import Net
 from tests.faults.rig.tasks import wait_running
 from tests.faults.site.hosting import NODES, Site, give_caddy, hosting, post_plain
@@ -56,20 +53,26 @@ _CHANGES = {
 }
 _REQUESTS = {
     "connections": ("new connections", "a plain nftables rule"),
-    "gets": ("GET requests over HTTPS", "a plain Caddy server that writes the same log"),
-    "posts": ("POST requests over HTTPS", "a plain Caddy server that writes the same log"),
+    "gets": ("GET requests over HTTPS", "a plain Caddy server with a minimal log"),
+    "posts": ("POST requests over HTTPS", "a plain Caddy server with a minimal log"),
 }
 """The description and the baseline of each throughput measurement."""
+_OMITTED_FIELDS = ("request", "bytes_read", "user_id", "duration", "size", "resp_headers")
+_PLAIN_LOG = {
+    "include": [ACCESS_LOGGER],
+    "writer": {"output": "file", "filename": REQUEST_LOG, "roll_size_mb": 8, "roll_keep": 1, "roll_gzip": False},
+    "encoder": {
+        "format": "filter",
+        "wrap": {"format": "json", "message_key": "", "level_key": "", "time_key": "", "name_key": ""},
+        "fields": {name: {"filter": "delete"} for name in _OMITTED_FIELDS} | {"page": {"filter": "hash"}},
+    },
+}
 _GOALS = {"gets": at_least(0.85, stretch=0.95)}
 _PROCESSES = {"agent": "the agent", "proxy": "the proxy", "names": "the DNS server", "plain": "a plain Caddy server"}
 
 
 async def measure(bench: Bench) -> list[Figure]:
-    if lack := sandbox.lack() or ("" if shutil.which("wrk") else "wrk is not installed"):
-        raise Lacking(lack)
-    order = pickle.dumps((bench, Path(find(SearchOptions()).path), find_caddy()))
-    command = sandbox.wrap([sys.executable, "-m", __name__])
-    return pickle.loads(await asyncio.to_thread(subprocess.check_output, command, input=order, cwd=ROOT))
+    return await measure_in_sandbox(__name__, bench)
 
 
 def _measure_inside(root: Path, bench: Bench, etcd: Path, caddy: Path) -> list[Figure]:
@@ -196,7 +199,7 @@ def _compare(bench: Bench, site: Site, caddy: Path) -> list[Figure]:
 
 def _run_backend(site: Site, caddy: Path) -> tuple[str, str]:
     """Run a task that answers at once; return its service's address, and its own."""
-    command = [str(caddy), "respond", "--listen", ":$(CLOUDLESS_PORT_HTTP)", json.dumps({"workload": "fast"})]
+    command = build_backend_command(caddy)
     where = {"placement": {"zones": ["zone-1"]}, "securityContext": {"runAsNonRoot": False}}
     site.run("fast", 1, command=command, readinessProbe=None, ingress=[{"host": "fast.test"}], **where)
     site.wait_answers("fast.test", "/", "fast")
@@ -212,10 +215,7 @@ def _start_plain(site: Site, caddy: Path, endpoint: str) -> subprocess.Popen:
     rule = f"ip daddr {PLAIN_ADDRESS} tcp dport 80 dnat to {endpoint}"
     table = f"table ip plain {{ chain out {{ type nat hook output priority -100; {rule}; }}; }}"
     subprocess.run(net.command_at(PLAIN, ["nft", table]), check=True)
-    (root / "hosts").write_text(
-        f"127.0.0.1 localhost\n{net.host_of(NODES[0])} fast.test\n{net.host_of(PLAIN)} plain.test\n"
-    )
-    subprocess.run(["mount", "--bind", root / "hosts", "/etc/hosts"], check=True)  # for the sandbox alone
+    override_hosts(root, {"fast.test": net.host_of(NODES[0]), "plain.test": net.host_of(PLAIN)})
     (root / "caddy.json").write_text(json.dumps(build_plain_config(endpoint)))
     with (root / "plain.log").open("wb") as log:
         command = net.command_at(PLAIN, ["env", "-i", f"HOME={root}", str(caddy), "run", "--config", "caddy.json"])
@@ -227,12 +227,15 @@ def _start_plain(site: Site, caddy: Path, endpoint: str) -> subprocess.Popen:
 
 def build_plain_config(endpoint: str) -> Json:
     log_route = {"handler": "log_append", "key": "route", "value": "0" * 16, "early": True}
-    route = when({"host": ["plain.test"]}, log_route, {"handler": "reverse_proxy", "upstreams": [{"dial": endpoint}]})
+    log_page = {"handler": "log_append", "key": "page", "value": "{http.request.orig_uri}", "early": True}
+    route = when(
+        {"host": ["plain.test"]}, log_route, log_page, {"handler": "reverse_proxy", "upstreams": [{"dial": endpoint}]}
+    )
     return {
         "admin": {"disabled": True},
-        "logging": {"logs": {"default": {"exclude": [ACCESS_LOGGER]}, "requests": REQUEST_LOG_CONFIG}},
+        "logging": {"logs": {"default": {"exclude": [ACCESS_LOGGER]}, "requests": _PLAIN_LOG}},
         "apps": {
-            "http": {"servers": {"plain": {"listen": [":443"], "routes": [LOG_PAGE, route], "logs": {}}}},
+            "http": {"servers": {"plain": {"listen": [":443"], "routes": [route], "logs": {}}}},
             "tls": {"automation": {"policies": [{"issuers": [{"module": "internal"}]}]}},
             "pki": {"certificate_authorities": {"local": {"install_trust": False}}},
         },
@@ -244,15 +247,8 @@ def _measure_in_turns(bench: Bench, commands: Sequence[list[str]]) -> list[tuple
     rates: list[list[float]] = [[] for _ in commands]
     order = range(len(commands))
     for index in (*order, *reversed(order)) * bench.rounds:
-        rates[index].append(_rate(bench, commands[index]))
+        rates[index].append(measure_rate(commands[index], max(1, round(bench.slice_s))))
     return list(map(tuple, rates))
-
-
-def _rate(bench: Bench, command: list[str]) -> float:
-    said = subprocess.check_output([*command, "-t1", "-c16", f"-d{max(1, round(bench.slice_s))}s"], text=True)
-    if "Non-2xx" in said or "Socket errors" in said:
-        raise RuntimeError(f"requests were lost: {' '.join(said.split())}")
-    return float(re.search(r"Requests/sec: +([\d.]+)", said)[1])
 
 
 def _find_parts(site: Site, node: str) -> dict[str, int]:
@@ -268,6 +264,4 @@ def _find_parts(site: Site, node: str) -> dict[str, int]:
 
 
 if __name__ == "__main__":
-    assert sandbox.is_inside()
-    with tempfile.TemporaryDirectory(prefix="cloudless-bench-", ignore_cleanup_errors=True) as folder:
-        sys.stdout.buffer.write(pickle.dumps(_measure_inside(Path(folder), *pickle.load(sys.stdin.buffer))))
+    report_from_sandbox(_measure_inside)

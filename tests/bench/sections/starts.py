@@ -44,7 +44,7 @@ Sample = Mapping[str, float]
 async def measure(bench: Bench) -> list[Figure]:
     require_engines()
     with tempfile.TemporaryDirectory(prefix="cloudless-bench-") as directory:
-        trees = {"current": ROOT, BASELINE: _unpack_baseline(Path(directory))}
+        trees = {"current": ROOT, BASELINE: unpack_baseline(Path(directory), BASELINE)}
         for tree in trees.values():
             compileall.compile_dir(tree / "cloudless", quiet=1)
         samples: dict[str, list[Sample]] = {release: [] for release in trees}
@@ -56,11 +56,11 @@ async def measure(bench: Bench) -> list[Figure]:
     return list(build_figures(samples["current"], samples[BASELINE]))
 
 
-def _unpack_baseline(directory: Path) -> Path:
+def unpack_baseline(directory: Path, release: str) -> Path:
     try:
-        return unpack(directory, BASELINE)
+        return unpack(directory, release)
     except (pytest.skip.Exception, pytest.fail.Exception) as error:
-        raise Lacking(f"cannot extract release {BASELINE}; run this section in a full git clone") from error
+        raise Lacking(f"cannot extract release {release}; run this section in a full git clone") from error
 
 
 def _start_containers(bench: Bench, tree: Path, engines: Engines, cluster: LocalCluster) -> Sample:

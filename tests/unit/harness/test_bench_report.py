@@ -14,7 +14,7 @@ from tests.bench.headlines import SCORES, update_readme
 from tests.bench.layout import LAYOUTS
 from tests.bench.machine import machine_facts
 from tests.bench.results import merge
-from tests.bench.sections import backup, deploy, memory, starts, volumes
+from tests.bench.sections import backup, deploy, memory, proxy, starts, volumes
 from tests.bench.summary import SUMMARY
 from tests.bench.table import bar_text, number
 
@@ -194,6 +194,8 @@ def test_what_the_page_has_a_place_for_is_measured() -> None:
     stored = merge(stored, build_result(*build_backup_figures(), key="backup"))
     volume_figures = volumes.build_figures(dict.fromkeys(volumes.MEASUREMENTS, (1.0,)))
     stored = merge(stored, build_result(*volume_figures, key="volumes"))
+    proxy_samples = [dict.fromkeys(proxy.MEASUREMENTS, 1.0)]
+    stored = merge(stored, build_result(*proxy.build_figures(proxy_samples, proxy_samples), key="proxy"))
     for layout in (*SUMMARY, *LAYOUTS):
         placed = [name for table in layout.tables for name in table.names()]
         assert set(placed) <= layout.figures(stored).keys()
