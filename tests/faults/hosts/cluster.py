@@ -10,9 +10,14 @@ import hashlib
 import json
 import os
 import shutil
+import socket
+import ssl
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from http import HTTPStatus
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +27,7 @@ from tests.faults.hosts.host import SMALL_HOST, Host, HostSize, create_network, 
 from tests.faults.hosts.root_image import BUSYBOX_ARCHIVE, CACHE, ROOT_IMAGE, SSH_KEY
 from tests.faults.rig.trial import Trial
 from tests.integration.earlier_release import unpack
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 IMAGE = "busybox:test"
 CLI_TIMEOUT_S = 900
@@ -30,6 +35,7 @@ SSH_OPTIONS = tuple(
     f"--ssh-option={option}"
     for option in ("-F /dev/null", f"-i {SSH_KEY}", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null")
 )
+_COORDINATOR_NAME = "coordinator.cloudless"
 _CLI = (sys.executable, "-P", "-m", "cloudless.cli.main")
 
 
@@ -121,6 +127,21 @@ class HostCluster:
         """Return the JSON output of a command, or None if no coordinator responded."""
         output = self.run(*arguments, "-o", "json").stdout
         return json.loads(output) if output else None
+
+    def get_api(self, path: str) -> Any:
+        """Send a GET request to the HTTP API with the admin's certificate, and require that it succeeds."""
+        config = self._directory / "admin/.config/cloudless"
+        context = json.loads((config / "contexts.json").read_text())["contexts"]["default"]
+        address, _, grpc_port = context["coordinators"][0].rpartition(":")
+        tls = ssl.create_default_context(cafile=config / "contexts/default/roots.pem")
+        tls.load_cert_chain(config / "contexts/default/identity.pem")
+        with closing(HTTPConnection(_COORDINATOR_NAME)) as connection:
+            plain = socket.create_connection((address, int(grpc_port) + 1), DEADLINE_S)
+            connection.sock = tls.wrap_socket(plain, server_hostname=_COORDINATOR_NAME)
+            connection.request("GET", path)
+            response = connection.getresponse()
+            assert response.status == HTTPStatus.OK, f"GET {path} failed: {response.read()!r}"
+            return json.load(response)
 
     def find_status(self) -> dict[str, Any] | None:
         return self.find_json("cluster", "status")

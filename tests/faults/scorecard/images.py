@@ -28,6 +28,7 @@ class ImagePublisher:
     def __init__(self, engine: DockerDaemon, registry: str) -> None:
         self.registry = registry
         self.busybox = f"{registry}/busybox:1"
+        self.shop_base = f"{registry}/{_BASE_IMAGE}:1"
         self._engine, self._client = engine, engine.client()
         self._client.import_image_from_file(f"{ROOT_IMAGE}{BUSYBOX_ARCHIVE}", "busybox", "1")
         self._push("busybox:1", "busybox", "1")

@@ -1,6 +1,6 @@
 """Store the scores, and format them for the terminal and for the fault reference.
 
-The results file maps the name of a row to its `score` (`Score` or `AlertScore`), `date`, `machine` and `versions`.
+The results file maps the name of a row to its `score` (`AnyScore`), `date`, `machine` and `versions`.
 """
 
 from __future__ import annotations
@@ -23,11 +23,14 @@ from tests.faults.scorecard.rolling_reboot import BOOT_DELAY_S
 from tests.faults.scorecard.row import Row, Score
 from tests.faults.scorecard.rows import INCIDENT_ROWS, PLANNED_ROWS, ROWS
 from tests.faults.scorecard.shop import START_DELAY_S
+from tests.faults.scorecard.slow_routes import report as slow_routes_report
+from tests.faults.scorecard.slow_routes.goals import SlowdownScore
 from tests.faults.scorecard.visitor import LATE_QUERY_S, PATIENT_TIMEOUT_S, READ_PAUSE_S, TIMEOUT_S, WRITE_PAUSE_S
 
 RESULTS = "docs/results/site.json"
 DESCRIPTIONS = {row.name: row.description for row in ROWS} | alerting_report.DESCRIPTIONS
-DESCRIPTIONS |= {name: row.description for name, row in DATABASE_ROWS.items()}
+DESCRIPTIONS |= {name: row.description for name, row in DATABASE_ROWS.items()} | slow_routes_report.DESCRIPTIONS
+AnyScore = Score | AlertScore | SlowdownScore
 _LINE = "{:22} {:>8} {:>12} {:>12} {:>9} {:>13} {:>11}  {}"
 HEADER = _LINE.format("ROW", "FAILING", "LONGEST GAP", "WRITES LOST", "NOTIFIED", "LONGEST WAIT", "DUPLICATES", "GOALS")
 
@@ -104,7 +107,7 @@ def read_scores(path: Path) -> dict[str, Any]:
     return json.loads(path.read_text()) if path.exists() else {}
 
 
-def save_score(path: Path, name: str, score: Score | AlertScore, environment: dict[str, Any]) -> None:
+def save_score(path: Path, name: str, score: AnyScore, environment: dict[str, Any]) -> None:
     """Replace the result of one row, and delete the results of rows that no longer exist."""
     date = datetime.datetime.now(datetime.UTC).date().isoformat()
     with lock_directory(path.parent):
@@ -129,6 +132,7 @@ def render_section(results: dict[str, Any]) -> str:
         + runs
         + render_database_section(results)
         + alerting_report.render_section(results)
+        + slow_routes_report.render_section(results)
     )
 
 

@@ -9,12 +9,14 @@ import sys
 import tempfile
 from collections.abc import Iterator
 from dataclasses import replace
+from itertools import starmap
 from pathlib import Path
 
 from cloudless.etcd import binary_lookup
 from tests.bench.machine import machine_facts, versions
 from tests.faults.apps import image_cache
 from tests.faults.hosts import root_image
+from tests.faults.hosts.host import HostSize
 from tests.faults.rig import sandbox
 from tests.faults.rig.scenario import Need, Scenario
 from tests.faults.rig.trial import Trial
@@ -30,6 +32,9 @@ from tests.faults.scorecard.planned_changes import FirstProtect
 from tests.faults.scorecard.program_upgrade import ProgramUpgrade, fetch_old_etcd
 from tests.faults.scorecard.row import Row, Score
 from tests.faults.scorecard.rows import PLANNED_ROWS, RELEASE_ROWS, ROWS
+from tests.faults.scorecard.slow_routes import report as slow_routes_report
+from tests.faults.scorecard.slow_routes.causes import CAUSES
+from tests.faults.scorecard.slow_routes.measurement import measure_causes
 from tests.faults.scorecard.step_errors import recording_errors
 from tests.faults.scorecard.testbed import Testbed
 from tests.faults.scorecard.visitor import SLOW_REQUEST_S, SLOW_TIMEOUT_S
@@ -38,7 +43,9 @@ from tests.integration.console_page import BROWSERS
 _SCENARIO = Scenario((), needs=(Need.HOSTS, Need.LOOP, Need.CGROUP, Need.DOCKER, Need.POSTGRESQL))
 _ROWS_BY_NAME = {row.name: row for row in ROWS}
 _SINGLE_HOST_NAMES = [row.name for row in ROWS if row.host_count == 1]
-_ALL_FAULTS, _ALL_CHANGES = "alerts", "planned"
+_CAUSE_NAMES = [cause.name for cause in CAUSES]
+_SLOW_ROUTES_HOST = HostSize(disk_mib=4096, memory_mib=3072)
+_ALL_FAULTS, _ALL_CHANGES, _ALL_CAUSES = "alerts", "planned", "slow-routes"
 
 
 def main() -> int:
@@ -58,9 +65,10 @@ def group_by_cluster(names: list[str]) -> list[tuple[str, list[str]]]:
         DATABASE_ROWS, ""
     )
     single_host = [name for name in names if name in _SINGLE_HOST_NAMES]
-    shared = [name for name in names if name not in releases and name not in single_host]
+    causes = [name for name in _CAUSE_NAMES if name in names]
+    shared = [name for name in names if name not in (*releases, *single_host, *causes)]
     separate = [(releases[name], [name]) for name in names if name in releases]
-    return [("", group) for group in (shared, single_host) if group] + separate
+    return [("", group) for group in (shared, single_host, causes) if group] + separate
 
 
 def select_rows(names: list[str]) -> list[Row]:
@@ -76,6 +84,7 @@ def select_rows(names: list[str]) -> list[Row]:
 def parse_options(arguments: list[str]) -> argparse.Namespace:
     choices = report.DESCRIPTIONS | {_ALL_FAULTS: f"The rows from {FAULT_ROWS[0].name} to {FAULT_ROWS[-1].name}"}
     choices[_ALL_CHANGES] = f"The rows from {PLANNED_ROWS[0].name} to {PLANNED_ROWS[-1].name}"
+    choices[_ALL_CAUSES] = f"The rows from {CAUSES[0].name} to {CAUSES[-1].name}"
     parser = argparse.ArgumentParser(
         prog="scripts/faults site",
         description="Measure how incidents affect the visitors of a site.",
@@ -115,6 +124,8 @@ def parse_options(arguments: list[str]) -> argparse.Namespace:
         options.rows += [row.name for row in FAULT_ROWS]
     if _ALL_CHANGES in options.rows:
         options.rows += [row.name for row in PLANNED_ROWS]
+    if _ALL_CAUSES in options.rows:
+        options.rows = [name for name in options.rows if name != _ALL_CAUSES] + _CAUSE_NAMES
     return options
 
 
@@ -145,6 +156,8 @@ def _run_cluster(release: str, names: list[str], options: argparse.Namespace) ->
         if row := DATABASE_ROWS.get(names[0]):
             (trial.root / "registry").symlink_to(image_cache.REGISTRY_STORAGE)
             testbed = Testbed(trial, "", row.host_count, row.host_size)
+        elif names[0] in _CAUSE_NAMES:
+            testbed = Testbed(trial, "", 1, _SLOW_ROUTES_HOST)
         else:
             host_count = 1 if names[0] in _SINGLE_HOST_NAMES else options.hosts
             testbed = Testbed(trial, release or options.release, host_count)
@@ -173,7 +186,7 @@ def _run_rows(testbed: Testbed, names: list[str], options: argparse.Namespace) -
 
 def _measure_rows(
     testbed: Testbed, names: list[str], options: argparse.Namespace
-) -> Iterator[tuple[str, Score | AlertScore]]:
+) -> Iterator[tuple[str, report.AnyScore]]:
     """The alerting rows run first, because they would count the late all-clear of a host outage as unexpected."""
     for index, (name, score) in enumerate(_measure_alerting(testbed, names, options.work_minutes)):
         if index == 0:
@@ -184,6 +197,10 @@ def _measure_rows(
         yield from _measure_shops(testbed, rows, has_slow_requests=options.slow_requests)
     for name in DATABASE_ROWS.keys() & names:
         yield name, _measure_database(testbed, name)
+    if causes := [cause for cause in CAUSES if cause.name in names]:
+        slowdowns = dict(measure_causes(testbed, causes))
+        print(slow_routes_report.HEADER, *starmap(slow_routes_report.format_line, slowdowns.items()), sep="\n")
+        yield from slowdowns.items()
 
 
 def _measure_database(testbed: Testbed, name: str) -> Score:

@@ -54,7 +54,7 @@ class Project:
         self.resources = ExitStack()
         """Holds what must outlast the repair of a fault, such as visitors."""
         self.services: dict[str, dict[str, Any]] = {}
-        self._volumes: dict[str, None] = {}
+        self.volumes: dict[str, None] = {}
         self.route = {"host": self.domain}
         self.web = self.add_server("web")
         self.web |= {"expose": [PORT], "x-cloudless": {"ingress": [self.route]}}
@@ -72,7 +72,7 @@ class Project:
     def add_store(self) -> None:
         """Add the service `store`, which writes to the volume `data`."""
         self.add_server("store").update(command=build_server_command("date >>/data/log; wait"), volumes=["data:/data"])
-        self._volumes["data"] = None
+        self.volumes["data"] = None
 
     def set_job(self, script: str) -> None:
         self.services["job"] = {
@@ -118,7 +118,7 @@ class Project:
             host.run(f"docker exec {container} {command}")
 
     def wait_for_response(self, expected: int | str) -> None:
-        wait_until(lambda: all(self._get(address, PAGES[0]) == expected for address in self.testbed.addresses), POLL_S)
+        wait_until(lambda: all(self.get(address, PAGES[0]) == expected for address in self.testbed.addresses), POLL_S)
 
     @contextmanager
     def visiting(self, paths: Sequence[str] = PAGES, pause_s: float = 1.0) -> Iterator[Counter[int | str]]:
@@ -128,7 +128,7 @@ class Project:
 
         def visit() -> None:
             for address, path in zip(itertools.cycle(self.testbed.addresses), itertools.cycle(paths)):
-                responses[self._get(address, path)] += 1
+                responses[self.get(address, path)] += 1
                 if stopping.wait(pause_s):
                     return
 
@@ -141,10 +141,10 @@ class Project:
             thread.join()
             self.log("responses", str(dict(responses)))
 
-    def _get(self, address: str, path: str) -> int | str:
+    def get(self, address: str, path: str, timeout_s: float = TIMEOUT_S) -> int | str:
         """Return the status code, or the name of the error."""
         try:
-            with closing(connect_https(address, self.domain, self.trust, TIMEOUT_S)) as connection:
+            with closing(connect_https(address, self.domain, self.trust, timeout_s)) as connection:
                 connection.request("GET", path)
                 return connection.getresponse().status
         except (OSError, HTTPException) as error:
@@ -153,5 +153,5 @@ class Project:
     def _write_compose_file(self) -> tuple[str, ...]:
         """Return the command that uses the file."""
         path = self.directory / "compose.yaml"
-        path.write_text(yaml.safe_dump({"services": self.services, "volumes": self._volumes}))
+        path.write_text(yaml.safe_dump({"services": self.services, "volumes": self.volumes}))
         return ("compose", "-f", str(path))
