@@ -21,7 +21,7 @@ These rows check that cloudless names the [bottleneck](requests.md#bottlenecks) 
 `sudo scripts/faults site slow-routes`. Each row has its own web server and PostgreSQL, and all share one Debian host.
 Each site has {VISITORS} visitors, who pause for {PAUSE_S:g} s between pages and measure the percentiles.
 
-The causes begin after {USUAL_TRAFFIC_S // 60} minutes of traffic. They run concurrently, except that
+The causes start after {USUAL_TRAFFIC_S // 60} minutes of traffic. They run concurrently, except that
 `slow-neighbor` runs last. Each must get its verdict and exactly one `route-slow` warning within {WARNING_LIMIT_S} s.
 It is then repaired, and must get one all-clear within {ALL_CLEAR_WAIT_S} s.
 No notification may contain a path.
