@@ -11,6 +11,7 @@ import pytest
 from tests.docker_engine import IMAGE
 from tests.integration.cluster_spec import Isolation, with_cluster
 from tests.integration.compose_shell import COMPOSE_CLUSTER
+from tests.integration.manual_samples import REQUESTS_GUIDE, check_samples
 from tests.manual.pages import DOCS, MANUAL_PAGES
 
 pytestmark = [
@@ -20,13 +21,7 @@ pytestmark = [
 ]
 
 
-SAMPLE = re.compile(r'```text title="cloudless ([^"]+)"\n(.*?)```', re.DOTALL)
 DOCKERFILE = f"FROM {IMAGE}\nSTOPSIGNAL SIGKILL\nCMD httpd -f -p 8000\n"
-
-
-def normalize(text):
-    text = re.sub(r"\b(web|db)-[a-z0-9]{8}\b|\b[0-9a-f]{8,}\b|\S*\d\S*( [kMG]?i?B\b)?", "#", text)
-    return [" ".join(line.split()) for line in text.splitlines() if line.strip() not in ("", "…")]
 
 
 def test_shop_commands_print_what_the_manual_shows(shell, tmp_path, request):
@@ -52,8 +47,4 @@ def test_shop_commands_print_what_the_manual_shows(shell, tmp_path, request):
     for command in ("volume list", "backup list"):
         run(command)
 
-    samples = [sample for page in MANUAL_PAGES for sample in SAMPLE.findall(page.read_text())]
-    assert samples
-    for command, sample in samples:
-        printed = normalize(outputs[command])
-        assert [line for line in normalize(sample) if line not in printed] == [], command
+    check_samples([page for page in MANUAL_PAGES if page != REQUESTS_GUIDE], outputs)
