@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Any
 
+from cloudless.core import feature_gates
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.model.network import service_fault as reasons
 from cloudless.core.model.network.service_fault import ServiceFault
@@ -30,11 +31,19 @@ from cloudless.core.monitoring.problems.routes.dependencies import (
 from cloudless.core.monitoring.problems.routes.route_facts import Report, RouteFacts, join_urls, name_of, to_sentence
 from cloudless.core.network.external_access.routes import HostPath, count_ready, routes_of
 from cloudless.core.network.route_health.page_defects import PAGE_DEFECTS
+from cloudless.core.versions import has_reached
 
 START_GRACE_MS = 60_000
 """How long a stopped workload may take to start before the 503 responses of its routes count as an outage."""
 _CONNECTION_FAILURES = (reasons.REFUSED, reasons.UNREACHABLE)
 _BAD_REDIRECTS = (reasons.REDIRECT_LOOP, reasons.LOCAL_REDIRECT)
+_REQUEST_FILTERS = {
+    **dict.fromkeys(
+        (*_CONNECTION_FAILURES, reasons.NO_READY_TASK, reasons.APPLICATION_ERROR, reasons.INVALID_RESPONSE),
+        "--status 5xx",
+    ),
+    reasons.TIMEOUT: "--slower-than 5s",
+}
 _NAME_FAILURES = frozenset({NAME_SERVER_DOWN, "name-server-fault"})
 _HOST_FAILURES = RUNTIME_FAILURES | _NAME_FAILURES | {"node-offline", SHUTTING_DOWN, DOCKER_FIREWALL_MISSING}
 _REJECTION_CAUSES: dict[int, str] = {
@@ -160,7 +169,7 @@ class BackendAnalysis:
         problem = self._report(
             "route-failing",
             f"{'some ' * fault.partial}requests to {join_urls(urls)} {effect}: {cause}",
-            fix,
+            fix if is_retried else fix + self._suggest_request_log(fault),
             severity=ERROR if is_retried else CRITICAL,
             causes=self._list_node_causes(fault, proxies, hosts),
             actions=actions,
@@ -208,6 +217,12 @@ class BackendAnalysis:
             return f"{check} See {logs}.", [logs]
         protocol = " If the route is new, check its `port` and `protocol`."
         return f"Run {logs} to find the cause.{protocol * (fault.reason == reasons.INVALID_RESPONSE)}", [logs]
+
+    def _suggest_request_log(self, fault: ServiceFault) -> str:
+        cluster, filters = self._facts.view.cluster, _REQUEST_FILTERS.get(fault.reason)
+        if not (filters and cluster and has_reached(cluster.feature_level, feature_gates.REQUEST_LOG)):
+            return ""
+        return f" To list the affected requests, run `cloudless workload logs {self._name} --requests {filters}`."
 
     def _list_node_causes(self, fault: ServiceFault, proxies: list[str], hosts: list[str]) -> list[str]:
         kinds = {"firewall-blocks", "nftables-fault"} if fault.reason in _CONNECTION_FAILURES else PRESSURES

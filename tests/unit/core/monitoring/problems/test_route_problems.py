@@ -265,3 +265,14 @@ def test_a_timeout_is_attributed_to_a_stalled_host_that_stores_the_projects_data
     report(shop, "h2", "timeout", route=HOST)
     shop.observed = replace(shop.observed, health_problems={host: "has lost contact with etcd"})
     assert shop.problems()["route-failing/shop/web"].causes == causes
+
+
+@pytest.mark.parametrize(
+    ("level", "reason", "filters"),
+    [("0.14", "application-error", "--status 5xx"), ("0.14", "timeout", "--slower-than 5s"), ("0.13", "timeout", "")],
+)
+def test_a_failing_route_names_the_command_that_lists_its_requests(level, reason, filters):
+    shop = build_site()
+    shop.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
+    report(shop, "h1", reason, route=HOST, status=500)
+    assert find(shop).fix.partition("`cloudless workload logs shop/web --requests ")[2].removesuffix("`.") == filters
