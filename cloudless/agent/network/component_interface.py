@@ -12,6 +12,7 @@ from cloudless.agent.network.proxy.request_tracker import RequestTracker
 from cloudless.agent.tasks.lifecycle_hooks import StartHook
 from cloudless.core.model import NodeCondition, NodeNetwork, Port
 from cloudless.core.network.proxy.served_routes import ServedRoute
+from cloudless.core.network.proxy.task_addresses import TaskAddresses
 from cloudless.core.network.service_map import ProxySecrets, ServiceMap
 from cloudless.core.tasks.state_machine_types import LocalTask
 
@@ -65,7 +66,11 @@ class ProxyControl(Protocol):
 
     def count_held_requests(self) -> Counter[tuple[str, str]]: ...
 
+    def get_task_addresses(self) -> TaskAddresses: ...
+
     def is_logging_requests(self) -> bool: ...
+
+    def is_logging_details(self) -> bool: ...
 
     def set_feature_level(self, level: str) -> None: ...
 

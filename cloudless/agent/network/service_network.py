@@ -32,6 +32,7 @@ from cloudless.core.network.kernel.forwarding_rules import list_published
 from cloudless.core.network.map.local_task_endpoints import derive_local_entry, derive_local_stop
 from cloudless.core.network.map.service_map_entries import MapEntry
 from cloudless.core.network.proxy.served_routes import ServedRoute
+from cloudless.core.network.proxy.task_addresses import TaskAddresses
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.errors import ExecutorError, ExecutorUnavailable
 from cloudless.ports import Clock, StartRequest
@@ -133,8 +134,15 @@ class ServiceNetwork(TaskHooks):
     def count_held_requests(self) -> Counter[tuple[str, str]]:
         return self._parts.proxy_control.count_held_requests() if self._parts.proxy_control is not None else Counter()
 
+    def get_task_addresses(self) -> TaskAddresses:
+        proxy = self._parts.proxy_control
+        return proxy.get_task_addresses() if proxy is not None else TaskAddresses()
+
     def is_logging_requests(self) -> bool:
         return self._parts.proxy_control is not None and self._parts.proxy_control.is_logging_requests()
+
+    def is_logging_details(self) -> bool:
+        return self._parts.proxy_control is not None and self._parts.proxy_control.is_logging_details()
 
     def set_feature_level(self, level: str) -> None:
         if self._parts.proxy_control is not None:

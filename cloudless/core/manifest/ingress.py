@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable
 
 from cloudless.core.manifest.fields.value_types import Duration, TextMap
-from cloudless.core.model import Port, PortProtocol, Route, RouteTls, ServicePort
+from cloudless.core.model import Port, PortProtocol, RequestLogMode, Route, RouteTls, ServicePort
 from cloudless.core.model.service import HOLD_TIMEOUT_S
 from cloudless.core.name_patterns import SECRET_PATTERN
 from cloudless.core.text.field_reader import Fields, describe, quote, read_choice
@@ -41,8 +41,10 @@ _LOCATION = re.compile(r"[A-Za-z0-9._~:/?#\[\]@!$&'()*+,;=%-]*")
 _FORWARDING_FIELDS = (
     "port protocol requestHeaders maxBodySize sticky stickyCookie compress holdTimeout errorPage".split()
 )
+_REQUEST_LOG_MODES = {"true": None, "false": RequestLogMode.OFF, "addresses": RequestLogMode.ADDRESSES}
 FOREIGN_FIELDS = {
     "allowlist": "allowFrom",
+    "access_log": "requestLog",
     "auth": "basicAuth",
     "backend": "port",
     "client_max_body_size": "maxBodySize",
@@ -52,6 +54,7 @@ FOREIGN_FIELDS = {
     "gzip": "compress",
     "headers": "requestHeaders or responseHeaders",
     "hold": "holdTimeout",
+    "log": "requestLog",
     "path_prefix": "path",
     "service_port": "port",
     "session_affinity": "sticky",
@@ -125,6 +128,21 @@ def _parse_config_name(value: object) -> str:
     if not isinstance(value, str) or not SECRET_PATTERN.fullmatch(value):
         raise ValueError("must be the name of a config that you stored with `cloudless config set NAME -f FILE`")
     return value
+
+
+def read_request_log(item: Fields, name: str) -> RequestLogMode | None:
+    return item.parsed(name, None, parse_request_log)
+
+
+def parse_request_log(value: object) -> RequestLogMode | None:
+    """The default is stored as None, so that it requires no feature level."""
+    if (text := str(value).lower()) not in _REQUEST_LOG_MODES:
+        raise ValueError("must be true, false, or `addresses` to also log the address of each client")
+    return _REQUEST_LOG_MODES[text]
+
+
+def format_request_log(mode: RequestLogMode | None) -> bool | str:
+    return "addresses" if mode is RequestLogMode.ADDRESSES else mode is None
 
 
 def _read_one_or_more(

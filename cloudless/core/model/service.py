@@ -47,6 +47,13 @@ class RouteProtocol(Enum):
     HTTPS = "HTTPS"
 
 
+class RequestLogMode(Enum):
+    """OFF only counts a route's requests. ADDRESSES logs them with the addresses of their clients."""
+
+    OFF = "OFF"
+    ADDRESSES = "ADDRESSES"
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ForwardAuth(Evolving):
     """A service that must approve each request. The `copy_headers` of its response are passed to the task."""
@@ -70,7 +77,8 @@ class Route(Evolving):
     `sticky_cookie` overrides the name of that cookie. If `allow_from` is empty, clients may have any address.
 
     `hold_timeout_s` limits how long requests wait for a ready task. None selects the default, and 0 turns the hold off.
-    `error_page` is the name of a config in the namespace that replaces the proxy's built-in error page.
+    `error_page` is the name of a config in the namespace that replaces the proxy's built-in error page. If
+    `request_log` is None, requests are logged without the addresses of their clients.
     """
 
     hosts: tuple[str, ...]
@@ -92,6 +100,7 @@ class Route(Evolving):
     compress: bool = False
     hold_timeout_s: float | None = None
     error_page: str = ""
+    request_log: RequestLogMode | None = None
 
     @property
     def home_page(self) -> str:

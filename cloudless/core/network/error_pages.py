@@ -14,6 +14,8 @@ from html import escape
 PAGE_BYTES_MAX = 64 * 1024
 MESSAGE_SLOT = "<!-- message -->"
 """The place in a route's page at which the maintenance message is inserted."""
+ID_SLOT = "<!-- request-id -->"
+"""The place in a page at which the proxy inserts the ID of the request."""
 DERIVED_NAME = re.compile(r"error-page-[0-9a-f]{16}")
 
 _STYLE = (
@@ -23,7 +25,11 @@ _STYLE = (
     "main{max-width:30rem;padding:1.5rem;text-align:center;overflow-wrap:anywhere}"
     "h1{margin:0;font-size:1.625rem;line-height:1.25;font-weight:600;color:#18181b}"
     "p{margin:1rem 0 0;white-space:pre-line}"
+    "small{display:block;margin-top:2rem;font-size:.8125rem}code{user-select:all}"
     "@media(prefers-color-scheme:dark){body{background:#18181b;color:#b4b4bc}h1{color:#fafafa}}"
+)
+_FOOTER_STYLE = (
+    "position:fixed;right:0;bottom:0;padding:2px 8px;background:#fafafa;color:#52525b;font:12px system-ui,sans-serif"
 )
 
 
@@ -65,6 +71,13 @@ def render_maintenance_text(message: str = "") -> str:
     return "503 Service Unavailable: down for maintenance\n" + (f"{message}\n" if message else "")
 
 
+def add_id_slot(page: str) -> str:
+    """Append a footer with the request ID to a page that has no place for it."""
+    if ID_SLOT in page:
+        return page
+    return f'{page}<div style="{_FOOTER_STYLE}">Request ID: <span style="user-select:all">{ID_SLOT}</span></div>\n'
+
+
 def add_reload_script(page: str, delay_s: int) -> str:
     """Browsers ignore the `Refresh` header if the URL has a fragment."""
     return f"{page}<script>location.hash&&setTimeout(()=>location.reload(),{delay_s * 1000})</script>\n"
@@ -75,5 +88,6 @@ def _render(title: str, text: str) -> str:
         '<!doctype html><html lang="en"><meta charset="utf-8">'
         '<meta name="viewport" content="width=device-width,initial-scale=1"><link rel="icon" href="data:,">'
         f"<title>{title}</title><style>{_STYLE}</style>"
-        f'<main><h1>{title}</h1><p dir="auto">{escape(text)}</p></main></html>\n'
+        f'<main><h1>{title}</h1><p dir="auto">{escape(text)}</p>'
+        f"<small>Request ID: <code>{ID_SLOT}</code></small></main></html>\n"
     )

@@ -753,6 +753,27 @@ ROUTE_PROTOCOL_GRPC: RouteProtocol.ValueType  # 2
 ROUTE_PROTOCOL_HTTPS: RouteProtocol.ValueType  # 3
 Global___RouteProtocol: _TypeAlias = RouteProtocol  # noqa: Y015
 
+class _RequestLogMode:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _RequestLogModeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RequestLogMode.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    REQUEST_LOG_MODE_UNSPECIFIED: _RequestLogMode.ValueType  # 0
+    """The route's requests are logged without the addresses of the clients."""
+    REQUEST_LOG_MODE_OFF: _RequestLogMode.ValueType  # 1
+    """The requests are only counted."""
+    REQUEST_LOG_MODE_ADDRESSES: _RequestLogMode.ValueType  # 2
+
+class RequestLogMode(_RequestLogMode, metaclass=_RequestLogModeEnumTypeWrapper): ...
+
+REQUEST_LOG_MODE_UNSPECIFIED: RequestLogMode.ValueType  # 0
+"""The route's requests are logged without the addresses of the clients."""
+REQUEST_LOG_MODE_OFF: RequestLogMode.ValueType  # 1
+"""The requests are only counted."""
+REQUEST_LOG_MODE_ADDRESSES: RequestLogMode.ValueType  # 2
+Global___RequestLogMode: _TypeAlias = RequestLogMode  # noqa: Y015
+
 class _OverlapPolicy:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -6685,6 +6706,7 @@ class Route(_message.Message):
     COMPRESS_FIELD_NUMBER: _builtins.int
     HOLD_TIMEOUT_S_FIELD_NUMBER: _builtins.int
     ERROR_PAGE_FIELD_NUMBER: _builtins.int
+    REQUEST_LOG_FIELD_NUMBER: _builtins.int
     port: _builtins.str
     """The name of the workload's port."""
     protocol: Global___RouteProtocol.ValueType
@@ -6710,6 +6732,8 @@ class Route(_message.Message):
     """How long requests wait while the workload has no ready task. 0 turns the hold off. Default: 30. Since 0.14."""
     error_page: _builtins.str
     """The config with the page for the proxy's own errors. If empty (the default), a built-in page is used. Since 0.14."""
+    request_log: Global___RequestLogMode.ValueType
+    """Since 0.14."""
     @_builtins.property
     def hosts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -6752,10 +6776,11 @@ class Route(_message.Message):
         compress: _builtins.bool = ...,
         hold_timeout_s: _builtins.float | None = ...,
         error_page: _builtins.str = ...,
+        request_log: Global___RequestLogMode.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_hold_timeout_s", b"_hold_timeout_s", "forward_auth", b"forward_auth", "hold_timeout_s", b"hold_timeout_s"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_hold_timeout_s", b"_hold_timeout_s", "allow_from", b"allow_from", "allow_http", b"allow_http", "basic_auth", b"basic_auth", "body_bytes_max", b"body_bytes_max", "compress", b"compress", "error_page", b"error_page", "forward_auth", b"forward_auth", "hold_timeout_s", b"hold_timeout_s", "hosts", b"hosts", "paths", b"paths", "port", b"port", "protocol", b"protocol", "redirect", b"redirect", "request_headers", b"request_headers", "response_headers", b"response_headers", "sticky", b"sticky", "sticky_cookie", b"sticky_cookie", "strip_path", b"strip_path", "tls", b"tls"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_hold_timeout_s", b"_hold_timeout_s", "allow_from", b"allow_from", "allow_http", b"allow_http", "basic_auth", b"basic_auth", "body_bytes_max", b"body_bytes_max", "compress", b"compress", "error_page", b"error_page", "forward_auth", b"forward_auth", "hold_timeout_s", b"hold_timeout_s", "hosts", b"hosts", "paths", b"paths", "port", b"port", "protocol", b"protocol", "redirect", b"redirect", "request_headers", b"request_headers", "request_log", b"request_log", "response_headers", b"response_headers", "sticky", b"sticky", "sticky_cookie", b"sticky_cookie", "strip_path", b"strip_path", "tls", b"tls"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__hold_timeout_s: _TypeAlias = _typing.Literal["hold_timeout_s"]  # noqa: Y015
     _WhichOneofArgType__hold_timeout_s: _TypeAlias = _typing.Literal["_hold_timeout_s", b"_hold_timeout_s"]  # noqa: Y015

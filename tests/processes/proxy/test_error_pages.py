@@ -14,7 +14,9 @@ from aiohttp import web
 from cloudless.agent.network.proxy.maintenance_report import PENDING
 from cloudless.core.model import ForwardAuth
 from cloudless.core.network.error_pages import (
+    ID_SLOT,
     PAGE_BYTES_MAX,
+    add_id_slot,
     add_reload_script,
     render_error_page,
     render_maintenance_page,
@@ -98,10 +100,14 @@ async def browse(node, path, source, *headers):
 
 
 def remove_script(answer):
-    """A page has the reload script if and only if it has the header."""
+    """A page has the reload script if and only if it has the header. Every page shows the request's ID."""
     script = add_reload_script("", int(answer.headers.get("Refresh", 0)))
     assert answer.text.endswith(script) if "Refresh" in answer.headers else "reload()" not in answer.text
-    return replace(answer, text=answer.text.removesuffix(script))
+    text = answer.text.removesuffix(script)
+    if "text/html" in answer.headers.get("Content-Type", "") and text:
+        assert text.count(answer.headers["X-Request-Id"]) == 1
+        text = text.replace(answer.headers["X-Request-Id"], ID_SLOT).removesuffix(add_id_slot(""))
+    return replace(answer, text=text)
 
 
 @pytest.mark.parametrize("method", ["GET", "HEAD", "POST", "PUT", "DELETE"])
@@ -273,7 +279,7 @@ async def test_a_full_disk_leads_to_the_built_in_responses_until_it_has_room(nod
 async def test_the_request_log_counts_error_pages_but_not_maintenance(node):
     def read_statuses():
         lines = (node.home.path / REQUEST_LOG).read_text().splitlines()
-        return [entry["status"] for entry in map(json.loads, lines) if "route" in entry]
+        return [entry["status"] for entry in map(json.loads, lines) if "route" in entry and "closed" not in entry]
 
     await apply(node, MappedMaintenance())
     earlier = len(read_statuses())

@@ -13,6 +13,7 @@ from cloudless.adapters.caddy.admin_client import list_busy_addresses
 from cloudless.adapters.caddy.request_log import RequestLog
 from cloudless.agent.network.proxy.maintenance_report import PENDING
 from cloudless.agent.network.service_faults.route_watcher import RouteWatcher
+from cloudless.agent.usage_history.route_sampler import RouteSampler
 from cloudless.core.network.maintenance.digest import digest_services
 from cloudless.core.network.service_map import MappedMaintenance
 from cloudless.errors import HostNotReady
@@ -59,8 +60,7 @@ async def test_failures_during_maintenance_raise_no_fault_but_later_ones_do(node
             now_s += 5
             for number in range(visits):
                 await node.send_raw(f"/{number}", "app.test")
-            log.poll()
-            watcher.add_responses(log.take_responses())
+            await sampler.poll()
             await watcher.update(node.proxy.list_routes(), node.map, is_logging=True)
             await asyncio.gather(*watcher.probes.values())
             faults.update(outage.fault.reason for outage in watcher.map_outages().values())
@@ -74,6 +74,8 @@ async def test_failures_during_maintenance_raise_no_fault_but_later_ones_do(node
     clock = SimpleNamespace(monotonic_s=lambda: now_s, wall_ms=lambda: now_s * 1000)
     watcher = RouteWatcher(clock, partial(list_busy_addresses, node.home))
     with closing(RequestLog(node.home.path)) as log, closing(watcher):
+        sampler = RouteSampler(log, node.proxy.list_routes, node.proxy.is_logging_requests)
+        sampler.on_responses = watcher.add_responses
         assert not await watch(2, visits=1)
         await switch(node, site, MappedMaintenance(allow_from=allow_from))
         status = 500

@@ -28,9 +28,11 @@ async def test_requests_and_errors_are_counted_by_route_across_a_reload(node):
     await node.apply(web, api, ready)
     await node.until_served("https://app.test/ready")
     with closing(RequestLog(node.home.path)) as log:
-        sampler = RouteSampler(log, node.proxy.list_routes, node.proxy.is_logging_requests)
+        sampler = RouteSampler(
+            log, node.proxy.list_routes, node.proxy.is_logging_requests, node.proxy.is_logging_details
+        )
         await sampler.poll()
-        log.take_counts()
+        sampler.sample(is_whole_minute=False)
         # `send_raw` waits until the connection is closed, which happens after Caddy has logged the request.
         statuses = [(await node.send_raw(path, "app.test")).status for path in ("/", "/crash", "/api/private")]
         assert statuses == [200, 502, 503]
@@ -74,6 +76,7 @@ async def test_the_log_starts_at_its_feature_level_and_can_be_turned_off_without
         await node.start_agent()
         await serve(node)
         assert not node.proxy.is_logging_requests()
+        assert not (node.home.path / REQUEST_LOG).exists()
         await socket.send_str("open")
         assert await socket.receive_str() == "open"
 

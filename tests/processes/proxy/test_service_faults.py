@@ -20,6 +20,7 @@ from cloudless.adapters.http.page_probe import PageProbe
 from cloudless.agent.network.service_faults.fault_file import FILE_NAME, load_faults, save_faults
 from cloudless.agent.network.service_faults.route_watcher import RouteWatcher
 from cloudless.agent.network.service_faults.task_watcher import TaskWatcher
+from cloudless.agent.usage_history.route_sampler import RouteSampler
 from cloudless.core.model import Desired, ExecutorKind, ForwardAuth, Port, RouteProtocol, TaskState
 from cloudless.core.network.proxy.request_log import hash_page, list_home_pages
 from cloudless.core.network.route_health.evidence import ProbeResult
@@ -28,7 +29,7 @@ from cloudless.core.network.service_map import ServiceMap
 from cloudless.core.tasks.state_machine_types import LocalTask
 from tests.processes.proxy.hold_fixtures import hold
 from tests.processes.proxy.rig import HOST, route, service
-from tests.waiting import until
+from tests.waiting import DEADLINE_S, until
 
 pytestmark = pytest.mark.integration
 ROUTE = route("app.test", allow_http=True)
@@ -54,17 +55,20 @@ async def serve(node, respond=None):
 async def test_the_log_identifies_pages_assets_and_abandoned_requests(node):
     await serve(node)
     with closing(RequestLog(node.home.path)) as log:
-        log.poll()
+        sampler, logged = RouteSampler(log, node.proxy.list_routes, node.proxy.is_logging_requests), []
+        await sampler.poll()
+        sampler.on_responses = lambda responses: logged.extend(responses.values())
         for path in ("/", "/app.css?v=1"):
             await node.send_raw(path, "app.test")
-        log.poll()
-        (responses,) = log.take_responses().values()
+        await sampler.poll()
+        responses = logged.pop()
         assert responses.keys() == {(*list_home_pages(ROUTE), 200), ("", 200)}
         request = asyncio.create_task(node.send_raw("/slow", "app.test"))
         await until(lambda: node.bodies["/slow"])
         request.cancel()
-        logged = []
-        await until(lambda: log.poll() or logged.extend(log.take_responses().values()) or logged)
+        async with asyncio.timeout(DEADLINE_S):
+            while not logged:
+                await sampler.poll()
         assert {status for _, status in logged[0]} <= ABANDONED
 
 
@@ -78,8 +82,9 @@ async def test_one_failed_visit_is_confirmed_kept_across_a_restart_and_cleared(n
     async def watch(watcher, updates):
         for _ in range(updates):
             clock.now_s += 5
-            log.poll()
-            watcher.add_responses(log.take_responses() if is_logging else {})
+            if is_logging:
+                sampler.on_responses = watcher.add_responses
+                await sampler.poll()
             await watcher.update(node.proxy.list_routes(), node.map, is_logging=is_logging)
             await asyncio.gather(*watcher.probes.values())
         return [outage.fault for outage in watcher.map_outages().values()]
@@ -87,6 +92,7 @@ async def test_one_failed_visit_is_confirmed_kept_across_a_restart_and_cleared(n
     await serve(node, respond)
     first, second = (RouteWatcher(clock, partial(list_busy_addresses, node.home)) for _ in range(2))
     with closing(RequestLog(node.home.path)) as log, closing(first), closing(second):
+        sampler = RouteSampler(log, node.proxy.list_routes, node.proxy.is_logging_requests)
         assert not await watch(first, 2)
         status = 500
         await node.send_raw("/cart", "app.test")

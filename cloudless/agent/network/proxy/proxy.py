@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import os
 import re
+import time
 from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -47,13 +48,13 @@ from cloudless.core.network.proxy.plan_changes import (
 from cloudless.core.network.proxy.reverse_proxy_handlers import UPSTREAM_EXPIRY_S
 from cloudless.core.network.proxy.served_routes import (
     Item,
-    RequestLogging,
     ServedRoute,
     has_lost_tasks,
     is_drained,
     list_upstreams,
     plan_proxy,
 )
+from cloudless.core.network.proxy.task_addresses import TaskAddresses
 from cloudless.core.network.service_map import MappedTask, ProxySecrets, ServiceMap
 from cloudless.errors import CloudlessError
 from cloudless.settings import AgentSettings
@@ -87,6 +88,7 @@ class Proxy:
         self.health = self._supervisor.health
         self.requests = RequestTracker(self._supervisor.list_busy_addresses)
         self._holder = RequestHolder(self._home, self._update_holds)
+        self._task_addresses = TaskAddresses()
         self._gaps: dict[str, float] = {}
         self._open_upstreams: dict[str, list[MappedTask]] = {}
         self._upstreams_lock = asyncio.Lock()
@@ -110,6 +112,7 @@ class Proxy:
     async def apply(self, services: ServiceMap, secrets: ProxySecrets) -> None:
         before, plan = self._plan or (), plan_proxy(services, secrets, self._node_id)
         page_files, ranges = list_page_files(plan, services, secrets.error_pages), map_maintenance_ranges(services)
+        self._task_addresses = self._task_addresses.update(services if plan else ServiceMap(), int(time.time() * 1000))
         self._maintenance.expect(services, plan, page_files)
         # The allowed addresses of a new switch need a reload, and must not see the page in the meantime.
         served = {item.upstream for item in before if isinstance(item, ServedRoute)} - self._maintenance_ranges.keys()
@@ -164,8 +167,14 @@ class Proxy:
     def count_held_requests(self) -> Counter[tuple[str, str]]:
         return self._holder.count_requests()
 
+    def get_task_addresses(self) -> TaskAddresses:
+        return self._task_addresses
+
     def is_logging_requests(self) -> bool:
         return self._supervisor.is_logging_requests
+
+    def is_logging_details(self) -> bool:
+        return self._supervisor.is_logging_details
 
     def set_feature_level(self, level: str) -> None:
         self._request_log.feature_level = level
@@ -254,8 +263,8 @@ class Proxy:
                 self._files = {}
             return ""
         await self._names.ensure_running()
-        if await self._request_log.should_log():
-            plan = (*plan, RequestLogging())
+        if logging := await self._request_log.plan_logging():
+            plan = (*plan, logging)
         before = self._supervisor.loaded
         rejections = await self._supervisor.serve(plan, self._names.port, self._should_postpone)
         if self._supervisor.loaded is not before:
@@ -263,6 +272,7 @@ class Proxy:
             self._holder.rename(map_renamed_upstreams(self._supervisor.loaded, self._plan or ()))
         if not self._supervisor.is_postponing:
             self._holder.record_reload()
+            await self._request_log.delete_unwanted_files()
         self._closed_upstreams = set()
         await self._writer.flush()
         return self._writer.error or self._names.fault or rejections

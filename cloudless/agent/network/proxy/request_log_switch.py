@@ -1,4 +1,4 @@
-"""Decide whether the proxy writes the request log, from which the agent counts the requests of each route."""
+"""Decide whether the proxy writes the request log, and whether its lines have details."""
 
 from __future__ import annotations
 
@@ -10,7 +10,11 @@ from loguru import logger
 from cloudless.adapters.caddy.proxy_directory import ProxyDirectory
 from cloudless.core import feature_gates
 from cloudless.core.network.proxy.request_log import REQUEST_LOG
+from cloudless.core.network.proxy.served_routes import RequestLogging
 from cloudless.core.versions import has_reached
+
+_DETAILS_MARKER = f"{REQUEST_LOG}.details"
+"""An empty file that exists once the cluster has reached the feature level for details."""
 
 
 class RequestLogSwitch:
@@ -21,17 +25,25 @@ class RequestLogSwitch:
         self._home = home
         self._is_enabled = is_enabled
         self._is_prepared = False
+        self._has_marker = False
+        self._has_deleted = False
         self._error = ""
 
-    async def should_log(self) -> bool:
+    async def plan_logging(self) -> RequestLogging | None:
         if not self._is_enabled or not self._has_feature_level():
             self._is_prepared = False
-        elif not self._is_prepared:
-            await asyncio.to_thread(self._prepare_file)
-        return self._is_prepared
+        elif not self._is_prepared or self._has_marker != self._allows_details():
+            await asyncio.to_thread(self._prepare_files)
+        return RequestLogging(has_details=self._has_marker) if self._is_prepared else None
+
+    async def delete_unwanted_files(self) -> None:
+        """Delete the log if the setting turns it off. Call this when Caddy has stopped writing it."""
+        if not self._is_enabled and not self._has_deleted:
+            self._has_deleted = True
+            await asyncio.to_thread(self._delete_files)
 
     def invalidate(self) -> None:
-        """Make the next call of `should_log` check the file again."""
+        """Make the next call of `plan_logging` check the file again."""
         self._is_prepared = False
 
     def _has_feature_level(self) -> bool:
@@ -40,11 +52,31 @@ class RequestLogSwitch:
         # Until a coordinator sends the level, a restarted agent keeps the previous state, which avoids two reloads.
         return self._is_prepared or os.path.lexists(self._home.path / REQUEST_LOG)
 
-    def _prepare_file(self) -> None:
+    def _allows_details(self) -> bool:
+        return has_reached(self.feature_level, feature_gates.REQUEST_LOG) if self.feature_level else self._has_marker
+
+    def _prepare_files(self) -> None:
         try:
             self._home.prepare_log(REQUEST_LOG)
+            self._update_marker()
             self._is_prepared, self._error = True, ""
         except OSError as error:
             if str(error) != self._error:
                 logger.warning("the graphs omit this node's requests, because the proxy cannot log them: {}", error)
             self._error = str(error)
+
+    def _delete_files(self) -> None:
+        log = self._home.path / REQUEST_LOG
+        try:
+            for path in log.parent.glob(f"{log.stem}*{log.suffix}*"):
+                path.unlink(missing_ok=True)
+        except OSError as error:
+            logger.warning("cannot delete the proxy's request log: {}", error)
+
+    def _update_marker(self) -> None:
+        path = self._home.path / _DETAILS_MARKER
+        if self.feature_level and self._allows_details():
+            self._home.prepare_log(_DETAILS_MARKER)
+        elif self.feature_level:
+            path.unlink(missing_ok=True)
+        self._has_marker = os.path.lexists(path)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from cloudless.core.compose.resolve.document_tree import Node
 from cloudless.core.compose.resolve.validators import ValidationContext, Validator, local_path
 
-_ALIASES = {"error_page": "errorPage", "hold_timeout": "holdTimeout"}
+_ALIASES = {"error_page": "errorPage", "hold_timeout": "holdTimeout", "request_log": "requestLog"}
 
 
 def with_route_options(validator: Validator) -> Validator:

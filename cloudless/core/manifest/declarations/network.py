@@ -15,6 +15,7 @@ from cloudless.core.manifest.fields.value_types import (
     AnyOf,
     Choice,
     Custom,
+    Literals,
     Text,
     TextList,
 )
@@ -352,6 +353,16 @@ _ROUTE = Record(
             since=_GAPS_GATE,
             label="name of a config",
             default_label="a built-in page",
+        ),
+        Field(
+            "requestLog",
+            "request_log",
+            Custom(ingress.read_request_log, AnyOf((FLAG, Literals(("addresses",)))), ingress.format_request_log),
+            "Whether the proxy [logs the route's requests](requests.md#what-is-logged). With `addresses`, it also logs "
+            "the address of each client.",
+            since=(Since(feature_gates.REQUEST_LOG, feature=""),),
+            label="true, false or `addresses`",
+            default_label="true",
         ),
     ),
     prepare=ingress.prepare_route,

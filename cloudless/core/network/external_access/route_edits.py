@@ -134,11 +134,11 @@ def _build_entry(spec: WorkloadSpec, edit: RouteEdit, port: str) -> dict[str, An
 
 
 def _find_common_options(entries: Sequence[Any], routes: Sequence[Route]) -> dict[str, Any]:
-    """Return the hold time and the error page as they are written, if all routes to the tasks have the same value."""
+    """Return the options that a service can set as they are written, if all routes to the tasks have the same value."""
     forwarding = [entry for entry, route in zip(entries, routes, strict=True) if not route.redirect]
     if not forwarding or any(isinstance(entry, str) for entry in forwarding):
         return {}
-    options = {key: forwarding[0][key] for key in ("holdTimeout", "errorPage") if key in forwarding[0]}
+    options = {key: forwarding[0][key] for key in ("holdTimeout", "errorPage", "requestLog") if key in forwarding[0]}
     return {key: value for key, value in options.items() if all(entry.get(key) == value for entry in forwarding)}
 
 

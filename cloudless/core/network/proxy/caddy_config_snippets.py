@@ -29,6 +29,10 @@ OWN = "own"
 ADMIN_SOCKET = f"{OWN}/admin.sock"
 LOG = f"{OWN}/caddy.log"
 TOKEN = "[A-Za-z0-9_-]{1,200}"
+ID_HEADER = "X-Request-Id"
+REQUEST_ID = "{http.request.uuid}"
+"""The proxy's own ID of a request. Once this placeholder is used, Caddy adds the ID to the request's log line."""
+OWN_ID = {ID_HEADER: [REQUEST_ID]}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,12 +65,12 @@ def subroute(*routes: Json) -> Json:
 
 
 def page(status: int | str, text: str) -> Json:
-    headers = {"Content-Type": ["text/plain; charset=utf-8"]}
+    headers = {"Content-Type": ["text/plain; charset=utf-8"], **OWN_ID}
     return {"handler": "static_response", "status_code": status, "headers": headers, "body": f"{status} {text}\n"}
 
 
 def redirect(location: str) -> Json:
-    return {"handler": "static_response", "status_code": 308, "headers": {"Location": [location]}}
+    return {"handler": "static_response", "status_code": 308, "headers": {"Location": [location], **OWN_ID}}
 
 
 def has_file(folder: str, name: str) -> Json:

@@ -15,10 +15,11 @@ from cloudless.core.network.proxy.access_control import restrict_access
 from cloudless.core.network.proxy.caddy_config_snippets import Json, always, literal, page, redirect, subroute, when
 from cloudless.core.network.proxy.error_responses import respond_unavailable, select_pages
 from cloudless.core.network.proxy.forwarding_headers import CLIENT_USED_HTTP, PORT_SUFFIXES
-from cloudless.core.network.proxy.request_log import LOG_PAGE, log_route_id
+from cloudless.core.network.proxy.request_ids import SEND_REQUEST_ID
+from cloudless.core.network.proxy.request_log import log_request, log_route
 from cloudless.core.network.proxy.request_paths import REJECT_DOT_SEGMENTS, encode_non_ascii, match_prefix, strip_prefix
 from cloudless.core.network.proxy.reverse_proxy_handlers import STREAMS, change_headers, forward
-from cloudless.core.network.proxy.served_routes import ServedRoute
+from cloudless.core.network.proxy.served_routes import RequestLogging, ServedRoute
 from cloudless.core.text.urls import ANY_HOST, wildcard_of
 
 HOST = re.compile(r"\*|(\*\.)?[a-z0-9_.-]+")
@@ -36,7 +37,12 @@ TO_HTTPS = redirect("https://{http.request.host}" + PORT_SUFFIXES["https"] + "{h
 
 
 def build_routes(
-    routes: Sequence[ServedRoute], names_port: int, *, secure: bool, trusts_proxies: bool, logs_requests: bool
+    routes: Sequence[ServedRoute],
+    names_port: int,
+    *,
+    secure: bool,
+    trusts_proxies: bool,
+    logging: RequestLogging | None,
 ) -> list[Json]:
     """Build the Caddy routes for the HTTP or HTTPS listener. `secure` selects the HTTPS listener.
 
@@ -45,7 +51,7 @@ def build_routes(
     hosts = _by_host_and_path(routes)
 
     def handle(served: ServedRoute, path: str) -> list[Json]:
-        handlers = [*([log_route_id(served)] if logs_requests else []), *_serve(served, path, hosts, names_port)]
+        handlers = [*log_route(served, logging), *_serve(served, path, hosts, names_port)]
         if trusts_proxies and not _allows_http(served.route):
             return [subroute(when(CLIENT_USED_HTTP, TO_HTTPS)), *handlers]
         return handlers if secure or _allows_http(served.route) else [TO_HTTPS]
@@ -61,7 +67,7 @@ def build_routes(
     if names and ANY_HOST in hosts:
         # A name with a trailing dot is the same DNS name, so its requests must not reach the route for any host.
         built.append(when({"host": [f"{name}." for name in names]}, _NOT_FOUND))
-    return [*([LOG_PAGE] if logs_requests else []), *built, always(*handle_host(hosts.get(ANY_HOST, {})))]
+    return [*log_request(logging), *built, always(*handle_host(hosts.get(ANY_HOST, {})))]
 
 
 def exact_first(host: str) -> tuple[bool, str]:
@@ -88,6 +94,7 @@ def _serve(served: ServedRoute, path: str, hosts: Collection[str], names_port: i
         return
     if route.response_headers:
         yield {"handler": "headers", "response": change_headers(route.response_headers) | {"deferred": True}}
+    yield SEND_REQUEST_ID
     yield from restrict_access(served, names_port)
     if not route.redirect:
         yield from select_pages(served)

@@ -29,10 +29,17 @@ from cloudless.core.network.proxy.caddy_routes import HOST, build_routes, exact_
 from cloudless.core.network.proxy.console_route import build_console_route
 from cloudless.core.network.proxy.error_responses import build_error_routes
 from cloudless.core.network.proxy.forwarding_headers import build_client_routes, build_server_options
-from cloudless.core.network.proxy.request_log import ACCESS_LOGGER, REQUEST_LOG_CONFIG
+from cloudless.core.network.proxy.request_ids import ADD_REQUEST_ID, SET_REQUEST_ID
+from cloudless.core.network.proxy.request_log import ACCESS_LOGGER, build_logs, build_server_logs
 from cloudless.core.network.proxy.request_paths import build_escape_route
 from cloudless.core.network.proxy.reverse_proxy_handlers import build_forwarders
-from cloudless.core.network.proxy.served_routes import Item, LoadBalancers, RequestLogging, ServedRoute
+from cloudless.core.network.proxy.served_routes import (
+    Item,
+    LoadBalancers,
+    RequestLogging,
+    ServedRoute,
+    find_request_logging,
+)
 from cloudless.core.network.service_map import ProxyCertificate, ProxyConsole
 from cloudless.core.text.urls import ANY_HOST
 
@@ -52,6 +59,7 @@ _CHALLENGE = when(
     subroute(
         when(
             has_file(caddy_config_snippets.CHALLENGES, "{http.request.uri.path.file}"),
+            SET_REQUEST_ID,
             {"handler": "rewrite", "uri": "{http.matchers.file.relative}"},
             {"handler": "file_server", "root": f"{HOME}/{caddy_config_snippets.CHALLENGES}"},
         )
@@ -93,7 +101,7 @@ def build_apps(plan: Sequence[Item], ports: ProxyPorts) -> Json:
     if console and not console.certificate:
         policies.insert(0, {"match": {"sni": [console.host]}, **_DROP})
     plain, secure = (
-        _server(routes, console, balancers, ports, secure=is_secure, logs_requests=RequestLogging() in plan)
+        _server(routes, console, balancers, ports, secure=is_secure, logging=find_request_logging(plan))
         for is_secure in (False, True)
     )
     loaded = [
@@ -126,10 +134,9 @@ def build_config(apps: Json, descriptors: Sequence[int], note: Json) -> Json:
     }
     noted = always({"handler": "vars", "@id": NOTE_ID, "note": note})
     servers["http"]["named_routes"] = {**servers["http"]["named_routes"], "note": noted}
-    request_log = {"requests": REQUEST_LOG_CONFIG} if "logs" in servers["http"] else {}
     return {
         "admin": _ADMIN,
-        "logging": {"logs": {"default": _LOG, **request_log}},
+        "logging": {"logs": {"default": _LOG, **build_logs(servers["http"].get("logs"))}},
         "apps": apps | {"http": apps["http"] | {"servers": servers}},
     }
 
@@ -141,7 +148,7 @@ def _server(
     ports: ProxyPorts,
     *,
     secure: bool,
-    logs_requests: bool,
+    logging: RequestLogging | None,
 ) -> Json:
     may_be_secure = secure or bool(balancers.trusted_proxies)
     return {
@@ -152,6 +159,7 @@ def _server(
         "routes": [
             _CLOSE_ON_SHUTDOWN,
             _WELL_KNOWN,
+            ADD_REQUEST_ID,
             *build_client_routes(ports, secure=secure, trusts_proxies=bool(balancers.trusted_proxies)),
             *([build_console_route(console, may_be_secure=may_be_secure)] if console else []),
             build_escape_route(),
@@ -160,12 +168,12 @@ def _server(
                 ports.names,
                 secure=secure,
                 trusts_proxies=bool(balancers.trusted_proxies),
-                logs_requests=logs_requests,
+                logging=logging,
             ),
         ],
         "named_routes": build_forwarders(routes, ports.names),
-        "errors": {"routes": [_CLOSE_ON_SHUTDOWN, *build_error_routes()]},
-        **({"logs": {}} if logs_requests else {}),
+        "errors": {"routes": [_CLOSE_ON_SHUTDOWN, always(SET_REQUEST_ID), *build_error_routes()]},
+        **({"logs": build_server_logs(logging)} if logging else {}),
         **build_server_options(balancers),
     }
 

@@ -10,6 +10,7 @@ from cloudless.core.identity.identity_uri import ANY_COORDINATOR
 from cloudless.core.network.proxy.caddy_config_snippets import Json, always, literal, page, subroute, when
 from cloudless.core.network.proxy.caddy_routes import TO_HTTPS
 from cloudless.core.network.proxy.forwarding_headers import CLIENT_ADDRESS, CLIENT_USED_HTTP
+from cloudless.core.network.proxy.request_ids import SEND_REQUEST_ID
 from cloudless.core.network.service_map import ProxyConsole
 
 _FORWARDED_PATHS = ["/", "/console", "/console/*", "/v1/*", "/auth/*", "/openapi.json"]
@@ -27,7 +28,7 @@ def build_console_route(console: ProxyConsole, *, may_be_secure: bool) -> Json:
         return when(host, TO_HTTPS)
     routes = subroute(
         when(CLIENT_USED_HTTP, TO_HTTPS),
-        when({"path": _FORWARDED_PATHS}, _build_reverse_proxy(console)),
+        when({"path": _FORWARDED_PATHS}, SEND_REQUEST_ID, _build_reverse_proxy(console)),
         always(page(404, "Not Found")),
     )
     return when(host, routes | {"errors": {"routes": [always(_NO_COORDINATOR)]}})

@@ -6,6 +6,9 @@ response headers, such as a cache lifetime or a content security policy, do not 
 Pages and maintenance markers are files, so they change without a reload, and Caddy expands no placeholders in them. If
 a file is missing, a built-in response from the configuration is used. Only the addresses that bypass maintenance need a
 reload, because Caddy cannot read address ranges from a file.
+
+To show the request ID, a page is served as a template. Its actions start with a null character, which is removed from
+the user's text, so that text cannot contain an action.
 """
 
 from __future__ import annotations
@@ -15,6 +18,8 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from cloudless.core.network.error_pages import (
+    ID_SLOT,
+    add_id_slot,
     add_reload_script,
     render_error_page,
     render_maintenance_page,
@@ -24,6 +29,7 @@ from cloudless.core.network.proxy.caddy_config_snippets import (
     HOME,
     MAINTENANCE,
     PAGES,
+    REQUEST_ID,
     Json,
     always,
     has_file,
@@ -32,8 +38,9 @@ from cloudless.core.network.proxy.caddy_config_snippets import (
     subroute,
     when,
 )
-from cloudless.core.network.proxy.request_log import get_route_id
+from cloudless.core.network.proxy.request_log import LOG_MAINTENANCE, get_route_id, log_cause
 from cloudless.core.network.proxy.served_routes import Item, ServedRoute
+from cloudless.core.network.requests.logged_request import Cause
 from cloudless.core.network.service_map import ServiceMap
 
 
@@ -49,12 +56,21 @@ class _Page(NamedTuple):
 
     def list_files(self, served: ServedRoute, html: str) -> dict[str, str]:
         route_id = get_route_id(served)
-        return {route_id + self.suffix: html, route_id + self.reloading_suffix: add_reload_script(html, self.retry_s)}
+        template = add_id_slot(html).replace(_ACTION_START, "\N{REPLACEMENT CHARACTER}").replace(ID_SLOT, _INSERT_ID)
+        reloading = add_reload_script(template, self.retry_s)
+        return {route_id + self.suffix: template, route_id + self.reloading_suffix: reloading}
 
 
 _ERROR_PAGE = _Page(".error.html", retry_s=10)
 _MAINTENANCE_PAGE = _Page(".maintenance.html", retry_s=30)
 _TEXT_SUFFIX = ".maintenance.txt"
+_ACTION_START, _ACTION_END = "\x00", "}}"
+_INSERT_ID = f'{_ACTION_START}placeholder "{REQUEST_ID.strip("{}")}"{_ACTION_END}'
+_RENDER_TEMPLATE: Json = {
+    "handler": "templates",
+    "mime_types": ["text/html"],
+    "delimiters": [_ACTION_START, _ACTION_END],
+}
 
 _STATUS = "{http.error.status_code}"
 _UNAVAILABLE: Json = {"handler": "error", "status_code": 503}
@@ -63,7 +79,8 @@ _IS_BROWSER: Json = {"header": {"Accept": ["*text/html*"]}}
 
 def respond_unavailable(reason: str) -> Json:
     """Return a handler that responds with 503. A browser gets the error page, and other clients get `reason`."""
-    return subroute(when(_IS_BROWSER, _UNAVAILABLE), always(page(503, f"Service Unavailable: {reason}")))
+    text = page(503, f"Service Unavailable: {reason}")
+    return subroute(when(_IS_BROWSER, _UNAVAILABLE), always(log_cause(Cause.NO_TASK), text))
 
 
 def select_pages(served: ServedRoute) -> Iterator[Json]:
@@ -77,7 +94,7 @@ def select_pages(served: ServedRoute) -> Iterator[Json]:
         # The second marker revokes an outdated list before the reload.
         is_current = has_file(MAINTENANCE, _name_marker(served.owner, ranges))
         is_closed["not"] = [{"client_ip": {"ranges": list(ranges)}, **is_current}]
-    yield subroute(when(is_closed, {"handler": "vars", "maintenance": "on", "log_skip": True}, _UNAVAILABLE))
+    yield subroute(when(is_closed, {"handler": "vars", "maintenance": "on"}, LOG_MAINTENANCE, _UNAVAILABLE))
 
 
 def build_error_routes() -> list[Json]:
@@ -89,8 +106,21 @@ def build_error_routes() -> list[Json]:
     return [
         when(in_maintenance | _IS_BROWSER, maintenance_page),
         when(in_maintenance, *maintenance_text),
+        *_log_causes(),
         when(is_outage | _IS_BROWSER, error_page),
         always(page(_STATUS, "{http.error.status_text}")),
+    ]
+
+
+def _log_causes() -> list[Json]:
+    """Caddy's message is not logged, because it can contain the client's address."""
+    is_gateway_error = {"vars": {_STATUS: ["502", "504"]}}
+    is_dial_error = {"vars_regexp": {"{http.error.message}": {"pattern": "(^|: )dial "}}}
+    return [
+        when({"vars": {_STATUS: ["499"]}}, log_cause(Cause.CLIENT_LEFT)),
+        when({"vars": {_STATUS: ["503"]}}, log_cause(Cause.NO_TASK)),
+        when(is_gateway_error | is_dial_error, log_cause(Cause.CONNECT_FAILED)),
+        when(is_gateway_error | {"not": [is_dial_error]}, log_cause(Cause.CONNECTION_LOST)),
     ]
 
 
@@ -145,6 +175,7 @@ def _serve_file(suffix: str, media_type: str, retry_s: int, fallback: str) -> li
     send_file = when(
         has_file(PAGES, "{http.vars.page}" + suffix),
         {"handler": "rewrite", "uri": "{http.matchers.file.relative}"},
+        _RENDER_TEMPLATE,
         {
             "handler": "file_server",
             "root": f"{HOME}/{PAGES}",
@@ -158,5 +189,5 @@ def _serve_file(suffix: str, media_type: str, retry_s: int, fallback: str) -> li
         {"handler": "headers", "request": {"delete": ["Range", "If-*"]}, "response": {"set": headers}},
         {"handler": "headers", "response": {"delete": ["Accept-Ranges", "Etag", "Last-Modified"], "deferred": True}},
         subroute(send_file),
-        {"handler": "static_response", "status_code": _STATUS, "body": literal(fallback)},
+        {"handler": "static_response", "status_code": _STATUS, "body": literal(fallback).replace(ID_SLOT, REQUEST_ID)},
     ]

@@ -13,6 +13,7 @@ from cloudless.core.model import Route
 from cloudless.core.model.service import resolve_hold_timeout_s
 from cloudless.core.network.proxy.caddy_config_snippets import HOLDING, HOME, Json, always, has_file, subroute, when
 from cloudless.core.network.proxy.error_responses import respond_unavailable
+from cloudless.core.network.proxy.request_log import LOG_HOLD_END, LOG_HOLD_START
 from cloudless.core.network.proxy.served_routes import ServedRoute
 
 HOLD_SOCKET = "hold.sock"
@@ -29,7 +30,7 @@ _QUESTION = (
 )
 _IS_HTTP1: Json = {"not": [{"protocol": "http/2+"}]}
 _IS_WAITING: Json = {"vars": {"hold": ["waiting"]}}
-_END_WAIT: Json = {"handler": "vars", "hold": "over"}
+_END_WAIT: list[Json] = [{"handler": "vars", "hold": "over"}, LOG_HOLD_END]
 _RAISE_AGAIN: Json = {"handler": "error", "status_code": "{http.error.status_code}", "error": "{http.error.message}"}
 _REACHED_NO_TASK = {"vars_regexp": {"{http.error.message}": {"pattern": "^(dial |no upstreams available$)"}}}
 _READ_SMALL_BODY = when(
@@ -82,9 +83,9 @@ def build_hold_route() -> Json:
     raise_later_errors = when({"not": [_IS_WAITING]}, _RAISE_AGAIN)
     is_marker_current = {"expression": f"string({{time.now.unix_ms}}) < string({{file.{HOLD_UNTIL}}})"}
     ask_next_agent = _catch(_ask_agent(_AGENT_RESTART), raise_later_errors)
-    ask = _catch(_ask_agent({}), raise_later_errors, when(is_marker_current, ask_next_agent), always(_END_WAIT))
+    ask = _catch(_ask_agent({}), raise_later_errors, when(is_marker_current, ask_next_agent), always(*_END_WAIT))
     watch_client = subroute(_IDENTIFY_CONNECTION, _READ_SMALL_BODY)
-    return {_HOLD: always(watch_client, {"handler": "vars", "hold": "waiting"}, ask)}
+    return {_HOLD: always(watch_client, {"handler": "vars", "hold": "waiting"}, LOG_HOLD_START, ask)}
 
 
 def _wait(upstream: str) -> list[Json]:
@@ -106,7 +107,7 @@ def _ask_agent(retries: Json) -> Json:
         "rewrite": {"method": "GET", "uri": f"{_QUESTION}?"},
         "headers": {"request": {"delete": ["*"], "set": {"Host": ["agent"]}}},
         "handle_response": [
-            {"match": {"status_code": [2]}, "routes": [always(_END_WAIT, resume)]},
-            {"routes": [always(_END_WAIT, respond_unavailable("no task is ready"))]},
+            {"match": {"status_code": [2]}, "routes": [always(*_END_WAIT, resume)]},
+            {"routes": [always(*_END_WAIT, respond_unavailable("no task is ready"))]},
         ],
     }

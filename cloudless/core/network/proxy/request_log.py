@@ -1,43 +1,126 @@
-"""Configure the access log from which the agent counts the requests of each route.
+"""Configure the access log from which the agent counts and archives requests. `log_lines` interprets its fields.
 
-Caddy's own metrics cannot distinguish the routes of one host, and a reload resets them. A line of this log contains
-only the status, the ID of the route and, except for static assets, a 32-bit hash of the path and query.
-Writing the log costs Caddy about 15 to 20% more CPU time per request.
+Caddy's own metrics cannot distinguish the routes of one host, and a reload resets them. Every line contains the status,
+the ID of the route and, except for static assets, a 32-bit hash of the path and query. A line with details also has the
+request's ID, times, method, task and masked path.
+
+Most fields are logged early. Caddy skips the others if the connection breaks during the response.
 """
 
 from __future__ import annotations
 
 import hashlib
 
-from cloudless.core.model import Route
-from cloudless.core.network.proxy.caddy_config_snippets import HOME, OWN, Json, when
-from cloudless.core.network.proxy.served_routes import ServedRoute
+from cloudless.core.model import RequestLogMode, Route
+from cloudless.core.network.proxy.caddy_config_snippets import HOME, OWN, REQUEST_ID, Json, always, when
+from cloudless.core.network.proxy.forwarding_headers import CLIENT_ADDRESS
+from cloudless.core.network.proxy.path_masking import PATH_FILTER
+from cloudless.core.network.proxy.served_routes import RequestLogging, ServedRoute
+from cloudless.core.network.requests.logged_request import Cause
 
 REQUEST_LOG = f"{OWN}/requests.log"
-REQUEST_LOG_MB = 8
+REQUEST_LOG_MB = 15
+"""About 50,000 lines. A running Caddy process cannot write a file of more than 16 MB."""
 ACCESS_LOGGER = "http.log.access"
-_OMITTED_FIELDS = ("request", "bytes_read", "user_id", "duration", "size", "resp_headers")
+_DETAILS_LOGGER = "details"
+_ROTATION_INTERVAL_NS = 24 * 3600 * 10**9
 _ASSET_EXTENSIONS = "css js mjs map png jpg jpeg gif svg webp avif ico woff woff2 ttf otf mp4 webm txt".split()
 _IS_ASSET = {"path_regexp": {"pattern": rf"\.(?:{'|'.join(_ASSET_EXTENSIONS)})$"}}
-LOG_PAGE = when(
-    {"not": [_IS_ASSET]}, {"handler": "log_append", "key": "page", "value": "{http.request.orig_uri}", "early": True}
-)
-
-REQUEST_LOG_CONFIG: Json = {
-    "include": [ACCESS_LOGGER],
-    "writer": {
-        "output": "file",
-        "filename": f"{HOME}/{REQUEST_LOG}",
-        "roll_size_mb": REQUEST_LOG_MB,
-        "roll_keep": 1,
-        "roll_gzip": False,
-    },
-    "encoder": {
-        "format": "filter",
-        "wrap": {"format": "json", "message_key": "", "level_key": "", "time_key": "", "name_key": ""},
-        "fields": {name: {"filter": "delete"} for name in _OMITTED_FIELDS} | {"page": {"filter": "hash"}},
-    },
+_OMITTED_FIELDS = ("request", "user_id", "size", "resp_headers")
+_DETAIL_FIELDS = "bytes_read duration uuid task latency events stream cause held_from held_until".split()
+"""The details that Caddy or a shared handler adds to every line, even if the plan does not ask for them."""
+_DETAIL_FILTERS = {
+    "path": PATH_FILTER,
+    "method": {"filter": "regexp", "regexp": "^(.{20}).+", "value": "$1"},
+    "events": {"filter": "regexp", "regexp": "^(?:text/(event)-stream)?.*", "value": "$1"},
 }
+
+
+def _log_early(key: str, value: str) -> Json:
+    return {"handler": "log_append", "key": key, "value": value, "early": True}
+
+
+def _log_late(key: str, value: str) -> Json:
+    return {"handler": "log_append", "key": key, "value": value}
+
+
+LOG_PAGE = when({"not": [_IS_ASSET]}, _log_early("page", "{http.request.orig_uri}"))
+LOG_MAINTENANCE = _log_early("closed", "yes")
+LOG_STREAM = _log_early("stream", "yes")
+LOG_HOLD_START = _log_early("held_from", "{http.request.duration}")
+LOG_HOLD_END = _log_early("held_until", "{http.request.duration}")
+LOG_TASK = (
+    _log_late("task", "{http.reverse_proxy.upstream.hostport}"),
+    _log_late("latency", "{http.reverse_proxy.upstream.latency}"),
+    _log_late("events", "{http.response.header.Content-Type}"),
+)
+"""These must directly precede the reverse proxy for the tasks, because holds and forward authentication set the same
+placeholders."""
+
+
+def log_request(logging: RequestLogging | None) -> list[Json]:
+    """Return the Caddy routes that add the fields which do not depend on the route.
+
+    Setting the variable logs the ID, even if the client has sent its own and leaves before the response.
+    """
+    if logging is None:
+        return []
+    details = always(
+        _log_early("start", "{http.vars.start_time}"),
+        _log_early("method", "{http.request.method}"),
+        {"handler": "vars", "id": REQUEST_ID},
+    )
+    return [LOG_PAGE, details] if logging.has_details else [LOG_PAGE]
+
+
+def log_route(served: ServedRoute, logging: RequestLogging | None) -> list[Json]:
+    """Return the Caddy handlers that add the route's ID, and the private fields that the route allows."""
+    if logging is None:
+        return []
+    handlers = [_log_early("route", get_route_id(served))]
+    if logging.has_details and served.route.request_log is not RequestLogMode.OFF:
+        handlers.append(_log_early("path", "{http.request.orig_uri.path}"))
+    if logging.has_details and served.route.request_log is RequestLogMode.ADDRESSES:
+        handlers.append(_log_early("client", CLIENT_ADDRESS))
+    return handlers
+
+
+def log_cause(cause: Cause) -> Json:
+    return _log_early("cause", cause.value)
+
+
+def build_server_logs(logging: RequestLogging) -> Json:
+    """Return the `logs` option of a Caddy server."""
+    return {"default_logger_name": _DETAILS_LOGGER} if logging.has_details else {}
+
+
+def build_logs(server_logs: Json | None) -> Json:
+    """Return the entries of Caddy's `logging.logs` that a server with the option `server_logs` needs."""
+    if server_logs is None:
+        return {}
+    return {"requests": build_log_config(has_details=bool(server_logs))}
+
+
+def build_log_config(*, has_details: bool) -> Json:
+    omitted = _OMITTED_FIELDS if has_details else (*_OMITTED_FIELDS, *_DETAIL_FIELDS)
+    filters = {name: {"filter": "delete"} for name in omitted} | {"page": {"filter": "hash"}}
+    times = {"time_key": "ts" if has_details else "", "time_format": "unix_nano", "duration_format": "nano"}
+    return {
+        "include": [ACCESS_LOGGER],
+        "writer": {
+            "output": "file",
+            "filename": f"{HOME}/{REQUEST_LOG}",
+            "roll_size_mb": REQUEST_LOG_MB,
+            "roll_interval": _ROTATION_INTERVAL_NS,
+            "roll_keep": 1,
+            "roll_gzip": False,
+        },
+        "encoder": {
+            "format": "filter",
+            "wrap": {"format": "json", "message_key": "", "level_key": "", "name_key": "", **times},
+            "fields": _DETAIL_FILTERS | filters if has_details else filters,
+        },
+    }
 
 
 def get_route_name(served: ServedRoute) -> str:
@@ -57,8 +140,3 @@ def list_home_pages(route: Route) -> frozenset[str]:
     """Return the hashes that Caddy logs for the route's first path, with and without a trailing slash."""
     prefix = "".join(route.paths[:1]).rstrip("/")
     return frozenset(map(hash_page, (prefix or "/", f"{prefix}/")))
-
-
-def log_route_id(served: ServedRoute) -> Json:
-    """Return the Caddy handler that adds the route's ID to the log line of a request."""
-    return {"handler": "log_append", "key": "route", "value": get_route_id(served), "early": True}

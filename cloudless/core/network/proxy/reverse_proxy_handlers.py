@@ -36,6 +36,7 @@ from cloudless.core.network.proxy.hold_handlers import (
     hold_after_failure,
     select_upstream,
 )
+from cloudless.core.network.proxy.request_log import LOG_STREAM, LOG_TASK
 from cloudless.core.network.proxy.served_routes import ServedRoute
 
 _REFRESH_MS = 150
@@ -119,7 +120,8 @@ def _forwarder_name(served: ServedRoute) -> str:
 def _forwarder(served: ServedRoute, names_port: int) -> Json:
     stream_upstream = _UPSTREAM if served.route.sticky else stream_upstream_name(_UPSTREAM)
     send = subroute(
-        {"match": STREAMS} | always(_reverse_proxy(served, names_port, stream_upstream, _NO_KEEP_ALIVE)),
+        always(*LOG_TASK),
+        {"match": STREAMS} | always(LOG_STREAM, _reverse_proxy(served, names_port, stream_upstream, _NO_KEEP_ALIVE)),
         when(_REPEATABLE, _reverse_proxy(served, names_port, _UPSTREAM, _KEEP_ALIVE)),
         always(_reverse_proxy(served, names_port, _UPSTREAM, _NO_KEEP_ALIVE)),
     )

@@ -5,7 +5,7 @@ Tasks and ACME challenges are not part of the plan, because they change without 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from cloudless.core.model import Route
@@ -61,7 +61,9 @@ class LoadBalancers:
 
 @dataclass(frozen=True, slots=True)
 class RequestLogging:
-    """The proxy writes the request log if its plan contains this item."""
+    """The proxy writes the request log if its plan contains this item. Without details, a line only serves to count."""
+
+    has_details: bool = False
 
 
 Item = ServedRoute | ProxyCertificate | ProxyConsole | LoadBalancers | RequestLogging
@@ -116,6 +118,10 @@ def _list_identity_headers(service: MappedService) -> tuple[str, ...] | None:
 def _prefer_local_coordinator(console: ProxyConsole, host: str) -> ProxyConsole:
     upstreams = sorted(console.upstreams, key=lambda address: address.rpartition(":")[0].strip("[]") != host)
     return replace(console, upstreams=tuple(upstreams))
+
+
+def find_request_logging(plan: Sequence[Item]) -> RequestLogging | None:
+    return next((item for item in plan if isinstance(item, RequestLogging)), None)
 
 
 def find_console_host(plan: tuple[Item, ...]) -> str:

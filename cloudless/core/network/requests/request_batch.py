@@ -25,9 +25,9 @@ class LostLines(NamedTuple):
 
 @dataclass(slots=True)
 class RequestBatch:
-    """`position` is the last line that was read. `dropped` counts by owner the requests that exceeded its rate limit."""
+    """`position` is the last line that was read. `dropped` counts the requests above the rate limit by owner."""
 
-    position: LogPosition = LogPosition(0)
+    position: LogPosition = field(default_factory=lambda: LogPosition(0))
     requests: list[LoggedRequest] = field(default_factory=list)
     dropped: Counter[str] = field(default_factory=Counter)
     lost: list[LostLines] = field(default_factory=list)

@@ -1,4 +1,4 @@
-"""`holdTimeout` and `errorPage` in a Compose file."""
+"""`holdTimeout`, `errorPage` and `requestLog` in a Compose file."""
 
 import os
 from dataclasses import replace
@@ -14,7 +14,7 @@ from cloudless.core.compose.plan.conversion import convert, select_services
 from cloudless.core.compose.project import format_path
 from cloudless.core.keys import Kind
 from cloudless.core.manifest import parse_manifest
-from cloudless.core.model import PreviewRecord
+from cloudless.core.model import PreviewRecord, RequestLogMode
 from cloudless.core.network.error_pages import PAGE_BYTES_MAX
 from cloudless.errors import InvalidSpec
 from tests.harness.builders import build_workload
@@ -137,6 +137,8 @@ def test_an_unusable_file_is_rejected_once_and_can_be_ignored(folder, create, pr
     ("options", "key", "message"),
     [
         ("holdTimeout: 301, ingress: [a.test, b.test]", "holdTimeout", "must be between 0 and 300 seconds"),
+        ("requestLog: all, ingress: [a.test, b.test]", "requestLog", "must be true, false, or `addresses`"),
+        ("ingress: [{host: a.test, requestLog: 5}]", "ingress", "ingress[0].requestLog: must be true, false"),
         ("errorPage: [a.html], ingress: [a.test]", "errorPage", "must be the path of an HTML file"),
         ("ingress: {main: {errorPage: error.html}}", "ingress", "must be a list of routes"),
         ("ingress: [{host: a.test, redirect: b.test, errorPage: error.html}]", "ingress", "cannot be combined with"),
@@ -149,6 +151,14 @@ def test_an_invalid_option_is_rejected_at_its_line(folder, options, key, message
     rejections = map_rejections(convert_web(folder, f"x-cloudless: {{{options}}}"))
     assert list(rejections) == [key]
     assert message in rejections[key]
+
+
+def test_the_request_log_of_a_service_also_applies_to_its_redirects(folder):
+    routes = "[a.test, {host: b.test, requestLog: true}, {host: c.test, redirect: a.test}, "
+    routes += "{host: d.test, request_log: addresses}]"
+    conversion = convert_web(folder, f"x-cloudless: {{requestLog: false, ingress: {routes}}}")
+    modes = [route.request_log for route in parse_manifest(conversion.manifests["web"]).spec.service.routes]
+    assert modes == [RequestLogMode.OFF, None, RequestLogMode.OFF, RequestLogMode.ADDRESSES]
 
 
 def test_a_service_without_routes_gets_a_note(folder):

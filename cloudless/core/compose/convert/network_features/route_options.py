@@ -1,4 +1,4 @@
-"""Convert `holdTimeout` and `errorPage`, which can be set on a route or for all routes of a service.
+"""Convert `holdTimeout`, `errorPage` and `requestLog`, which can be set on a route or for all routes of a service.
 
 The second form also applies to the routes from Traefik labels. A page is stored as a config whose name is derived from
 its content (see `core.network.error_pages`).
@@ -15,11 +15,12 @@ from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, P
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 from cloudless.core.compose.convert.secrets_and_configs import register_content
 from cloudless.core.compose.project import Project
-from cloudless.core.manifest.ingress import HOLD_TIMEOUT
+from cloudless.core.manifest.ingress import HOLD_TIMEOUT, parse_request_log
 from cloudless.core.network.error_pages import decode_page, derive_config_name
 from cloudless.core.text.field_reader import Fields, FieldViolations
 
-SERVICE_ROUTE_OPTIONS = ("holdTimeout", "errorPage")
+_FORWARDING_OPTIONS = ("holdTimeout", "errorPage")
+SERVICE_ROUTE_OPTIONS = (*_FORWARDING_OPTIONS, "requestLog")
 
 
 def list_page_paths(project: Project) -> Iterator[str]:
@@ -56,8 +57,9 @@ def convert_route_options(draft: ManifestDraft, facts: DeploymentFacts, prerequi
         for route in forwarding:
             route |= {key: value for key, value in defaults.items() if value is not None and key not in route}
     else:
-        for key in SERVICE_ROUTE_OPTIONS:
+        for key in _FORWARDING_OPTIONS:
             extension[key].mark_different("this setting has no effect, because no route leads to this service")
+    _apply_request_log(extension["requestLog"], [route for route in routes if isinstance(route, dict)])
     if any(key in route for route in routes if isinstance(route, dict) for key in SERVICE_ROUTE_OPTIONS):
         draft.spec["ingress"] = routes
 
@@ -81,6 +83,23 @@ def _check_hold_timeout(setting: ComposeSetting) -> object:
     for problem in problems.found():
         setting.reject(problem.message)
     return None if problems.found() else setting.value
+
+
+def _apply_request_log(setting: ComposeSetting, routes: list[dict[str, Any]]) -> None:
+    """Unlike the other options, this one also applies to redirects, whose paths are just as private."""
+    if not routes:
+        setting.mark_different("this setting has no effect, because the service has no route")
+        return
+    setting.accept("applies to the routes of this service")
+    if setting.value is None:
+        return
+    try:
+        parse_request_log(setting.value)
+    except ValueError as error:
+        setting.reject(str(error))
+        return
+    for route in routes:
+        route.setdefault("requestLog", setting.value)
 
 
 def _convert_page(
