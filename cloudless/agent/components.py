@@ -20,7 +20,16 @@ from cloudless.adapters.process import ProcessExecutor
 from cloudless.adapters.seeds.dns_lookup import NetworkLookup
 from cloudless.adapters.seeds.seed_resolver import SeedResolver
 from cloudless.adapters.watchdog import FenceWatchdog, Watchdog
-from cloudless.agent.api import artifacts, node_storage, snapshots, usage_history, volume_backups, volumes, wal
+from cloudless.agent.api import (
+    artifacts,
+    node_storage,
+    request_log,
+    snapshots,
+    usage_history,
+    volume_backups,
+    volumes,
+    wal,
+)
 from cloudless.agent.api.authorizer import CoordinatorAuthorizer
 from cloudless.agent.api.server import Service
 from cloudless.agent.backups.postgresql.programs import ProgramRunner
@@ -50,6 +59,8 @@ from cloudless.agent.network.service_map_disk_cache import MapFiles
 from cloudless.agent.network.service_network import ServiceNetwork
 from cloudless.agent.node_description import NodeDescription, detect_features
 from cloudless.agent.preview_guard import PreviewGuard
+from cloudless.agent.request_log.archive import build_request_archive
+from cloudless.agent.request_log.store import RequestStore
 from cloudless.agent.standbys.pool.loader import PoolLoader
 from cloudless.agent.standbys.snapshots.final_replication import wait_for_replication
 from cloudless.agent.standbys.snapshots.store import SnapshotStore
@@ -174,7 +185,7 @@ class Components:
         self.volumes = VolumeStore(data_dir, self._on_changed)
         self.trash = VolumeTrash(data_dir, self.volumes, self.settings.disk_reserve_mb, self.clock, self._on_changed)
         self.logs = self._build_log_retention()
-        self.trash.release_space = self.logs.release_space
+        self.trash.release_space = self._release_log_space
         self.artifacts = ArtifactStore(data_dir, self.settings.disk_reserve_mb)
         folders = TaskFolders(data_dir, self.artifacts, lambda: [task.desired for task in self.runner.tasks.values()])
         self.mounts: TaskMounts = TaskMounts(data_dir, folders, self._build_image_volumes())
@@ -188,6 +199,10 @@ class Components:
             reserve_bytes=self.settings.disk_reserve_mb << 20,
         )
         return LogRetention(archive, lambda: self.runner, self.clock)
+
+    async def _release_log_space(self) -> None:
+        await self.requests.update()
+        await self.logs.release_space()
 
     def _build_image_volumes(self) -> ImageVolumeMounts:
         data_dir = self.settings.data_dir
@@ -252,11 +267,38 @@ class Components:
         data_dir = self.settings.data_dir
         log = RequestLog(data_dir / proxy_directory.DIRECTORY_NAME)
         self.stack.callback(log.close)
-        routes = RouteSampler(log, self.network.list_routes, self.network.is_logging_requests)
+        network = self.network
+        routes = RouteSampler(
+            log,
+            network.list_routes,
+            network.is_logging_requests,
+            network.is_logging_details,
+            network.get_task_addresses,
+        )
         routes.on_responses = self.service_faults.routes.add_responses
+        self._build_request_log(routes)
         self.usage = UsageRecorder(data_dir, ResourceSampler(self.runner, self.clock), routes, self.clock)
         self.stack.push_async_callback(self.usage.save)
         self.disk_surveyor = DiskSurveyor(data_dir, self.disk_space, self.runner, self.clock)
+
+    def _build_request_log(self, routes: RouteSampler) -> None:
+        settings, network = self.settings, self.network
+        archive = build_request_archive(settings)
+        self.requests = RequestStore(archive, network.list_routes, self.clock, is_enabled=settings.proxy_request_log)
+        self.stack.push_async_callback(self.requests.flush)
+        routes.on_requests = self.requests.add
+        routes.find_position = self.requests.find_position
+
+        async def poll() -> None:
+            await network.applier.wait_for_first_map("proxy")  # lines cannot be assigned to routes before that
+            await routes.poll()
+
+        self._request_log_service = request_log.AgentRequestLog(
+            settings.node_id,
+            self.requests,
+            poll,
+            is_log_off=lambda: bool(network.list_routes()) and not network.is_logging_details(),
+        )
 
     def build_disk_diagnoser(self) -> DiskDiagnoser:
         containers = ContainerFiles(self.runner, self.disk_space, self.clock)
@@ -302,6 +344,7 @@ class Components:
             (node_storage.SERVICE, node_storage.AgentStorage(node_id, data_dir, reserve_mb, get_agent_id)),
             (snapshots.SERVICE, snapshot_service),
             (wal.SERVICE, wal.AgentWal(node_id, wal_sources, self.wal_streams, runner, dialer)),
+            (request_log.SERVICE, self._request_log_service),
             (usage_history.SERVICE, usage_history.AgentUsage(self.usage.history, self.disk_surveyor)),
         ]
 

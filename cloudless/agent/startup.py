@@ -30,6 +30,7 @@ async def start_components(agent: Components) -> None:
     """Start the servers, recover the existing tasks, and prepare the coordinator sessions. Raises StartupError."""
     clean_up_capture(agent.settings.data_dir)
     await agent.usage.load()
+    await agent.requests.load()
     await agent.service_faults.load()
     await _serve(agent)
     head, tasks = await _load(agent)
@@ -65,6 +66,7 @@ def list_loops(agent: Components) -> list[Coroutine[Any, Any, None]]:
         agent.build_space_reclaimer().run(),
         agent.logs.run(),
         agent.usage.run(),
+        agent.requests.run(),
         agent.build_disk_diagnoser().run(),
         agent.service_faults.run(),
         agent.trash.run(),

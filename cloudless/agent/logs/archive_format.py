@@ -117,9 +117,9 @@ def encode_chunk(chunk: LogChunk) -> bytes:
     return f"{chunk.at_ms} {chunk.stream} {len(chunk.data)}\n".encode() + chunk.data
 
 
-def encode_segment(slot: int, chunks: bytes | bytearray) -> bytes:
+def encode_segment(slot: int, chunks: bytes | bytearray, *, level: int = 1) -> bytes:
     """Return the content of a segment file. `chunks` is the concatenated result of `encode_chunk`."""
-    compressor = zlib.compressobj(1, wbits=_GZIP)
+    compressor = zlib.compressobj(level, wbits=_GZIP)
     header = json.dumps({"format": FORMAT, "slot": slot}).encode() + b"\n"
     return compressor.compress(header) + compressor.compress(chunks) + compressor.flush()
 

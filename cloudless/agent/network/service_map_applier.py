@@ -69,6 +69,10 @@ class MapApplier:
         version, selected = self.version, set(names)
         await self._changes.until(lambda: self.has_applied(version, selected - self.faults.keys()), timeout_s)
 
+    async def wait_for_first_map(self, name: str) -> None:
+        """Wait until a component has applied a service map, or has failed. The caller must set a timeout."""
+        await self._changes.until(lambda: self.version > 0 and (name in self.faults or self.has_applied(1, [name])))
+
     def find_lag_s(self) -> float:
         """Return the age in seconds of the oldest service map change that is not yet fully applied."""
         self._prune_applied()

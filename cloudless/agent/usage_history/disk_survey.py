@@ -35,7 +35,7 @@ _DIRECTORIES = {
     Usage.PUSHED: ("artifacts", FOLDERS),
     Usage.STORED_BACKUPS: (DIRECTORY_NAME,),
     Usage.WAL: ("wal",),
-    Usage.LOGS: ("retained-logs",),
+    Usage.LOGS: ("retained-logs", "retained-requests"),
 }
 
 Survey = dict[int, list[Measurement]]

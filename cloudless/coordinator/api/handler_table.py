@@ -79,6 +79,7 @@ from cloudless.coordinator.api.protection import ProjectProtectionHandlers
 from cloudless.coordinator.api.registry_images.handlers import ImageUpdateHandlers
 from cloudless.coordinator.api.releases.handlers import ReleaseHandlers
 from cloudless.coordinator.api.releases.images import ImageHandlers
+from cloudless.coordinator.api.request_log.handler import RequestLogHandler
 from cloudless.coordinator.api.rollouts.edits import EditHandlers
 from cloudless.coordinator.api.rollouts.handlers import RolloutHandlers
 from cloudless.coordinator.api.runs import RunHandlers
@@ -192,6 +193,7 @@ class HandlerTable:
             "notifications": (NotificationHandlers(context), SilenceHandlers(context)),
             "peers": (self.peers,),
             "recovery": (RecoveryHandlers(context),),
+            "request_log": (RequestLogHandler(context),),
             "sessions": (self.sessions,),
             "usage": (UsageHandlers(access, self.usage), UsageHistoryHandler(context), DiskUsageHandler(context)),
             "what_if": (WhatIfHandler(context),),

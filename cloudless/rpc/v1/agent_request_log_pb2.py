@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from cloudless.rpc.v1 import request_log_pb2 as cloudless_dot_rpc_dot_v1_dot_request__log__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n(cloudless/rpc/v1/agent_request_log.proto\x12\x10\x63loudless.rpc.v1\x1a\"cloudless/rpc/v1/request_log.proto\"\xf0\x01\n\x13StoredRequestFilter\x12\x41\n\x06scopes\x18\x01 \x03(\x0b\x32\x31.cloudless.rpc.v1.StoredRequestFilter.ScopesEntry\x12\r\n\x05route\x18\x02 \x01(\t\x12\x10\n\x08since_ms\x18\x03 \x01(\x03\x12\x10\n\x08until_ms\x18\x04 \x01(\x03\x12\x10\n\x08statuses\x18\x05 \x03(\t\x12\x16\n\x0eslower_than_ms\x18\x06 \x01(\x01\x12\n\n\x02id\x18\x07 \x01(\t\x1a-\n\x0bScopesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"\x85\x01\n\x19ReadStoredRequestsRequest\x12\x35\n\x06\x66ilter\x18\x01 \x01(\x0b\x32%.cloudless.rpc.v1.StoredRequestFilter\x12\r\n\x05limit\x18\x02 \x01(\x05\x12\x10\n\x08\x62\x61\x63kward\x18\x03 \x01(\x08\x12\x10\n\x08sequence\x18\x04 \x01(\x03\"\xad\x01\n\x1aReadStoredRequestsResponse\x12/\n\x08requests\x18\x01 \x03(\x0b\x32\x1d.cloudless.rpc.v1.RequestLine\x12\x11\n\tsequences\x18\x02 \x03(\x03\x12\x15\n\rlast_sequence\x18\x03 \x01(\x03\x12\x34\n\tomissions\x18\x04 \x03(\x0b\x32!.cloudless.rpc.v1.RequestOmission\"L\n\x13SumPathTimesRequest\x12\x35\n\x06\x66ilter\x18\x01 \x01(\x0b\x32%.cloudless.rpc.v1.StoredRequestFilter\"\xc2\x01\n\x14SumPathTimesResponse\x12:\n\x05paths\x18\x01 \x03(\x0b\x32+.cloudless.rpc.v1.SumPathTimesResponse.Path\x12\x34\n\tomissions\x18\x02 \x03(\x0b\x32!.cloudless.rpc.v1.RequestOmission\x1a\x38\n\x04Path\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x10\n\x08requests\x18\x02 \x01(\x03\x12\x10\n\x08total_ms\x18\x03 \x01(\x01\x32\xe8\x01\n\x16\x41gentRequestLogService\x12o\n\x12ReadStoredRequests\x12+.cloudless.rpc.v1.ReadStoredRequestsRequest\x1a,.cloudless.rpc.v1.ReadStoredRequestsResponse\x12]\n\x0cSumPathTimes\x12%.cloudless.rpc.v1.SumPathTimesRequest\x1a&.cloudless.rpc.v1.SumPathTimesResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n(cloudless/rpc/v1/agent_request_log.proto\x12\x10\x63loudless.rpc.v1\x1a\"cloudless/rpc/v1/request_log.proto\"\xdc\x02\n\x13StoredRequestFilter\x12\x41\n\x06scopes\x18\x01 \x03(\x0b\x32\x31.cloudless.rpc.v1.StoredRequestFilter.ScopesEntry\x12\r\n\x05route\x18\x02 \x01(\t\x12\x10\n\x08since_ms\x18\x03 \x01(\x03\x12\x10\n\x08until_ms\x18\x04 \x01(\x03\x12\x10\n\x08statuses\x18\x05 \x03(\t\x12\x16\n\x0eslower_than_ms\x18\x06 \x01(\x01\x12\n\n\x02id\x18\x07 \x01(\t\x12\x44\n\x0funlogged_routes\x18\x08 \x03(\x0b\x32+.cloudless.rpc.v1.StoredRequestFilter.Route\x1a$\n\x05Route\x12\r\n\x05owner\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x1a-\n\x0bScopesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"\x85\x01\n\x19ReadStoredRequestsRequest\x12\x35\n\x06\x66ilter\x18\x01 \x01(\x0b\x32%.cloudless.rpc.v1.StoredRequestFilter\x12\r\n\x05limit\x18\x02 \x01(\x05\x12\x10\n\x08\x62\x61\x63kward\x18\x03 \x01(\x08\x12\x10\n\x08sequence\x18\x04 \x01(\x03\"\xad\x01\n\x1aReadStoredRequestsResponse\x12/\n\x08requests\x18\x01 \x03(\x0b\x32\x1d.cloudless.rpc.v1.RequestLine\x12\x11\n\tsequences\x18\x02 \x03(\x03\x12\x15\n\rlast_sequence\x18\x03 \x01(\x03\x12\x34\n\tomissions\x18\x04 \x03(\x0b\x32!.cloudless.rpc.v1.RequestOmission\"L\n\x13SumPathTimesRequest\x12\x35\n\x06\x66ilter\x18\x01 \x01(\x0b\x32%.cloudless.rpc.v1.StoredRequestFilter\"\xc2\x01\n\x14SumPathTimesResponse\x12:\n\x05paths\x18\x01 \x03(\x0b\x32+.cloudless.rpc.v1.SumPathTimesResponse.Path\x12\x34\n\tomissions\x18\x02 \x03(\x0b\x32!.cloudless.rpc.v1.RequestOmission\x1a\x38\n\x04Path\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x10\n\x08requests\x18\x02 \x01(\x03\x12\x10\n\x08total_ms\x18\x03 \x01(\x01\x32\xe8\x01\n\x16\x41gentRequestLogService\x12o\n\x12ReadStoredRequests\x12+.cloudless.rpc.v1.ReadStoredRequestsRequest\x1a,.cloudless.rpc.v1.ReadStoredRequestsResponse\x12]\n\x0cSumPathTimes\x12%.cloudless.rpc.v1.SumPathTimesRequest\x1a&.cloudless.rpc.v1.SumPathTimesResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,19 +35,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_STOREDREQUESTFILTER_SCOPESENTRY']._loaded_options = None
   _globals['_STOREDREQUESTFILTER_SCOPESENTRY']._serialized_options = b'8\001'
   _globals['_STOREDREQUESTFILTER']._serialized_start=99
-  _globals['_STOREDREQUESTFILTER']._serialized_end=339
-  _globals['_STOREDREQUESTFILTER_SCOPESENTRY']._serialized_start=294
-  _globals['_STOREDREQUESTFILTER_SCOPESENTRY']._serialized_end=339
-  _globals['_READSTOREDREQUESTSREQUEST']._serialized_start=342
-  _globals['_READSTOREDREQUESTSREQUEST']._serialized_end=475
-  _globals['_READSTOREDREQUESTSRESPONSE']._serialized_start=478
-  _globals['_READSTOREDREQUESTSRESPONSE']._serialized_end=651
-  _globals['_SUMPATHTIMESREQUEST']._serialized_start=653
-  _globals['_SUMPATHTIMESREQUEST']._serialized_end=729
-  _globals['_SUMPATHTIMESRESPONSE']._serialized_start=732
-  _globals['_SUMPATHTIMESRESPONSE']._serialized_end=926
-  _globals['_SUMPATHTIMESRESPONSE_PATH']._serialized_start=870
-  _globals['_SUMPATHTIMESRESPONSE_PATH']._serialized_end=926
-  _globals['_AGENTREQUESTLOGSERVICE']._serialized_start=929
-  _globals['_AGENTREQUESTLOGSERVICE']._serialized_end=1161
+  _globals['_STOREDREQUESTFILTER']._serialized_end=447
+  _globals['_STOREDREQUESTFILTER_ROUTE']._serialized_start=364
+  _globals['_STOREDREQUESTFILTER_ROUTE']._serialized_end=400
+  _globals['_STOREDREQUESTFILTER_SCOPESENTRY']._serialized_start=402
+  _globals['_STOREDREQUESTFILTER_SCOPESENTRY']._serialized_end=447
+  _globals['_READSTOREDREQUESTSREQUEST']._serialized_start=450
+  _globals['_READSTOREDREQUESTSREQUEST']._serialized_end=583
+  _globals['_READSTOREDREQUESTSRESPONSE']._serialized_start=586
+  _globals['_READSTOREDREQUESTSRESPONSE']._serialized_end=759
+  _globals['_SUMPATHTIMESREQUEST']._serialized_start=761
+  _globals['_SUMPATHTIMESREQUEST']._serialized_end=837
+  _globals['_SUMPATHTIMESRESPONSE']._serialized_start=840
+  _globals['_SUMPATHTIMESRESPONSE']._serialized_end=1034
+  _globals['_SUMPATHTIMESRESPONSE_PATH']._serialized_start=978
+  _globals['_SUMPATHTIMESRESPONSE_PATH']._serialized_end=1034
+  _globals['_AGENTREQUESTLOGSERVICE']._serialized_start=1037
+  _globals['_AGENTREQUESTLOGSERVICE']._serialized_end=1269
 # @@protoc_insertion_point(module_scope)

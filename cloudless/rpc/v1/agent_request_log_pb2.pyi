@@ -26,6 +26,26 @@ class StoredRequestFilter(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     @_typing.final
+    class Route(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        OWNER_FIELD_NUMBER: _builtins.int
+        NAME_FIELD_NUMBER: _builtins.int
+        owner: _builtins.str
+        name: _builtins.str
+        def __init__(
+            self,
+            *,
+            owner: _builtins.str = ...,
+            name: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "owner", b"owner"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
     class ScopesEntry(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -52,6 +72,7 @@ class StoredRequestFilter(_message.Message):
     STATUSES_FIELD_NUMBER: _builtins.int
     SLOWER_THAN_MS_FIELD_NUMBER: _builtins.int
     ID_FIELD_NUMBER: _builtins.int
+    UNLOGGED_ROUTES_FIELD_NUMBER: _builtins.int
     route: _builtins.str
     since_ms: _builtins.int
     until_ms: _builtins.int
@@ -61,6 +82,8 @@ class StoredRequestFilter(_message.Message):
     def scopes(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]: ...
     @_builtins.property
     def statuses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def unlogged_routes(self) -> _containers.RepeatedCompositeFieldContainer[Global___StoredRequestFilter.Route]: ...
     def __init__(
         self,
         *,
@@ -71,10 +94,11 @@ class StoredRequestFilter(_message.Message):
         statuses: _abc.Iterable[_builtins.str] | None = ...,
         slower_than_ms: _builtins.float = ...,
         id: _builtins.str = ...,
+        unlogged_routes: _abc.Iterable[Global___StoredRequestFilter.Route] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "route", b"route", "scopes", b"scopes", "since_ms", b"since_ms", "slower_than_ms", b"slower_than_ms", "statuses", b"statuses", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "route", b"route", "scopes", b"scopes", "since_ms", b"since_ms", "slower_than_ms", b"slower_than_ms", "statuses", b"statuses", "unlogged_routes", b"unlogged_routes", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -175,7 +175,7 @@ class RequestLine(_message.Message):
     """The time that the task took to start its response. It is not set for streams, static assets and proxy errors."""
     task_id: _builtins.str
     cause: _builtins.str
-    """The cause of a proxy error: "no-task", "connect-failed", "connection-lost", "client-left" or "maintenance"."""
+    """The cause of a proxy error, such as "no-task" or "connect-failed"."""
     client: _builtins.str
     """The client's address, if the route logs addresses."""
     node_id: _builtins.str
@@ -238,7 +238,7 @@ class RequestOmission(_message.Message):
     first_ms: _builtins.int
     last_ms: _builtins.int
     reason: _builtins.str
-    """The reason for a gap: "size", "age", "disk", "failed", "rotated" or "damaged"."""
+    """The reason for a gap: "size", "age", "disk", "failed", "rotated", "rate" or "damaged"."""
     def __init__(
         self,
         *,

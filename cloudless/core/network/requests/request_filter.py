@@ -20,10 +20,12 @@ class RequestFilter:
     """The conditions that a request must meet. An empty or zero value sets no condition, except in `scopes`.
 
     Each key of `scopes` is NAMESPACE/WORKLOAD, NAMESPACE, or "" for all namespaces. Its value is the time from which
-    the requests of that scope are visible. `until_ms` is exclusive.
+    the requests of that scope are visible. `until_ms` is exclusive. `unlogged_routes` has the owner and the name of
+    each route that has turned its log off.
     """
 
     scopes: Mapping[str, int]
+    unlogged_routes: frozenset[tuple[str, str]] = frozenset()
     route: str = ""
     since_ms: int = 0
     until_ms: int = 0
@@ -39,6 +41,7 @@ class RequestFilter:
             and request.id.startswith(self.id)
             and self._overlaps(request.time_ms, request.time_ms)
             and self._is_visible(request)
+            and (request.owner, request.route) not in self.unlogged_routes
         )
 
     def covers(self, namespace: str, first_ms: int, last_ms: int) -> bool:

@@ -1,0 +1,1 @@
+"""Query the request logs of all nodes. Coordinators store no requests, so any coordinator can respond."""
