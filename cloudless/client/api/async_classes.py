@@ -24,6 +24,7 @@ from cloudless.client.api.events import Event, Events
 from cloudless.client.api.images import Image, Images
 from cloudless.client.api.logs import LogLine
 from cloudless.client.api.nodes import Node, Nodes
+from cloudless.client.api.request_log import HttpRequest
 from cloudless.client.api.routes import Route, Routes
 from cloudless.client.api.runs import Run, Runs
 from cloudless.client.api.secrets import Secret, Secrets
@@ -540,6 +541,51 @@ class AsyncRoutes:
     async def list(self, *, namespace: str | None = None) -> tuple[Route, ...]:
         """Return the routes with their recent traffic."""
         return await run_in_thread(lambda: self._blocking.list(namespace=namespace))
+
+    def requests(
+        self,
+        *,
+        namespace: str | None = None,
+        workload: str = "",
+        status: int | str | None = None,
+        slower_than: float | None = None,
+        id: str = "",
+        follow: bool = False,
+        tail: int | None = None,
+        since: float | datetime | None = None,
+        until: float | datetime | None = None,
+    ) -> AsyncStream[HttpRequest]:
+        """Return the requests that the proxies have logged, oldest first. Gaps are reported as progress warnings.
+
+        Args:
+            workload: The only workload to include. By default, the whole namespace is included.
+            status: A status code, a class such as `"5xx"`, or several of them, such as `"404,5xx"`.
+            slower_than: Include only the requests that took longer than this number of seconds.
+            id: A request ID, or at least its first 8 characters. Without `namespace` and `workload`, all namespaces
+                that you can read are searched.
+            follow: Also return new requests.
+            tail: Start with this number of the newest requests. Default: all retained requests.
+            since: Start at this time or this number of seconds ago.
+            until: End before this time or this number of seconds ago.
+
+        Raises:
+            InvalidSpec: A filter is invalid.
+            NotFound: The workload does not exist.
+            Unavailable: A proxy's requests cannot be read. This error is raised at the end of the iteration.
+        """
+        return AsyncStream(
+            lambda: self._blocking.requests(
+                namespace=namespace,
+                workload=workload,
+                status=status,
+                slower_than=slower_than,
+                id=id,
+                follow=follow,
+                tail=tail,
+                since=since,
+                until=until,
+            )
+        )
 
     async def start_maintenance(
         self,

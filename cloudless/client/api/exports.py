@@ -33,6 +33,7 @@ from cloudless.client.api.events import Event, Events
 from cloudless.client.api.images import Image, Images
 from cloudless.client.api.logs import LogLine
 from cloudless.client.api.nodes import Node, Nodes
+from cloudless.client.api.request_log import HttpRequest
 from cloudless.client.api.routes import Route, Routes, RouteTraffic
 from cloudless.client.api.runs import Run, Runs
 from cloudless.client.api.secrets import Secret, Secrets
@@ -54,7 +55,7 @@ __all__ = [  # noqa: RUF022
     "Backups", "AsyncBackups", "Backup",
     "Secrets", "AsyncSecrets", "Secret",
     "Images", "AsyncImages", "Image",
-    "Routes", "AsyncRoutes", "Route", "RouteTraffic",
+    "Routes", "AsyncRoutes", "Route", "RouteTraffic", "HttpRequest",
     "Compose", "AsyncCompose", "ComposeProject", "ComposeService", "ComposeChange", "ComposePlan", "ComposeLogLine",
     "ComposeRelease", "ComposeRollback",
     "Events", "AsyncEvents", "Event",

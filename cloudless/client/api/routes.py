@@ -2,11 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 
+from cloudless.client.api.logs import reject_negative
+from cloudless.client.api.request_log import HttpRequest, read_requests
 from cloudless.client.api.session import SessionBound
+from cloudless.client.api.stream import Stream
+from cloudless.client.api.timestamps import to_unix_ms
 from cloudless.client.operations.network import maintenance, routes
+from cloudless.client.operations.network.request_log import RequestFeed, build_query
+from cloudless.client.transport.sync_client import Client
 from cloudless.rpc.v1 import network_pb2
 
 
@@ -63,6 +70,54 @@ class Routes(SessionBound):
         with self._session.operation() as client:
             selected = self._session.select_namespace(namespace)
             return tuple(map(_to_route, routes.list_routes(client, selected, traffic=True)))
+
+    def requests(
+        self,
+        *,
+        namespace: str | None = None,
+        workload: str = "",
+        status: int | str | None = None,
+        slower_than: float | None = None,
+        id: str = "",
+        follow: bool = False,
+        tail: int | None = None,
+        since: float | datetime | None = None,
+        until: float | datetime | None = None,
+    ) -> Stream[HttpRequest]:
+        """Return the requests that the proxies have logged, oldest first. Gaps are reported as progress warnings.
+
+        Args:
+            workload: The only workload to include. By default, the whole namespace is included.
+            status: A status code, a class such as `"5xx"`, or several of them, such as `"404,5xx"`.
+            slower_than: Include only the requests that took longer than this number of seconds.
+            id: A request ID, or at least its first 8 characters. Without `namespace` and `workload`, all namespaces
+                that you can read are searched.
+            follow: Also return new requests.
+            tail: Start with this number of the newest requests. Default: all retained requests.
+            since: Start at this time or this number of seconds ago.
+            until: End before this time or this number of seconds ago.
+
+        Raises:
+            InvalidSpec: A filter is invalid.
+            NotFound: The workload does not exist.
+            Unavailable: A proxy's requests cannot be read. This error is raised at the end of the iteration.
+        """
+
+        def open_requests(client: Client) -> Iterator[HttpRequest]:
+            reject_negative(slower_than=slower_than, tail=tail, since=since, until=until)
+            searches_all = id and not (namespace or workload)
+            selected, name = ("", "") if searches_all else self._session.split_name(workload, namespace)
+            query = build_query(
+                selected,
+                [name] if name else [],
+                statuses=[] if status is None else str(status).replace(" ", "").split(","),
+                slower_than_ms=1000 * (slower_than or 0),
+                id=id,
+            )
+            query.since_ms, query.until_ms = to_unix_ms(since), to_unix_ms(until)
+            return read_requests(RequestFeed(client, query), tail=tail, follow=follow)
+
+        return self._session.stream(open_requests)
 
     def start_maintenance(
         self,

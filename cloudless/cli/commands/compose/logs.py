@@ -105,14 +105,14 @@ def logs(services: tuple[str, ...], no_log_prefix: bool, line_count: str, **log_
 
 def _select_requests(client: Client, services: tuple[str, ...], filters: dict[str, Any]) -> ListRequestsRequest:
     from cloudless.client.compose.status import read_project
-    from cloudless.rpc.v1.request_log_pb2 import ListRequestsRequest
+    from cloudless.client.operations.network.request_log import build_query
 
     selection = get_project_selection()
     if filters["id"] and not (services or selection.name or current().namespace_option):
-        return ListRequestsRequest(all_namespaces=True, **filters)
+        return build_query("", **filters)
     deployed = read_project(client, selection)
     names = [workload.record.name for workload in deployed.select(services).values()]
-    return ListRequestsRequest(namespace=deployed.namespace, workloads=names if services else [], **filters)
+    return build_query(deployed.namespace, names if services else [], **filters)
 
 
 def _select_numeric_namespace(client: Client, value: str) -> bool:

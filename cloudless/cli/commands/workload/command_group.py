@@ -379,7 +379,7 @@ def logs(name: str, **log_params: Any) -> None:
     """
     from cloudless.cli.interaction.logs import print_logs
     from cloudless.cli.interaction.request_log import print_requests
-    from cloudless.rpc.v1.request_log_pb2 import ListRequestsRequest
+    from cloudless.client.operations.network.request_log import build_query
 
     options = current()
     namespace, name = options.target(name)
@@ -387,7 +387,7 @@ def logs(name: str, **log_params: Any) -> None:
     with options.client() as client:
         if filters is None:
             return print_logs(client, build_request(times, namespace=namespace, workload=name, **log_params))
-        query = ListRequestsRequest(namespace=namespace, workloads=[name], **filters)
+        query = build_query(namespace, [name], **filters)
         print_requests(options, client, query, times, tail=log_params["tail"], follow=log_params["follow"])
 
 

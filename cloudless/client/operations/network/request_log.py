@@ -20,6 +20,25 @@ DELIVERY_S = 10.0
 FAILING_S_MAX = 60.0
 
 
+def build_query(
+    namespace: str,
+    workloads: Sequence[str] = (),
+    *,
+    statuses: Sequence[str] = (),
+    slower_than_ms: float = 0,
+    id: str = "",
+) -> ListRequestsRequest:
+    """Select requests. An empty `namespace` selects all that the caller may read, and no `workloads` selects all."""
+    return ListRequestsRequest(
+        namespace=namespace,
+        all_namespaces=not namespace,
+        workloads=workloads,
+        statuses=statuses,
+        slower_than_ms=slower_than_ms,
+        id=id,
+    )
+
+
 class RequestFeed:
     """The requests that match the filters in `query`. Omissions are reported as warnings, each once.
 
