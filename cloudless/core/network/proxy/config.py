@@ -159,7 +159,7 @@ def _server(
         "routes": [
             _CLOSE_ON_SHUTDOWN,
             _WELL_KNOWN,
-            ADD_REQUEST_ID,
+            *ADD_REQUEST_ID,
             *build_client_routes(ports, secure=secure, trusts_proxies=bool(balancers.trusted_proxies)),
             *([build_console_route(console, may_be_secure=may_be_secure)] if console else []),
             build_escape_route(),

@@ -5,9 +5,13 @@ The proxy's static responses contain the header themselves. See `caddy_config_sn
 
 from __future__ import annotations
 
-from cloudless.core.network.proxy.caddy_config_snippets import ID_HEADER, OWN_ID, Json, when
+from cloudless.core.network.proxy.caddy_config_snippets import ID_HEADER, OWN_ID, REQUEST_ID, Json, when
 
-ADD_REQUEST_ID = when({"header": {ID_HEADER: None}}, {"handler": "headers", "request": {"set": OWN_ID}})
+ADD_REQUEST_ID = (
+    # Caddy logs its ID only if something uses it, and a client can leave before the response.
+    when({"header": {ID_HEADER: []}}, {"handler": "vars", "id": REQUEST_ID}),
+    when({"header": {ID_HEADER: None}}, {"handler": "headers", "request": {"set": OWN_ID}}),
+)
 SET_REQUEST_ID: Json = {"handler": "headers", "response": {"set": OWN_ID}}
 """For a response that cannot come from an application."""
 SEND_REQUEST_ID: Json = {"handler": "headers", "response": {"set": OWN_ID, "require": {"headers": {ID_HEADER: None}}}}

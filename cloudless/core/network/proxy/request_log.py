@@ -12,7 +12,7 @@ from __future__ import annotations
 import hashlib
 
 from cloudless.core.model import RequestLogMode, Route
-from cloudless.core.network.proxy.caddy_config_snippets import HOME, OWN, REQUEST_ID, Json, always, when
+from cloudless.core.network.proxy.caddy_config_snippets import HOME, OWN, Json, always, when
 from cloudless.core.network.proxy.forwarding_headers import CLIENT_ADDRESS
 from cloudless.core.network.proxy.path_masking import PATH_FILTER
 from cloudless.core.network.proxy.served_routes import RequestLogging, ServedRoute
@@ -44,7 +44,8 @@ def _log_late(key: str, value: str) -> Json:
     return {"handler": "log_append", "key": key, "value": value}
 
 
-LOG_PAGE = when({"not": [_IS_ASSET]}, _log_early("page", "{http.request.orig_uri}"))
+_LOG_PAGE = when({"not": [_IS_ASSET]}, _log_early("page", "{http.request.orig_uri}"))
+_LOG_ARRIVAL = always(_log_early("start", "{http.vars.start_time}"), _log_early("method", "{http.request.method}"))
 LOG_MAINTENANCE = _log_early("closed", "yes")
 LOG_STREAM = _log_early("stream", "yes")
 LOG_HOLD_START = _log_early("held_from", "{http.request.duration}")
@@ -59,18 +60,10 @@ placeholders."""
 
 
 def log_request(logging: RequestLogging | None) -> list[Json]:
-    """Return the Caddy routes that add the fields which do not depend on the route.
-
-    Setting the variable logs the ID, even if the client has sent its own and leaves before the response.
-    """
+    """Return the Caddy routes that add the fields which do not depend on the route."""
     if logging is None:
         return []
-    details = always(
-        _log_early("start", "{http.vars.start_time}"),
-        _log_early("method", "{http.request.method}"),
-        {"handler": "vars", "id": REQUEST_ID},
-    )
-    return [LOG_PAGE, details] if logging.has_details else [LOG_PAGE]
+    return [_LOG_PAGE, _LOG_ARRIVAL] if logging.has_details else [_LOG_PAGE]
 
 
 def log_route(served: ServedRoute, logging: RequestLogging | None) -> list[Json]:
