@@ -65,6 +65,7 @@ class RequestLog:
     def __init__(self, proxy_dir: Path) -> None:
         self._path = proxy_dir / REQUEST_LOG
         self._files: deque[_File] = deque()
+        self._is_closed = False
         self._has_gap = False
         self._checked_ms = time.time_ns() // NS_PER_MS
         self._lost: list[LostLines] = []
@@ -82,6 +83,8 @@ class RequestLog:
 
     def read(self) -> Chunk | None:
         """Return the next lines, or None if there are none."""
+        if self._is_closed:
+            return None
         try:
             return self._read_chunk() or self._read_after_rotation()
         except OSError:
@@ -110,6 +113,7 @@ class RequestLog:
         return lost
 
     def close(self) -> None:
+        self._is_closed = True
         while self._files:
             os.close(self._files.pop().descriptor)
 
