@@ -17,7 +17,7 @@ from cloudless.core.versions import has_reached
 from cloudless.ports import Clock
 
 POLL_MS = 5000
-"""The interval for reading the proxy's request log. Caddy rotates the log after about 130,000 requests."""
+"""The interval for reading the proxy's request log. Caddy rotates the log after about 50,000 requests."""
 SAVE_MINUTES = 5
 """A crash loses at most this much history."""
 

@@ -102,7 +102,8 @@ async def test_earlier_lines_are_delivered_once_but_not_counted(host, position, 
     host.write(101, 103)
     await host.start_agent(position)
     assert (host.list_times(), host.list_losses()) == (times, losses)
-    assert not host.responses and not host.sampler.totals["shop/web", "shop.test"].requests
+    assert not host.responses
+    assert not host.sampler.totals["shop/web", "shop.test"].requests
     assert host.sample()[REQUESTS] == UNKNOWN
     host.write(104)
     await host.sampler.poll()
