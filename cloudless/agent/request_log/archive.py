@@ -47,7 +47,7 @@ _COMPRESSION_LEVEL = 6
 
 
 class Checkpoint(NamedTuple):
-    """All requests before `position` in Caddy's log are stored or part of a gap. `sequence` is that of the last one."""
+    """All requests before `position` in Caddy's log are stored or part of a gap. The last one has `sequence`."""
 
     position: LogPosition | None = None
     sequence: int = 0

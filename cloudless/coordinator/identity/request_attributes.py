@@ -76,7 +76,7 @@ def _logs(request: Any) -> RequestFacts:
 
 
 def _request_log(request: Any) -> RequestFacts:
-    """The handler limits a search of all namespaces to those of the caller."""
+    """The handler limits `all_namespaces` to the caller's namespaces."""
     return NO_FACTS if request.all_namespaces else _single_namespace(request)
 
 

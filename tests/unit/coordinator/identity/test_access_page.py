@@ -37,6 +37,7 @@ from cloudless.rpc.call_cancellation import preserve_status
 from cloudless.rpc.v1 import (
     agent_backup_pb2,
     agent_pb2,
+    agent_request_log_pb2,
     agent_snapshot_pb2,
     agent_usage_pb2,
     agent_wal_pb2,
@@ -63,6 +64,7 @@ OF_AGENTS.append(agent_backup_pb2.DESCRIPTOR.services_by_name["AgentBackupServic
 OF_AGENTS.append(node_storage_pb2.DESCRIPTOR.services_by_name["AgentStorageService"])
 OF_AGENTS.append(agent_snapshot_pb2.DESCRIPTOR.services_by_name["AgentSnapshotService"])
 OF_AGENTS.append(agent_wal_pb2.DESCRIPTOR.services_by_name["AgentWalService"])
+OF_AGENTS.append(agent_request_log_pb2.DESCRIPTOR.services_by_name["AgentRequestLogService"])
 OF_AGENTS.append(agent_usage_pb2.DESCRIPTOR.services_by_name["AgentUsageService"])
 OF_ALL = [*health_pb2.DESCRIPTOR.services_by_name.values(), *reflection_pb2.DESCRIPTOR.services_by_name.values()]
 BY_ID = {
