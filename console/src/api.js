@@ -14,6 +14,9 @@ export class ApiError extends Error {
     this.problems = problem.problems || [];
     this.retryable = Boolean(problem.retryable);
   }
+
+  // Return whether the error is about a parameter, for example one that an older coordinator does not support.
+  rejects(parameter) { return this.problems.some(({ field }) => field === parameter); }
 }
 
 // Store the access token and reload the page when the token changes. `cloudless console` passes the token once in the
@@ -45,7 +48,7 @@ function headersOf(extra) {
 export function query(values) {
   const pairs = new URLSearchParams();
   for (const [name, value] of Object.entries(values)) {
-    if (value !== undefined && value !== "" && value !== null) pairs.append(name, value);
+    for (const item of [value].flat()) if (item !== undefined && item !== "" && item !== null) pairs.append(name, item);
   }
   const text = pairs.toString();
   return text ? `?${text}` : "";

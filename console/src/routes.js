@@ -17,7 +17,7 @@ export const CLUSTER_TABS = [
 export const PROJECT_TABS = [
   { id: "services", title: "Services", view: "projects/services.js#servicesTab" },
   { id: "releases", title: "Releases", view: "releases/tab.js#releasesTab" },
-  { id: "logs", title: "Logs", view: "logs/viewer.js#logsTab" },
+  { id: "logs", title: "Logs", view: "logs/tab.js#logsPage" },
   { id: "terminal", title: "Terminal", view: "terminal/page.js#terminalTab", operation: TERMINAL_OPERATION },
   { id: "graphs", title: "Graphs", view: "graphs/tab.js#graphsTab" },
   { id: "routes", title: "Routes", view: "projects/routes.js#routesTab" },

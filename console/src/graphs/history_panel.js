@@ -3,6 +3,8 @@
 import { get } from "../api.js";
 import { fill, h } from "../dom.js";
 import { count } from "../format.js";
+import { requestsHref } from "../requests/links.js";
+import { showSlowRoutes } from "../requests/slow_routes.js";
 import { to } from "../router.js";
 import { emptyState, errorState, notice, panel } from "../ui/components.js";
 import { field } from "../ui/fields.js";
@@ -10,6 +12,7 @@ import { useStyles } from "../ui/lazy.js";
 import { redraw } from "../ui/live.js";
 import { poll } from "../ui/poll.js";
 import { Chart } from "./chart.js";
+import { toLines } from "./lines.js";
 import { METRICS } from "./metrics.js";
 
 useStyles(import.meta.resolve("./graphs.css"));
@@ -32,11 +35,15 @@ export class HistoryPanel {
     });
     this._status = h("div", { class: "stack" });
     this._warning = h("div", { class: "stack" });
-    this._charts = new Map(METRICS.map((metric) => [metric.id, new Chart(metric)]));
+    this._slowRoutes = h("div", { class: "stack" });
+    const hrefOf = (filters) => requestsHref(this._query.namespace, filters);
+    this._charts = new Map(METRICS.map((metric) => [metric.id, new Chart(metric, hrefOf)]));
+    this._hint = h("p", { class: "dim" },
+      "To see the requests behind a point in a route's graph, click the point, or select it and open its value.");
     this._content = h("div", { class: "stack" }, this._warning,
-      h("div", { class: "charts" }, [...this._charts.values()].map((chart) => chart.element)));
+      h("div", { class: "charts" }, [...this._charts.values()].map((chart) => chart.element)), this._hint);
     const actions = [...controls, this._range.element];
-    this.element = panel({ title: "Graphs", description, actions }, this._status, this._content);
+    this.element = panel({ title: "Graphs", description, actions }, this._slowRoutes, this._status, this._content);
     this.element.classList.add("graphs");
   }
 
@@ -48,16 +55,28 @@ export class HistoryPanel {
     fill(this._status, h("p", { class: "dim loading" }, "Loading…"));
     // The history is on the agents, so it is available without a quorum.
     const parameters = { ...query, range: this._range.read(), consistency: "CONSISTENCY_STALE" };
-    this._poller = poll((signal) => get(this._path, parameters, { signal }), {
+    this._poller = poll((signal) => this._read(parameters, signal), {
       everyMs: REFRESH_MS,
       onData: (history) => this._show(history),
       onError: (error) => redraw(this._status, errorState(error, { stale: !this._content.hidden })),
     });
+    if (query.namespace) this._diagnosis = showSlowRoutes(this._slowRoutes, query.namespace, query.workload);
     return this;
   }
 
   end() {
     this._poller?.end();
+    this._diagnosis?.end();
+  }
+
+  async _read(parameters, signal) {
+    const responseTimes = parameters.namespace ? true : undefined;
+    try {
+      return await get(this._path, { ...parameters, responseTimes }, { signal });
+    } catch (error) {
+      if (!error.rejects?.("responseTimes")) throw error;
+      return get(this._path, parameters, { signal });
+    }
   }
 
   _show(history) {
@@ -67,19 +86,12 @@ export class HistoryPanel {
       isEmpty && emptyState("Nothing was measured in this time range. Usage is sampled every minute."));
     redraw(this._warning, missingNodes.length > 0 && describeMissingNodes(missingNodes));
     for (const [id, chart] of this._charts) {
-      chart.update(toLines(series.filter(({ metric }) => metric === id)), Number(startMs), stepS * 1000);
+      chart.update(toLines(series, id), Number(startMs), stepS * 1000);
     }
+    this._hint.hidden = !series.some(({ route }) => route);
     this._content.hidden = false;
     this._onData(history);
   }
-}
-
-function toLines(series) {
-  return series.map(({ workload, route, values, partialIndexes }) => {
-    const hasMoved = route && series.some((other) => other.route === route && other.workload !== workload);
-    const name = hasMoved ? `${route} (${workload})` : route || workload || "Whole host";
-    return { name, values, partial: new Set(partialIndexes) };
-  });
 }
 
 function describeMissingNodes(nodes) {

@@ -1,7 +1,6 @@
 // The metrics of the usage history, with their units and axes.
 
-const numberFormat = new Intl.NumberFormat("en", { maximumSignificantDigits: 3, notation: "compact" });
-const formatNumber = (value) => numberFormat.format(value);
+import { formatNumber, formatPercent, formatPercentile } from "../requests/format.js";
 
 function formatMemory(bytes) {
   const [size, unit] = bytes >= 2 ** 30 ? [2 ** 30, "GiB"] : [2 ** 20, "MiB"];
@@ -15,6 +14,9 @@ function roundUp(peak) {
 }
 
 const ROUTE_METRIC = { subject: "Route", format: formatNumber, findTop: (peak) => roundUp(Math.max(peak, 2)) };
+// Unlike a sum, a ratio cannot be averaged over time, and can be too high as well as too low if a node is missing.
+const RATIO_METRIC = { ...ROUTE_METRIC, isRatio: true };
+const TIME_METRIC = { ...RATIO_METRIC, unit: "response time", format: formatPercentile };
 
 export const METRICS = [
   {
@@ -28,5 +30,10 @@ export const METRICS = [
     findTop: (peak) => 2 ** Math.max(21, Math.ceil(Math.log2(peak))),
   },
   { id: "requests_per_minute", title: "Requests", unit: "per minute", ...ROUTE_METRIC },
-  { id: "errors_per_minute", title: "Errors", unit: "5xx responses per minute", ...ROUTE_METRIC },
+  {
+    id: "error_percent", title: "Errors", unit: "share of 5xx responses", ...RATIO_METRIC, format: formatPercent,
+    status: "5xx",
+  },
+  { id: "response_p50_ms", title: "Median", ...TIME_METRIC },
+  { id: "response_p95_ms", title: "95th percentile", ...TIME_METRIC },
 ];

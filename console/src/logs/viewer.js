@@ -2,7 +2,6 @@
 
 import { fill, h, say } from "../dom.js";
 import { count, moment } from "../format.js";
-import { keep } from "../router.js";
 import { isInBackground, onBackgroundChange } from "../ui/background.js";
 import { button, errorState, notice, panel } from "../ui/components.js";
 import { useStyles } from "../ui/lazy.js";
@@ -21,8 +20,8 @@ const PHASES = {
   finished: "End of the logs.",
 };
 
-export function logsTab({ store }, { namespace }, values) {
-  const viewer = new LogViewer(store, { namespace }, values, keep);
+export function logsTab({ store }, { namespace }, values, saveValues) {
+  const viewer = new LogViewer(store, { namespace }, values, saveValues);
   viewer.element.classList.add("log-tab");
   return viewer;
 }

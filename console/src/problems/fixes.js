@@ -2,6 +2,7 @@
 
 import { openLazily } from "../changes/lazy_dialog.js";
 import { h } from "../dom.js";
+import { graphsHref, requestsHref } from "../requests/links.js";
 import { to } from "../router.js";
 import { button, linkButton } from "../ui/components.js";
 import { VOLUME_ACTIONS } from "../volumes/actions.js";
@@ -75,7 +76,15 @@ export function buildFix(context, problem) {
   const offered = steps.filter((step) => step.isAllowed && !step.isCurrentPage && !step.needsVolume);
   const unique = [...new Map(offered.map((step) => [JSON.stringify([step.action.label, step.target]), step])).values()];
   const isAmbiguous = (step) => unique.some((other) => other !== step && other.action.label === step.action.label);
-  return { text, controls: unique.map((step) => buildControl(context, step, isAmbiguous(step))) };
+  const controls = unique.map((step) => buildControl(context, step, isAmbiguous(step)));
+  return { text, controls: [buildRouteLink(problem), ...controls].filter(Boolean) };
+}
+
+// A problem contains no paths, because it is sent in notifications. These pages have them.
+function buildRouteLink({ id, kind }) {
+  const [, namespace, workload] = id.split("/");
+  if (kind === "route-slow") return linkButton("View diagnosis", graphsHref(namespace, workload));
+  return kind === "route-failing" && workload && linkButton("View requests", requestsHref(namespace, { workload }));
 }
 
 // An action on volumes has no name if the user must repeat it for each of the problem's volumes.

@@ -7,6 +7,7 @@ import { h } from "../dom.js";
 import { Page } from "../facts.js";
 import { moment, word } from "../format.js";
 import { withCode } from "../problems/list.js";
+import { RouteTraffic } from "../requests/route_traffic.js";
 import { to } from "../router.js";
 import { Table } from "../table.js";
 import { badge, button, panel } from "../ui/components.js";
@@ -25,7 +26,8 @@ const ROUTE_TONES = { READY: "good", MAINTENANCE: "odd" };
 const VERDICT_TONES = { ok: "good", warning: "odd", problem: "bad" };
 
 export function routesTab(context, { namespace }) {
-  const routes = live((signal) => listRoutes(namespace, signal), (rows) => routeTable(context, rows));
+  const routes = live((signal) => listRoutes(namespace, signal), (rows) => routeTable(context, rows, traffic));
+  const traffic = new RouteTraffic(namespace, routes.refresh);
   const certificates = live(
     (signal) => get("/v1/certificates", { namespace, consistency: "CONSISTENCY_STALE" }, { signal }),
     (response) => certificateTable(context, response.certificates ?? []));
@@ -33,10 +35,10 @@ export function routesTab(context, { namespace }) {
   const upload = dialogButton(context, UPLOAD, "Upload certificate", UPLOAD_DIALOG, { namespace });
   const maintenance = maintenancePanel(context, namespace);
   return new Page("Routes",
-    panel({ title: "Routes", actions: [add] }, routes.element),
+    panel({ title: "Routes", actions: [add] }, traffic.warnings, routes.element),
     maintenance.element,
     panel({ title: "Certificates", actions: [upload] }, certificates.element))
-    .also(routes.end, maintenance.end, certificates.end);
+    .also(routes.end, traffic.end, maintenance.end, certificates.end);
 }
 
 async function listRoutes(namespace, signal) {
@@ -50,7 +52,7 @@ function dialogButton(context, operation, text, dialog, target, label) {
     && button(text, () => openLazily(dialog, context, target), { label });
 }
 
-function routeTable(context, rows) {
+function routeTable(context, rows, traffic) {
   const target = ({ namespace, workload, port, redirect }) => (redirect
     ? `Redirects to ${redirect}`
     : h("p", {}, h("a", { href: to("workloads", namespace, workload) }, workload), `, port ${port}`));
@@ -72,6 +74,7 @@ function routeTable(context, rows) {
       { title: "State", cell: ({ state }) => badge(word(state), ROUTE_TONES[state] ?? "bad") },
       { title: "Target", cell: target },
       { title: "Ready tasks", cell: (route) => (route.redirect ? "" : route.readyTasks) },
+      { title: "Traffic", cell: (route) => traffic.render(route) },
       { title: "Access", cell: access },
       { title: "Actions", kind: "controls", cell: actions },
     ],

@@ -6,10 +6,11 @@ import { redraw } from "../ui/live.js";
 
 const REQUIRED_LEVEL = "0.11";
 
+export const hasReached = (level, required) => level.localeCompare(required, "en", { numeric: true }) >= 0;
+
 export function showUpgradeBanner(element, status) {
   const level = status?.featureLevel || REQUIRED_LEVEL;
-  const isTooOld = level.localeCompare(REQUIRED_LEVEL, "en", { numeric: true }) < 0;
-  redraw(element, isTooOld && notice("odd", h("p", {},
+  redraw(element, !hasReached(level, REQUIRED_LEVEL) && notice("odd", h("p", {},
     `The cluster is at feature level ${level}, so Compose deployments, sign-in and some pages are unavailable. `,
     "Upgrade all hosts, run ", h("code", {}, "cloudless cluster upgrade --finish"), ", and reload this page.")));
 }
